@@ -456,7 +456,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/resume:
     post:
-      summary: Lets overtaken and diverged mirrors try again.
+      summary: Lets overtaken and diverged mirrors try again. Without streams and vhost it also accepts the deletions that wait.
       x-tag: administrator
       requestBody: *mirrorRequest
       responses: *mirrorResponses

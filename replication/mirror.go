@@ -23,6 +23,7 @@ type MirrorEnd struct {
 	Timestamp chunk.Timestamp // no later chunk may have a lower one
 	Position  chunk.Offset    // the last MirrorBatch.Position, or an earlier one, or 0
 	Offsets   []tracking.Reference
+	Starts    []tracking.Reference // see Tracked
 	Sequences []TrackedSequence
 }
 
@@ -58,7 +59,7 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 		}
 		r.pacing.flush()
 		position, _, _ := r.pacing.lookup(positionReference)
-		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Sequences}
+		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Starts, tracked.Sequences}
 		r.requests.awaitTail(func(err error) { answer(end, err) })
 	})
 }

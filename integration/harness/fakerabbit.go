@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net"
@@ -206,7 +207,7 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 	case *wire.SaslAuthenticate:
 		return []wire.Command{ok(q.Correlation), &wire.Tune{}}
 	case *wire.Open:
-		at := wire.PropertiesOf("advertised_host", "127.0.0.1", "advertised_port", strconv.Itoa(r.advertised(r.addr)))
+		at := wire.PropertiesOf("advertised_host", cmp.Or(r.ownHost, "127.0.0.1"), "advertised_port", strconv.Itoa(r.advertised(r.addr)))
 		return []wire.Command{&wire.OpenResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: at}}
 	case *wire.Metadata:
 		stream := wire.StreamMetadata{Stream: q.Streams.Slice()[0], Code: wire.CodeOK}

@@ -23,9 +23,9 @@ type fakeOddities struct {
 	// balancer is what all nodes advertise, and peers are those nodes.
 	balancer *net.TCPAddr
 	peers    []*FakeRabbit
-	statsOff bool
-	broken   int // connections that damage has ended
-	shared   int // of those, the ones that had a subscription to another stream
+	ownHost  string // what a connection is told, if that differs from what streams list
+	broken   int    // connections that damage has ended
+	shared   int    // of those, the ones that had a subscription to another stream
 }
 
 type fakeDamage struct {
@@ -79,8 +79,13 @@ func (r *FakeRabbit) Broken() (all, shared int) {
 // Freeze makes the stream port accept connections, and send nothing.
 func (r *FakeRabbit) Freeze() { r.set(func() { r.frozen = true }) }
 
-// SetStatsOff keeps connections out of the management API.
-func (r *FakeRabbit) SetStatsOff(off bool) { r.set(func() { r.statsOff = off }) }
+// Misname tells connections another host than the one that streams list.
+func (r *FakeRabbit) Misname(host string) {
+	r.set(func() {
+		r.ownHost = host
+		r.peers = []*FakeRabbit{r}
+	})
+}
 
 // BehindOneAddress makes the nodes advertise a balancer that leads to each in turn. It returns the flags of
 // `millrace mirror create`, with the first node's management API.
@@ -148,7 +153,7 @@ func (r *FakeRabbit) describeNodes(w http.ResponseWriter, req *http.Request) (an
 		}
 	case path != "/api/vhosts///connections":
 		return false
-	case !r.statsOff:
+	default:
 		for _, node := range r.peers {
 			if node != r { // only the first node's API is asked, so no two wait for each other
 				node.mu.Lock()

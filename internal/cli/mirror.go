@@ -226,6 +226,23 @@ func printDefinitions(q *apiFlags, report *mirror.Report) error {
 	return out.Print(to, "table")
 }
 
+// resumeFeed names the deletions that it accepts, because the answer lists only streams.
+func resumeFeed(cmd *cobra.Command, q *mirrorFlags) error {
+	before, err := fetchMirrors(cmd, &q.apiFlags, q.request.Feed, false)
+	if err != nil {
+		return err
+	}
+	if err := q.change(cmd, "resume", "resumed"); err != nil || len(q.request.Streams) > 0 || q.request.VHost != "" {
+		return err
+	}
+	for _, f := range before.Feeds {
+		for _, d := range f.Deletions {
+			fmt.Fprintf(q.Terminal.Err, "accepted the deletion of %s %s\n", d.Kind, terminal.Quote(d.Name))
+		}
+	}
+	return nil
+}
+
 func waitingDeletions(report *mirror.Report) error {
 	for _, f := range report.Feeds {
 		if len(f.Deletions) > 0 {

@@ -103,20 +103,23 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 func mirrorResume(t *terminal.Terminal) *cobra.Command {
 	var q mirrorFlags
 	cmd := &cobra.Command{
-		Use: "resume FEED", Short: "let overtaken or diverged mirrors try again", Args: command.Arguments(1, 1),
+		Use: "resume FEED", Short: "let overtaken or diverged mirrors try again, and accept deletions", Args: command.Arguments(1, 1),
 		Long: `A mirror stops if its source has deleted messages that it lacks (overtaken), or no longer has its
 messages (diverged). This command compares again, and the mirror stops again if the cause lasts.
 
 --accept-gap continues an overtaken mirror at the source's first message. The deleted messages are
-missing for good. To copy a diverged stream anew, delete its mirror with millrace stream delete.`,
+missing for good. To copy a diverged stream anew, delete its mirror with millrace stream delete.
+
+For a feed with --all it also accepts the deletions that millrace mirror status lists, unless --stream or --vhost is given.`,
 		Example: command.Examples("millrace mirror resume old --stream orders --accept-gap", ""),
 	}
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
+	cmd.Flags().StringVar(&q.request.VHost, "vhost", "", "for a feed of a whole cluster: only this virtual host")
 	cmd.Flags().BoolVar(&q.request.AcceptGap, "accept-gap", false, "do without the messages that the source has deleted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = args[0]
-		return q.change(cmd, "resume", "resumed")
+		return resumeFeed(cmd, &q)
 	}
 	return cmd
 }

@@ -41,7 +41,7 @@ func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
 	for digest := range slices.Chunk([]byte(c.recorded), digestLength) {
 		digests[string(digest)] = true
 	}
-	for _, o := range end.Offsets {
+	for _, o := range slices.Concat(end.Offsets, end.Starts) {
 		if digests[digestOf(o.Ref)] {
 			c.names[o.Ref] = true
 		}

@@ -57,6 +57,12 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	}
 	file := &c.file
 	file.Queues = nil
+	file.VHosts = slices.Clone(file.VHosts)
+	for i := range file.VHosts {
+		if v := &file.VHosts[i]; v.Change().DefaultQueueType == nil { // an export leaves out one that was taken back
+			v.DefaultQueueType = []byte(`""`)
+		}
+	}
 	file.Users = without(file.Users, func(u definitions.User) bool { return foreignUser(u.Name) })
 	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return settled(p.VHost, p.User) })
 	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return settled(p.VHost, p.User) })

@@ -8,13 +8,14 @@ import (
 
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/replication/protocol"
 )
 
 // standby has a feed of a whole cluster. It has adopted everything except the user "ops".
 func standby(t *testing.T) (*catalog.State, *catalog.Feed) {
 	t.Helper()
 	view := catalog.New()
+	mirror := catalog.NewStream{VHost: "/", Name: "s", Incarnation: 1, Mirror: true}
+	mirror.Replicas = append(mirror.Replicas, "n1")
 	bind := func(source, to string, exchange bool) catalog.Body {
 		return &catalog.Bind{VHost: "/", Source: source, Binding: catalog.Binding{To: to, ToExchange: exchange}}
 	}
@@ -23,7 +24,7 @@ func standby(t *testing.T) (*catalog.State, *catalog.Feed) {
 		&catalog.CreateVHost{Name: "/"}, &catalog.CreateVHost{Name: "v"},
 		&catalog.PutUser{Name: "ops", Hash: "h"}, &catalog.SetPermission{VHost: "/", User: "ops"},
 		&catalog.PutUser{Name: "app", Hash: "h"}, &catalog.SetPermission{VHost: "/", User: "app"},
-		&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: "s", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}, Mirror: true}}},
+		&catalog.CreateStreams{Streams: []catalog.NewStream{mirror}},
 		&catalog.DeclareExchange{VHost: "/", Name: "outer", Traits: catalog.Traits{Type: catalog.Fanout}},
 		&catalog.DeclareExchange{VHost: "/", Name: "inner", Traits: catalog.Traits{Type: catalog.Fanout}},
 		bind("outer", "inner", true), bind("inner", "s", false),

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -26,7 +28,7 @@ const (
 )
 
 // errMaybeReplica keeps a promotion from trusting a comparison. The feed goes on.
-var errMaybeReplica = errors.New("the feed may be reading from a replica that lags, because RabbitMQ's nodes advertise one address")
+var errMaybeReplica = errors.New("the feed may be reading from a replica that lags, because the advertised addresses don't tell RabbitMQ's nodes apart")
 
 // leader returns a connection for a short look at a stream. The caller must release it.
 func (p *pool) leader(ctx context.Context, stream string) (*client.Conn, error) {
@@ -47,18 +49,34 @@ func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.
 	p.mu.Lock()
 	misled := time.Since(p.misledAt) < missedFor
 	p.mu.Unlock()
-	if leader.shared || leader.sole && misled {
-		if node, err := p.leaderNode(ctx, stream); err == nil {
-			if conn, err := p.connect(ctx, wish{leader.addr, node, lane}); err == nil {
-				return conn, nil
-			}
+	var conn *client.Conn
+	if p.misnamed.Load() {
+		conn = p.byNode(ctx, stream, wish{lane: lane})
+	} else if leader.shared || leader.sole && misled {
+		conn = p.byNode(ctx, stream, wish{addr: leader.addr, lane: lane})
+	}
+	if conn != nil {
+		return conn, nil
+	}
+	if conn, err = p.connect(ctx, wish{addr: leader.addr, lane: lane}); err == nil {
+		return conn, nil
+	}
+	if leader.unlisted {
+		if conn = p.byNode(ctx, stream, wish{lane: lane}); conn != nil {
+			p.misnamed.Store(conn.Server.AdvertisedAddr != leader.addr)
+			return conn, nil
 		}
 	}
-	conn, err := p.connect(ctx, wish{addr: leader.addr, lane: lane})
-	if err != nil {
-		return nil, rabbitFailed(fmt.Errorf("the stream's leader is %s: %w", leader.addr, err))
+	return nil, rabbitFailed(fmt.Errorf("the stream's leader is %s: %w", leader.addr, err))
+}
+
+// byNode returns a connection to the node that the management API calls a stream's leader, or nil.
+func (p *pool) byNode(ctx context.Context, stream string, w wish) (conn *client.Conn) {
+	var err error
+	if w.node, err = p.leaderNode(ctx, stream); err == nil {
+		conn, _ = p.connect(ctx, w) // the caller falls back on addresses
 	}
-	return conn, nil
+	return conn
 }
 
 // advertised is what the stream protocol tells about a stream's leader.
@@ -66,6 +84,8 @@ type advertised struct {
 	addr   string
 	shared bool // a replica has the same address
 	sole   bool // there is no replica, so nothing shows whether other nodes have that address
+	// unlisted means that the node which has answered advertises none of the stream's addresses.
+	unlisted bool
 }
 
 func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (leader advertised, _ error) {
@@ -88,6 +108,7 @@ func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (
 			leader.shared = leader.shared || addrs[replica] == leader.addr
 		}
 	}
+	leader.unlisted = !slices.Contains(slices.Collect(maps.Values(addrs)), conn.Server.AdvertisedAddr)
 	if leader.addr == "" {
 		return leader, sourceFailed(client.ErrNoLeader)
 	}
@@ -109,7 +130,7 @@ func (p *pool) explore(ctx context.Context, w wish) (*client.Conn, error) {
 	if time.Since(p.missed[w.node]) < missedFor {
 		return nil, errMissed
 	}
-	addrs := append([]string{w.addr}, p.addrs...)
+	addrs := append(slices.Clip(p.addrs), cmp.Or(w.addr, p.addrs[0]))
 	dials, cancel := context.WithTimeout(ctx, 2*hedgeAfter)
 	defer cancel()
 	each(max(exploreDials, len(addrs)), func(i int) { _, _ = p.dial(dials, addrs[i%len(addrs)]) }) // some may fail

@@ -61,6 +61,14 @@ func TestChoose(t *testing.T) {
 	}
 }
 
+func TestChoose_givesAMirrorTheSegmentsOfItsSourcesPolicy(t *testing.T) {
+	o, err := choose(catalogOf(t, `"queues": [{"name": "s", "type": "stream"}],
+		"policies": [{"name": "p", "pattern": "s", "definition": {"stream-max-segment-size-bytes": 500000}}]`), &catalog.Feed{}, nil)
+	if err != nil || o.streams[0].AsDeclared().Preset.SegmentBytes != catalog.Given(500_000) {
+		t.Errorf("got %+v, %v", o, err)
+	}
+}
+
 func TestLimitsFor_setsOnlyWhatPoliciesHereDoNotGive(t *testing.T) {
 	source := &chosen(t, "^orders$", ".").streams[0]
 	for _, c := range []struct{ policy, operator, want string }{

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 // offer is what a source has for a feed.
@@ -214,6 +213,7 @@ func policiesOf(file *definitions.File, home string) map[string]sourcePolicies {
 func streamOf(q *definitions.Queue, policies sourcePolicies) (o offered) {
 	var arguments catalog.Arguments
 	arguments, o.note = usable(q.Arguments)
+	arguments = policies.list.Preset(q.Name, arguments) // or else the policies here would shape the mirror
 	limits := map[string]string{}
 	for key := range q.Retention {
 		limits[key] = q.Retention.Text(key)
@@ -235,13 +235,14 @@ const noLimits = "it has no limits, because "
 // usable converts a stream's arguments. RabbitMQ takes values that Millrace refuses, and they must not
 // keep a stream from its mirror. A size of 0 becomes 1, which has the same effect. Others are left out.
 func usable(given definitions.Values) (_ catalog.Arguments, note string) {
-	split := func(a declare.Arguments) (catalog.Arguments, declare.Arguments, error) {
-		return declare.Queue{Durable: true, Arguments: a}.SplitArguments()
+	split := func(values definitions.Values) (catalog.Arguments, map[string]json.RawMessage, error) {
+		q := definitions.Queue{Resource: definitions.Resource{Arguments: values}}
+		return q.Declaration().SplitArguments()
 	}
 	kept := maps.Clone(given)
 	var odd []string
 	for _, key := range given.Keys() {
-		if _, _, err := split(declare.Arguments{key: given[key]}); err == nil {
+		if _, _, err := split(definitions.Values{key: given[key]}); err == nil {
 			continue
 		}
 		odd = append(odd, key+"="+given.Text(key))

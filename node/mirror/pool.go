@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/client"
@@ -47,6 +48,9 @@ type pool struct {
 	memory *memory
 	// ask calls the management API.
 	ask func(ctx context.Context, path string, into any) error
+	// misnamed means that nodes advertise other addresses to a connection than for a stream. RabbitMQ did
+	// that with advertised_tls_host until August 2025.
+	misnamed atomic.Bool
 
 	dialing chan struct{} // held while a connection is looked for, so that streams share the result
 	// dialing also guards the last failed search, and the nodes that were not found.
@@ -224,7 +228,7 @@ func (p *pool) share(w wish) (found *client.Conn) {
 	defer p.mu.Unlock()
 	for conn, c := range p.conns {
 		reaches := conn.Err() == nil && (w.addr == "" || conn.Server.AdvertisedAddr == w.addr) && (w.node == "" || c.node == w.node)
-		room := c.users == 0 || c.lane == w.lane && w.lane != alone && (w.addr == "" || c.users < usersMax)
+		room := c.users == 0 || c.lane == w.lane && w.lane != alone && (w.addr+w.node == "" || c.users < usersMax)
 		if reaches && room && (found == nil || c.users > p.conns[found].users) {
 			found = conn
 		}

@@ -185,10 +185,11 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 	if err != nil {
 		return seen, err
 	}
-	if leader.addr != conn.Server.AdvertisedAddr {
+	misnamed := p.misnamed.Load()
+	if leader.addr != conn.Server.AdvertisedAddr && !misnamed {
 		return seen, sourceFailed(errors.New("the stream's leader has moved to " + leader.addr))
 	}
-	seen = sight{make([]chunk.Header, len(headers)), leader.shared}
+	seen = sight{make([]chunk.Header, len(headers)), leader.shared || misnamed}
 	for i := range seen.headers {
 		seen.headers[i] = <-headers
 	}

@@ -45,6 +45,8 @@ func TestFromRabbit_keepsWhatItsSourceStillHas(t *testing.T) {
 	rig.Eventually(t, "the operator policy deletes", func() bool { return retain(site, "capped") == 3 })
 	same(t, "the first offsets", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{0, 0})
 
+	site.Expect(0, "3 messages", "policy set more ^sized --operator --max-bytes 500 --dry-run")
+
 	source.Replace("aged", log[2:]...)
 	rig.Eventually(t, "the mirror follows the source's retention", func() bool { return retain(site, "aged") > 0 })
 	same(t, "the first offset", retain(site, "aged"), 2)
@@ -93,6 +95,15 @@ func TestFromRabbit_promotesNothingFromANodeThatMayBeAReplica(t *testing.T) {
 	site.Expect(7, "may be reading from a replica", "mirror promote old")
 	replica.Append("s", user(1, "b"))
 	site.Await("s", mirror.Level, 2)
+}
+
+func TestFromRabbit_findsALeaderThatAdvertisesTwoHosts(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Misname("localhost")
+	source.Replace("s", user(0, "a"))
+	site.Run("mirror create old", source.Flags...)
+	same(t, "the note", site.Await("s", mirror.Level, 1).Reason, "")
 }
 
 func TestFromRabbit_keepsUnreadableStreamsApart(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -116,7 +117,7 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 	readNow(b, "dr")
 	b.Expect(8, "6 definitions would go at once", "mirror status dr --wait")
 	same(t, "the users that wait", strings.Count(defined(b), `"name":"u`), 6)
-	b.Run("mirror resume dr")
+	b.Expect(0, "deletion of user u5", "mirror resume dr")
 	b.Run("mirror status dr")
 	same(t, "the definitions after the deletions", defined(b, own[:3]...), defined(a, own[:3]...))
 
@@ -130,7 +131,7 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 	if now := defined(b); !strings.Contains(now, "eu.#") || !strings.Contains(now, "3D") {
 		t.Errorf("the promoted stream has changed: %s", now)
 	}
-	same(t, "the audit lines of the source", strings.Count(a.Log(), "hashes of passwords user=mover"), 1)
+	same(t, "the audit lines of the source", len(regexp.MustCompile("hashes of passwords.*mover").FindAllString(a.Log(), -1)), 1)
 
 	// The way back takes the rights of the new site.
 	b.Run("mirror promote dr --force")
