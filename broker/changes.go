@@ -53,6 +53,9 @@ func (b *Broker) apply(changes []catalog.Change) {
 		switch change.Kind {
 		case catalog.StreamChanged:
 			b.router.StreamChanged(change.Before, change.Stream)
+			if change.Stream == nil {
+				b.stats.byStream.forget(change.Before.Incarnation)
+			}
 			for _, uses := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
 				uses.streamChanged(change.Before, change.Stream)
 			}

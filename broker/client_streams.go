@@ -159,9 +159,10 @@ type Deliveries struct {
 }
 
 // CountDeliveries adds to the node's figures. Any goroutine may call it.
-func (c *Client) CountDeliveries(d Deliveries) {
+func (c *Client) CountDeliveries(stream chunk.Incarnation, d Deliveries) {
 	stats := &c.broker.stats
 	stats.delivered.Add(d.Messages)
+	stats.byStream.add(stream, d.Messages)
 	stats.deliveredChunks.Add(d.Chunks)
 	stats.filterSent.Add(d.FilterSent)
 	stats.filterSkipped.Add(d.FilterSkipped)

@@ -164,6 +164,7 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	sub.consumed.Add(uint64(h.Records))
 	sub.last.Store(int64(h.Next()) - 1)
 	d.stats.delivered.Add(uint64(h.Records))
+	d.stats.byStream.add(sub.use.stream.Incarnation, uint64(h.Records))
 	d.stats.deliveredChunks.Add(1)
 	size := chunk.ClientHeaderLength + int(h.DataLength)
 	if d.handshake.deliverV2.Load() {

@@ -22,6 +22,7 @@ type counters struct {
 	publishers, consumers, blocked atomic.Int64  // now
 	answers                        [codesCounted]atomic.Uint64
 	confirmTimes                   histogram
+	byStream                       streamDeliveries
 }
 
 const codesCounted = int(wire.CodeSaslCannotChangeUsername) + 1

@@ -17,7 +17,7 @@ type clients struct{ *backend }
 func (c clients) connections(r *admin.Request) (list []object, err error) {
 	all, err := c.Server.Clients.Connections(r)
 	for _, one := range all.Items {
-		if selects(r, "vhost", one.VHost) && selects(r, "name", one.Name) && selectsProtocol(r, one.Protocol) {
+		if selects(r, "vhost", one.VHost) && selects(r, "user", one.User) && selects(r, "name", one.Name) && selectsProtocol(r, one.Protocol) {
 			list = append(list, connection(&one))
 		}
 	}

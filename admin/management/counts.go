@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // counts serves the calls that read a stream's figures from its leader.
@@ -18,6 +19,45 @@ func (c counts) routes() []admin.Route {
 		get(admin.Tenant, c.counted(one(c.list)), "queues/{vhost}/{stream}"),
 		get(admin.Tenant, c.tracking, "stream/{vhost}/{stream}/tracking"),
 	)
+}
+
+const deliveriesPath = "/management/deliveries"
+
+// A streamCount is the number of messages that one node has delivered from a stream.
+type streamCount struct {
+	Stream   chunk.Incarnation `json:"stream"`
+	Messages uint64            `json:"messages"`
+}
+
+// deliveries returns the counts of the nodes that answer. Nodes of releases up to 0.3 don't.
+func (c counts) deliveries(r *admin.Request) (admin.Across[streamCount], error) {
+	var own []streamCount
+	for stream, messages := range c.Broker.Delivered() {
+		own = append(own, streamCount{stream, messages})
+	}
+	return admin.AskAll(c.Server.Peers, r, deliveriesPath, own)
+}
+
+// list adds the deliveries of all nodes to the queues.
+func (c counts) list(r *admin.Request) ([]object, error) {
+	list, err := c.queues.list(r)
+	if err != nil || r.Query("disable_stats") == "true" {
+		return list, err
+	}
+	all, err := c.deliveries(r)
+	delivered := map[[2]any]uint64{}
+	for _, count := range all.Items {
+		if s, ok := r.View.Incarnation(count.Stream); ok {
+			delivered[[2]any{s.VHost, s.Name}] += count.Messages
+		}
+	}
+	for _, queue := range list {
+		if stats, ok := queue["message_stats"].(object); ok {
+			stats["deliver"] = delivered[[2]any{queue["vhost"], queue["name"]}]
+			stats["deliver_get"] = stats["deliver"]
+		}
+	}
+	return list, err
 }
 
 // detailed lists all streams. If the user has a virtual host called "detailed", the path means that one.

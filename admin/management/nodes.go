@@ -43,6 +43,8 @@ type nodeFigures struct {
 	Published   uint64       `json:"published"`
 	Confirmed   uint64       `json:"confirmed"`
 	Delivered   uint64       `json:"delivered"`
+	Returned    uint64       `json:"returned"`
+	Dropped     uint64       `json:"dropped"`
 	// The catalog does not have the AMQP addresses.
 	AMQP    string `json:"amqp,omitempty"`
 	AMQPTLS string `json:"amqp_tls,omitempty"`
@@ -54,6 +56,7 @@ func (n nodes) figures(r *admin.Request) (admin.Across[nodeFigures], error) {
 	return admin.AskAll(n.Server.Peers, r, nodeFiguresPath, []nodeFigures{{
 		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
 		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
+		Returned: traffic.Returned, Dropped: traffic.Dropped,
 		AMQP: listening(n.Config.AMQPAddr, status.Addresses.AMQP), AMQPTLS: listening(n.Config.AMQPTLSAddr, status.Addresses.AMQPTLS),
 	}})
 }
@@ -163,14 +166,25 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 		if err != nil {
 			return nil, err
 		}
-		var published, confirmed, delivered uint64
-		for _, f := range figures.Items {
-			published, confirmed, delivered = published+f.Published, confirmed+f.Confirmed, delivered+f.Delivered
-		}
-		o["message_stats"] = object{"publish": published, "confirm": confirmed, "deliver_get": delivered}
+		o["message_stats"] = trafficOf(figures.Items)
 		o["listeners"] = listeners(r.View, figures.Items)
 	}
 	return []object{o}, cmp.Or(streamsErr, exchangesErr, err)
+}
+
+func trafficOf(nodes []nodeFigures) object {
+	var sum nodeFigures
+	for i := range nodes {
+		sum.Published += nodes[i].Published
+		sum.Confirmed += nodes[i].Confirmed
+		sum.Delivered += nodes[i].Delivered
+		sum.Returned += nodes[i].Returned
+		sum.Dropped += nodes[i].Dropped
+	}
+	return object{
+		"publish": sum.Published, "confirm": sum.Confirmed, "deliver": sum.Delivered, "deliver_get": sum.Delivered,
+		"return_unroutable": sum.Returned, "drop_unroutable": sum.Dropped,
+	}
 }
 
 // listeners lists the stream ports of all nodes, and the AMQP ports of those that have answered.

@@ -26,6 +26,7 @@ func New(server *admin.Server, parts admin.Parts) http.Handler {
 	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport))
 	p.Server.ExtendPeers(
 		admin.NewRoute("GET", nodeFiguresPath, admin.Monitor, func(r *admin.Request) (any, error) { return nodes{p}.figures(r) }),
+		admin.NewRoute("GET", deliveriesPath, admin.Monitor, func(r *admin.Request) (any, error) { return counts{queues{p}}.deliveries(r) }),
 		admin.NewRoute("POST", appendPath, admin.Administrator, messages{p}.appendHere),
 	)
 	return p.Server.Mount(routes(p, files), unsupported, explain)
@@ -50,6 +51,7 @@ func routes(p *backend, f files) []admin.Route {
 		get(monitor, one(n.list), "nodes/{node}"),
 		get(monitor, one(n.memory), "nodes/{node}/memory"),
 		checks{nodes{p}}.routes(),
+		tools{p}.routes(),
 
 		counts{queues{p}}.routes(),
 		change(tenant, "queues/{vhost}/{stream}", q.declare, q.delete),

@@ -84,7 +84,7 @@ func (d *deliverer) serve(c *consumer, credit int) (err error) {
 		}
 	}
 	t.counts.Messages = uint64(len(d.offsets))
-	d.client.CountDeliveries(t.counts)
+	d.client.CountDeliveries(c.stream.Incarnation, t.counts)
 	d.out.served(c, firstTag, d.offsets, t.atEnd || broken != nil, t.caughtUp) // before the client can settle anything
 	if large != nil {
 		err = d.sendBody(c.channel.id, large)

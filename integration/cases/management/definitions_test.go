@@ -44,7 +44,7 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	m := manager{t, c.Others(c.MetaLeader())[0], "guest"}
 	leftOut := strings.Fields("MD5 auditor (?<!x)y nobody shovel mqtt (?<=w)eb jobs votes broken sixth work plugins")
 	empty := m.get("definitions")
-	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "ha-all", "federate", "segment-size", "would create   2 virtual hosts", "6 streams", "2 super streams, 1 exchange")...)
+	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "ha-all", "no federation", "would create   2 virtual hosts", "6 streams", "2 super streams, 1 exchange")...)
 	planned := m.importFile(1, []string{everyDefinition, "--dry-run", "-o", "csv"})
 	m.get("definitions", empty)
 	m.importFile(1, []string{everyDefinition, "-o", "csv"}, planned)
@@ -55,7 +55,7 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	text, err := os.ReadFile(everyDefinition)
 	m.must(err)
 	m.want(400, "POST definitions", string(text), "imported except", "year", "votes")
-	m.want(204, "POST definitions", first)
+	m.want(400, "POST definitions", first, "no federation")
 	m.get("definitions", first)
 
 	w := &tenantsTest{t, m.node}

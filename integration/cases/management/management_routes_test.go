@@ -82,6 +82,8 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 	as("watcher").get("stream/consumers", "eve-vault")
 	as("watcher").want(403, "DELETE queues/vault/vault-orders", "")
 	as("watcher").want(403, "DELETE connections/"+theirs, "")
+	as("watcher").want(403, "DELETE connections/username/eve-vault", "")
+	bob.get("connections/username/eve-vault", "[]")
 	if status, answer := w.ask("watcher", "POST", w.node.HTTP+"/api/v1/definitions"); status != 403 {
 		t.Errorf("an import without the administrator tag: %d %s", status, answer)
 	}
@@ -96,7 +98,9 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
 	m, calls := manager{t, w.Node, "guest"}, slices.Sorted(maps.Keys(managementCalls(t)))
-	calls = slices.DeleteFunc(calls, func(call string) bool { return strings.Contains(call, "health/checks/") }) // they take no names
+	calls = slices.DeleteFunc(calls, func(call string) bool { // these take no names that a user has chosen
+		return strings.Contains(call, "health/checks/") || strings.Contains(call, "{flag}")
+	})
 	const policy = `{"pattern": "", "definition": {"max-age": "1D"}}`
 	before, exported := w.Contents(), m.get("definitions")
 	for _, name := range odd {
@@ -124,12 +128,15 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} bindings/{vhost}/e/{exchange}/e/{destination}/{key}
 			exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
 			policies/{vhost}/{policy} operator-policies/{vhost}/{policy} vhosts/{vhost}/deletion/protection
-			topic-permissions/{vhost}/{user}
+			topic-permissions/{vhost}/{user} connections/username/{user}
 			user-limits/{user}/{limit} vhost-limits/{vhost}/{limit} permissions/{vhost}/{user} users/{user} vhosts/{vhost}`) {
 			steps = append(steps, [2]string{"DELETE " + path})
 		}
 		for _, step := range steps {
 			exists := rig.ValidName(name) && !strings.Contains(step[0], "{name}") && !strings.Contains(step[0], "{node}")
+			if strings.Contains(step[0], "connections/username/") && !exists {
+				continue // any name has an empty list
+			}
 			if status, answer := m.send(fill(step[0]), step[1]); status >= 500 || exists != (status < 300) {
 				t.Errorf("%s: %d %s", fill(step[0]), status, answer)
 			}

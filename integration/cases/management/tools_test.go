@@ -33,6 +33,9 @@ var toolCalls = []struct{ tool, path, fields string }{
 	{"rabbitmqadmin", "nodes/dev@localhost/memory", "memory.strategy:s memory.total.allocated:n memory.total.erlang:n memory.mnesia:n memory.quorum_ets:n"},
 	{"rabbitmqadmin", "queues/detailed", "name:s vhost:s type:s durable:b auto_delete:b exclusive:b arguments:o"},
 	{"rabbitmqadmin", "connections", "name:s node:s protocol:s user:s connected_at:n client_properties:o"},
+	{"rabbitmqadmin", "feature-flags", "name:s desc:s doc_url:s state:s stability:s provided_by:s"},
+	{"rabbitmqadmin", "deprecated-features/used", ""},
+	{"rabbitmqadmin", "connections/username/guest", "name:s node:s user:s vhost:s"},
 
 	{"KEDA", "queues/%2F/sales-0", "messages:n messages_ready:n messages_unacknowledged:n"},
 	{"KEDA", kedaPage + "%5Esales", "items.messages:n page_count:n"},
@@ -88,6 +91,37 @@ func TestManagement_callsOfTools(t *testing.T) {
 	if answer := m.get("queues/detailed"); answer != "[]" {
 		t.Errorf("the virtual host detailed has the streams %s", answer)
 	}
+}
+
+// The client is on another node than the one that is asked.
+func TestManagement_tendsTheCluster(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 2)
+	m := manager{t, c.Nodes[0], "guest"}
+	m.get("version", `"4.3.0"`)
+	m.want(204, "PUT feature-flags/stream_queue/enable", "{}")
+	m.want(404, "PUT feature-flags/quorum_queue/enable", "{}")
+	for _, name := range []string{"a", "b"} {
+		m.want(201, "PUT queues/%2F/"+name, streamQueue)
+	}
+	m.must(c.AwaitFollowed("a"))
+	m.must(c.AwaitFollowed("b"))
+	m.want(200, "POST exchanges/%2F/amq.default/publish", messageTo("a"))
+	_, err := rig.Dial(t, c.Nodes[1]).Subscribe(t.Context(), client.ConsumerConfig{Stream: "a", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}})
+	m.must(err)
+	const delivered = `"deliver":1,"deliver_get":1`
+	rig.Eventually(t, "the delivery is counted", func() bool { return strings.Contains(m.get("overview"), delivered) })
+
+	m.get("connections/username/nobody", "[]")
+	m.want(204, "DELETE connections/username/nobody", "")
+	m.get("connections/username/guest", `"user":"guest"`)
+	m.want(204, "DELETE connections/username/guest", "")
+	rig.Eventually(t, "the connection is closed", func() bool { return m.get("connections") == "[]" })
+	m.get("queues/%2F/a", delivered)
+	m.get("queues/%2F/b", `"deliver":0,`)
+
+	m.want(204, "POST rebalance/queues", "{}")
+	rig.Eventually(t, "each node leads a stream", func() bool { return c.Leader("a") != c.Leader("b") })
 }
 
 func TestManagement_checksOfOneNode(t *testing.T) {

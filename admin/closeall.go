@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/millrace/millrace/admin/router"
+)
+
+// CloseAllOf closes a user's connections on all nodes. It fails if some may still be open.
+func (c *Clients) CloseAllOf(r *Request, user string) error {
+	if user != r.User && !r.IsAdministrator {
+		return fmt.Errorf("%w: only an administrator closes the connections of another user", ErrNotAllowed)
+	}
+	all, err := c.Connections(r)
+	if err != nil {
+		return err
+	}
+	for _, conn := range all.Items {
+		if conn.User != user {
+			continue
+		}
+		request := &PeerRequest{Method: "DELETE", Target: connectionsPath + "/" + router.Escape(conn.Name), User: r.User}
+		answer, err := c.peers.send(r.Context(), conn.Node, request)
+		if err != nil {
+			return err
+		}
+		if answer.Status >= http.StatusMultipleChoices && answer.Status != http.StatusNotFound { // it may have ended by itself
+			return fmt.Errorf("node %s has not closed %q: %s", conn.Node, conn.Name, answer.Body)
+		}
+	}
+	if len(all.Unknown) > 0 {
+		return fmt.Errorf("%w: %s; the connections on the others are closed", ErrSilent, strings.Join(all.Unknown, "; "))
+	}
+	return nil
+}
