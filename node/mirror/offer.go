@@ -225,7 +225,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o offered) {
 		policies.list = nil
 		o.note = noLimits + policies.unreadable.Error()
 	}
-	o.Stream = *catalog.Stream{Name: q.Name, Arguments: arguments}.With(set)
+	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, arguments)}.With(set)
 	policies.list.Govern(&o.Stream)
 	return o
 }
