@@ -1590,7 +1590,7 @@ components:
         pattern: {type: string, description: a regular expression that is searched for in the names of streams}
         apply_to: {type: string, default: all, enum: [all, queues, streams, classic_queues, quorum_queues, exchanges]}
         priority: {type: integer}
-        definition: {type: object, description: only max-age and max-length-bytes have an effect}
+        definition: {type: object, description: RabbitMQ's keys; the page on policies says which have an effect}
         streams: {type: integer, description: how many it governs}
         passed_over: {type: string, description: why it never applies to a stream}
     PolicyRequest:
@@ -1602,7 +1602,7 @@ components:
         pattern: {type: string, description: a regular expression that is searched for in the names of streams}
         apply_to: {type: string, default: all, enum: [all, queues, streams, classic_queues, quorum_queues, exchanges]}
         priority: {type: integer}
-        definition: {type: object, description: only max-age and max-length-bytes have an effect}
+        definition: {type: object, description: RabbitMQ's keys; the page on policies says which have an effect}
         dry_run: {type: boolean}
         shorten_retention: {type: boolean, description: allows lower limits for existing streams; a dry run does not need it}
     PolicyEffect:
@@ -1921,7 +1921,7 @@ components:
       type: object
       properties:
         name: {type: string}
-        tags: {type: array, items: {type: string, enum: [administrator, management, monitoring, policymaker]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker]}}
         password: {type: boolean, description: 'false if the user needs a certificate to log in'}
         vhosts: {type: array, description: to which it has permissions, items: {type: string}}
         limits: {$ref: '#/components/schemas/UserLimits'}
@@ -1948,7 +1948,7 @@ components:
     UserTags:
       type: object
       properties:
-        tags: {type: array, items: {type: string, enum: [administrator, management, monitoring, policymaker]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker]}}
     Permission:
       type: object
       properties:

@@ -157,7 +157,7 @@ func (p *Policy) compileDefinition() *Refusal {
 	}
 	p.alternate = ""
 	if p.ForExchanges() {
-		_ = json.Unmarshal(values[keyAlternate], &p.alternate) // only a string names one
+		_ = json.Unmarshal(values[KeyAlternate], &p.alternate) // only a string names one
 	}
 	if p.passedOver = PassOver(p.ApplyTo, values); p.passedOver != "" {
 		return nil

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-const keyAlternate = "alternate-exchange"
+// KeyAlternate is the key by which a policy names an alternate exchange.
+const KeyAlternate = "alternate-exchange"
 
 // The keys of RabbitMQ's policies that Millrace has no use for.
 var (
@@ -65,7 +66,7 @@ func (p *Policy) values() (values map[string]json.RawMessage) {
 
 func (p *Policy) useOf(key string, value json.RawMessage) KeyUse {
 	forStreams := key == keyMaxAge || key == keyMaxLengthBytes || !p.Operator && slices.Contains(presetKeys, key)
-	forExchanges := key == keyAlternate && !p.Operator
+	forExchanges := key == KeyAlternate && !p.Operator
 	switch {
 	case checkValue(key, value) != nil:
 		return KeyWrong
@@ -83,7 +84,7 @@ func (p *Policy) useOf(key string, value json.RawMessage) KeyUse {
 
 // checkValue checks the value of a key that can have an effect. It passes all other keys.
 func checkValue(key string, value json.RawMessage) error {
-	if key == keyAlternate && !strings.HasPrefix(string(value), `"`) {
+	if key == KeyAlternate && !strings.HasPrefix(string(value), `"`) {
 		return refuse(ErrBadArgument, "%s is %s, but must be the name of an exchange", key, value)
 	}
 	_, err := ParseArguments(map[string]string{key: textOf(value)})

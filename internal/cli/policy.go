@@ -70,9 +70,40 @@ If a stream gets a lower limit, the command shows what would be deleted, and ask
 			return err
 		}
 		q.request.Pattern, q.request.ApplyTo = &args[1], "streams"
+		if err := q.keepOtherKeys(cmd, args[0]); err != nil {
+			return err
+		}
 		return q.change(cmd, args, "set", "set")
 	}
 	return cmd
+}
+
+// keepOtherKeys copies from the policy that is replaced the working keys for which there is no flag.
+// Without its alternate exchange, messages would be dropped.
+func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
+	var list []admin.Policy
+	if err := q.Call(cmd.Context(), "GET", admin.PoliciesPath, nil, &list); err != nil {
+		return err
+	}
+	for _, old := range list {
+		if old.VHost != q.vhost || old.Name != name || old.Operator != q.request.Operator {
+			continue
+		}
+		compiled, err := old.Compile()
+		if err != nil {
+			return err
+		}
+		limits := definitions.LimitValues(catalog.Arguments{})
+		for _, key := range compiled.Keys(catalog.KeyWorks) {
+			if _, isLimit := limits[key]; !isLimit {
+				q.request.Definition[key] = old.Definition[key]
+			}
+		}
+		if q.request.Definition[catalog.KeyAlternate] != nil {
+			q.request.ApplyTo = "all"
+		}
+	}
+	return nil
 }
 
 func policyDefinition(cmd *cobra.Command) (definitions.Values, error) {

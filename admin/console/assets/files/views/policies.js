@@ -15,7 +15,7 @@ const columns = [
   text("Kind", kindOf),
   text("Pattern", (p) => p.pattern, (pattern) => html`<code>${pattern}</code>`),
   number("Priority", (p) => p.priority),
-  text("Definition", definitionOf, (words, p) => html`${words}${p.passed_over && html` <small>No effect: ${p.passed_over}</small>`}`),
+  text("Definition", definitionOf, (words, p) => html`${words}${p.passed_over && html` <small>Not for streams: ${p.passed_over}</small>`}`),
   number("Streams", (p) => p.streams),
   buttons((p) => [actionButton(setPolicy(p.operator, [], p)), actionButton(deletePolicy(p))]),
 ];
