@@ -375,7 +375,7 @@ func parseBefore(text string) (admin.TrimRequest, error) {
 	if ms, ok := command.ParseMoment(text); ok {
 		return admin.TrimRequest{BeforeTimestampMS: &ms}, nil
 	}
-	if offset, err := strconv.ParseUint(text, 10, 64); err == nil {
+	if offset, ok := usertext.ParseOffset(text); ok {
 		return admin.TrimRequest{BeforeOffset: &offset}, nil
 	}
 	return admin.TrimRequest{}, terminal.Usage("--before needs an offset or @TIME").Suggest("--before 5000000", "--before @2026-11-30T10:00:00Z")

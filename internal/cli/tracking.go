@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 func trackingCommand(t *terminal.Terminal) *cobra.Command {
@@ -283,8 +284,8 @@ func parsePlace(text string) (admin.SetOffset, error) {
 	if ms, ok := command.ParseMoment(text); ok {
 		return admin.SetOffset{At: "time", TimestampMS: ms}, nil
 	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
+	n, ok := usertext.ParseOffset(text)
+	if !ok {
 		return admin.SetOffset{}, terminal.Usage("%s is not a position in a stream", text).
 			Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 	}

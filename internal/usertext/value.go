@@ -178,3 +178,12 @@ func (n number) times(unit uint64) (int64, bool) {
 	}
 	return int64(low + uint64(part)), true
 }
+
+// ParseOffset reads a whole number, also with the commas that tables print.
+func ParseOffset(text string) (offset uint64, ok bool) {
+	if n, rest, ok := cutNumber(text); ok && rest == "" && !strings.ContainsAny(text, "+.") {
+		return n.whole, true
+	}
+	offset, err := strconv.ParseUint(text, 10, 64) // cutNumber refuses the highest one
+	return offset, err == nil
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -49,7 +48,7 @@ func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
 		}
 		return wire.FromTimestamp(ms), nil
 	}
-	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+	if n, ok := usertext.ParseOffset(text); ok {
 		return wire.FromOffset(n), nil
 	}
 	return wire.OffsetSpec{}, terminal.Usage("--offset %s is not a position in a stream", text).
