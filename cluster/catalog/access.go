@@ -195,6 +195,7 @@ func (c *SetPermission) apply(e *edit) []Outcome {
 		return one(r)
 	}
 	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
+	p.FormerWrite = e.formerWrite(p)
 	if r := p.compile(); r != nil {
 		return one(r)
 	}

@@ -168,6 +168,7 @@ func init() { // the registration table
 	enterSince[SetTopicPermission](Release04)
 	enterSince[ClearTopicPermissions](Release04)
 	enterSince[RecoverStreams](Release04)
+	enterSince[StepSwitch](Release04)
 }
 
 // Encode writes the command as JSON.

@@ -135,6 +135,8 @@ func story() []Body {
 		wholeFeed("gone"),
 		&DeleteFeed{Name: "gone", Promoted: true},
 		&CreateFeed{Feed: Feed{Name: "whole", All: true, Site: "a@1", Source: FeedSource{HTTP: []string{"https://a"}}}, Adopt: true, Caller: "ada"},
+		&StepSwitch{"whole", 1_700_000_000_000, Switch{SwitchDemoting, 1, []chunk.Incarnation{0xc09}}},
+		&SetPermission{VHost: "/", User: "ada", Configure: ".*"},
 		&MarkItems{"whole", []Item{{TopicItem, "/", "bob", "amq.topic", Binding{}}}, []Item{{BindingItem, "/", "events", "", Binding{"a.#", "full", false}}}},
 		&FollowSource{0xc09, &RetentionChange{MaxAge: new("9D")}, new("a@1"), new("AAAAAAAA")},
 		&ChangeMirror{Stream: 0xc09, Step: MirrorHoles, Epoch: 1, Holes: &chunk.Holes{{From: 5, To: 1e12}}},

@@ -30,6 +30,7 @@ type Feed struct {
 	// Promoted names the streams that the feed no longer follows. Read it with Released. release replaces
 	// the slice, and never changes it in place.
 	Promoted []string `json:"promoted,omitempty"`
+	Switch   Switch   `json:"switch,omitzero" since:"5"`
 }
 
 // FeedSource says where a source is and how to log in. No answer, log or backup may show its
@@ -158,7 +159,9 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 	if f.All && c.Adopt {
 		e.adoptItems(c.Caller)
 	}
-	f.Created, f.Promoted = e.at, nil
+	f.Created = e.at
+	f.Promoted = nil
+	f.Switch = Switch{}
 	e.feeds = e.feeds.put(f.Name, &f)
 	return one(nil)
 }

@@ -76,7 +76,8 @@ type Permission struct {
 	Write     string `json:"write"`
 	Read      string `json:"read"`
 	// Written holds the patterns as a tool gave them, if they had to be translated.
-	Written Patterns `json:"written,omitzero" since:"4"`
+	Written     Patterns    `json:"written,omitzero" since:"4"`
+	FormerWrite FormerWrite `json:"former-write,omitzero" since:"5"`
 
 	compiled [3]*regexp.Regexp // by Action; nil matches nothing
 }
