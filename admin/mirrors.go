@@ -18,6 +18,8 @@ type FeedHealth struct {
 	Stuck          []string `json:"stuck,omitempty"`
 	// Failure says why the metadata's leader has not read the source's definitions for a minute.
 	Failure string `json:"failure,omitempty"`
+	// Switch is the step of an unfinished switch. Only the metadata's leader reports it.
+	Switch string `json:"switch,omitempty"`
 }
 
 // feedsText joins what describe says about each feed.

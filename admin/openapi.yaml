@@ -421,8 +421,10 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/promote:
     post:
-      summary: Makes mirrors ordinary streams. 412 if one differs from its source or that still changes.
+      summary: Audits mirrors, and makes them ordinary streams. 412 if a finding refuses.
       x-tag: administrator
+      parameters:
+        - {name: report, in: query, schema: {type: boolean}, description: 'Answers as /api/v1/mirrors/switch does, also if a finding refuses.'}
       requestBody: &mirrorRequest
         required: true
         content:
@@ -433,16 +435,20 @@ paths:
                 feed: {type: string}
                 vhost: {type: string, default: /, description: Counts only without a feed.}
                 streams: {type: array, items: {type: string}, description: Streams or super streams. The default is all mirrors of the feed or all without one.}
-                force: {type: boolean, description: Promotes without comparing.}
+                force: {type: boolean, description: Promotes whatever the audit finds.}
                 no_hole: {type: boolean, description: A promoted stream continues at the end of its copy.}
-                dry_run: {type: boolean, description: Only for a promotion.}
+                dry_run: {type: boolean, description: Only for a promotion or a switch.}
+                lift_max_age: {type: boolean, description: Takes max-age from the promoted streams in which it would delete messages at once.}
+                shorten_retention: {type: boolean, description: Accepts the findings of the kind retention.}
+                accept: {type: array, items: {type: string, enum: [left-out, offsets, routes, rights, publisher, writable]}, description: Accepts the findings of these kinds.}
+                undo: {type: boolean, description: Gives up an unfinished switch.}
                 accept_gap: {type: boolean, description: Resumes an overtaken mirror at the source's first message.}
       responses: &mirrorResponses
         '200':
           description: One entry for each stream. Check each error.
           content:
             application/json:
-              schema:
+              schema: &mirrorOutcomes
                 type: array
                 items:
                   type: object
@@ -453,6 +459,34 @@ paths:
                     continues_at: {type: integer, description: After a promotion the offset of the stream's first own message.}
                     warning: {type: string, description: Why a forced promotion leaves no hole.}
                     error: {type: string}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/mirrors/switch:
+    post:
+      summary: Demotes the streams of a feed's Millrace source, and promotes their mirrors. It may be repeated.
+      x-tag: administrator
+      requestBody: *mirrorRequest
+      responses:
+        '200':
+          description: The report. Nothing was promoted if a finding refuses. Check the error of each stream too.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  streams: *mirrorOutcomes
+                  compared_at: {type: string, format: date-time, description: The findings don't cover what the source has done since.}
+                  findings:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        kind: {type: string, enum: [left-out, messages, changing, retention, offsets, routes, rights, publisher, writable, unknown]}
+                        verdict: {type: string, enum: [refuses, accepted, note]}
+                        vhost: {type: string}
+                        stream: {type: string}
+                        text: {type: string}
+                        accept: {type: string, description: The flag of the command that accepts it.}
+                        lift_helps: {type: boolean, description: lift_max_age would keep some of the messages.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/resume:
     post:

@@ -26,7 +26,7 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	// ServeDeleted adds these.
 	served = append(served, "GET /api/v1/deleted-streams", "POST /api/v1/deleted-streams/undelete", "POST /api/v1/deleted-streams/purge")
 	served = append(served, "GET /api/v1/mirrors") // package node/mirror adds these
-	for _, call := range []string{"create", "delete", "resume", "promote", "demote"} {
+	for _, call := range []string{"create", "delete", "resume", "promote", "switch", "demote"} {
 		served = append(served, "POST /api/v1/mirrors/"+call)
 	}
 	for path, methods := range description.Paths {

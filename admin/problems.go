@@ -196,6 +196,12 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "check the source's HTTP API and the feed's login; millrace mirror list shows the feed",
 }, {
+	kind: "switch_unfinished", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("a switch is unfinished, so neither side may take messages", h.feedsText(func(f *FeedHealth) string { return f.Switch }))
+	},
+	remedy: "unless it is still running, finish it with millrace mirror switch FEED",
+}, {
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
 	remedy: "set the clock of NODE, and check its time service",

@@ -50,6 +50,10 @@ var sentences = map[string]string{
 	"restore started":                  "began to restore {stream}",
 	"restore finished":                 "restored {stream}",
 	"mirror promoted":                  "promoted the mirror {stream}",
+	"switch started":                   "began to switch over feed {feed}",
+	"switch decided":                   "began to promote the mirrors of feed {feed}",
+	"switch given up":                  "began to undo the switch of feed {feed}",
+	"switch undone":                    "undid the switch of feed {feed}",
 	"feed created":                     "created feed {feed}",
 	"feed deleted":                     "deleted feed {feed}",
 }

@@ -28,7 +28,7 @@ func mirrorCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace mirror create dr --all --from-http https://mover@site-a:7443", "from Millrace",
 			"millrace mirror status old", "how far each stream is",
 			"millrace mirror promote old", "open the streams to publishers"),
-		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorResume(t), mirrorDelete(t))
+		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorSwitch(t), mirrorResume(t), mirrorDelete(t))
 }
 
 // sourceFlags describe the source of a new feed.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +27,7 @@ func (q *mirrorFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 
 func (q *mirrorFlags) addSelection(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&q.request.Streams, "stream", nil, "only this stream or super stream; may be repeated")
+	cmd.Flags().StringVar(&q.request.VHost, "vhost", "", "only this virtual host, if the feed follows a whole cluster; without a feed the default is /")
 }
 
 // change sends the request, and prints a row for each stream. done says what happens to one.
@@ -36,25 +36,20 @@ func (q *mirrorFlags) change(cmd *cobra.Command, call, done string) error {
 	if err := q.Call(cmd.Context(), "POST", mirror.Path+"/"+call, q.request, &outcomes); err != nil {
 		return err
 	}
-	out, failed := output.NewListing(output.Left("STREAM"), output.Left("VHOST")), 0
-	if call == "promote" {
-		out.Columns = append(out.Columns, output.Right("NEXT").Named("next_offset"), output.Right("CONTINUES AT").Named("continues_at"))
-	}
-	out.Columns = append(out.Columns, output.Left("RESULT"))
+	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("RESULT"))
 	for _, o := range outcomes {
-		cells := []any{o.Stream, o.VHost}
+		out.Add(o, o.Stream, o.VHost, cmp.Or(o.Error, done))
+	}
+	return q.conclude(out, outcomes, done)
+}
+
+// conclude prints the rows of some outcomes with their sum, and fails if one of them has.
+func (q *mirrorFlags) conclude(out *output.Listing, outcomes []mirror.Outcome, done string) error {
+	failed := 0
+	for _, o := range outcomes {
 		if o.Error != "" {
 			failed++
 		}
-		if call == "promote" && o.Error != "" {
-			cells = append(cells, output.Unknown, output.Unknown)
-		} else if call == "promote" {
-			cells = append(cells, output.CountCell(o.Next), output.CountCell(max(o.Next, o.ContinuesAt)))
-		}
-		if o.Warning != "" && o.Error == "" {
-			_, _ = terminal.Fprintf(q.Terminal.Err, "warning: %q: %s\n", o.Stream, o.Warning)
-		}
-		out.Add(o, append(cells, cmp.Or(o.Error, done))...)
 	}
 	if err := printWithSummary(&q.apiFlags, out, fmt.Sprintf("%s %s", output.Plural(len(outcomes)-failed, "stream"), done)); err != nil {
 		return err
@@ -63,41 +58,6 @@ func (q *mirrorFlags) change(cmd *cobra.Command, call, done string) error {
 		return terminal.Fail(terminal.Failed, "it has failed for %s", output.Plural(failed, "stream")).Suggest("millrace mirror status", "run the command again")
 	}
 	return nil
-}
-
-func mirrorPromote(t *terminal.Terminal) *cobra.Command {
-	var q mirrorFlags
-	cmd := &cobra.Command{
-		Use: "promote [FEED]", Short: "make mirrors ordinary streams", Args: command.Arguments(0, 1),
-		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The command compares
-each mirror with its source twice, 2 s apart, and promotes none if one differs or still changes.
-NEXT is the end of the copy, and CONTINUES AT the offset of the first own message.
-A feed ends with its last mirror.
-
---force skips the comparison. The stream then lacks the uncopied messages. New ones follow a hole
-of at least 10^11 offsets, so that running consumers miss none. Undoing a demotion leaves no hole.
-Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
-		Example: command.Examples(
-			"millrace mirror promote old --dry-run", "compare, and change nothing",
-			"millrace mirror promote old", "a planned move",
-			"millrace mirror promote dr --force", "the source is gone"),
-	}
-	q.addFlags(cmd, t)
-	q.addSelection(cmd)
-	cmd.Flags().StringVar(&q.request.VHost, "vhost", "/", "without FEED: the virtual host")
-	cmd.Flags().BoolVar(&q.request.Force, "force", false, "do not compare with the source")
-	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "continue at NEXT; consumers that have read further on the source then skip new messages")
-	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show where each stream would end, and change nothing")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if q.request.Feed = strings.Join(args, ""); q.request.Feed == "" && !q.request.Force {
-			return terminal.Usage("name a feed").Suggest("millrace mirror list", "--force    promotes the mirrors without a feed")
-		}
-		if q.request.DryRun {
-			return q.change(cmd, "promote", "would be promoted")
-		}
-		return q.change(cmd, "promote", "promoted")
-	}
-	return cmd
 }
 
 func mirrorResume(t *terminal.Terminal) *cobra.Command {

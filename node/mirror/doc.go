@@ -10,7 +10,10 @@
 //	Millrace ── cut, chunks ──▶ millrace.go ─┘
 //
 // A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
-// promotion asks the source for them (references.go). Read tail.go first, then worker.go.
+// promotion asks the source for them (inspect.go). Read tail.go first, then worker.go.
+//
+// A promotion is an audit. examine.go collects both sides' states, audit.go and audit_stream.go turn them
+// into findings, and promote.go acts if none refuses. switch.go demotes the source first.
 //
 // Invariants:
 //

@@ -141,7 +141,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 	}
 	_, calls, _ := strings.Cut(string(text), Path+":")
 	calls, _, _ = strings.Cut(calls, Path+"/demote:")
-	for _, value := range []any{Report{}, Feed{}, Definition{}, Mirror{}, NewFeed{}, Request{}, Outcome{}} {
+	for _, value := range []any{Report{}, Feed{}, Definition{}, Mirror{}, NewFeed{}, Request{}, Outcome{}, Promotion{}, Finding{}} {
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(value)) {
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() && !strings.Contains(calls, " "+name+":") {
 				t.Errorf("openapi.yaml lacks %s of %T", name, value)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,9 +11,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
-
-// stillFor is how long a source must not change before its mirror is promoted.
-const stillFor = 2 * time.Second
 
 // standing is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
 // returns the new one.
@@ -30,6 +25,9 @@ type standing struct {
 	Error       string
 	ContinuesAt chunk.Offset // see holePlan
 	Warning     string
+	Lift        bool // the promotion lifts max-age
+	// Inspection travels only with that step. Release 0.3 neither sends nor returns it.
+	Inspection *inspection `json:",omitempty"`
 }
 
 // standingsBytesMax bounds a request with standings for all streams that a cluster may have.
@@ -37,126 +35,94 @@ const standingsBytesMax = 16 << 20
 
 var errMoving = errors.New("its source still changes; stop the publishers and consumers there")
 
-// promote makes mirrors ordinary streams. Without Force it promotes none unless all of them are level
-// twice, with no change in between, and have the stored offsets of their sources.
-func (s *Service) promote(r *admin.Request, q Request) (any, error) {
-	if q.Feed != "" && !q.Force {
-		if err := s.complete(r, q); err != nil {
-			return nil, err
-		}
-	}
-	streams, err := selected(r.View, q)
-	if err != nil {
-		return nil, err
-	}
-	if len(streams) == 0 {
-		return nil, fmt.Errorf("%w: there is nothing to promote", catalog.ErrNoMirror)
-	}
-	standings := make([]standing, len(streams))
-	for i, stream := range streams {
-		standings[i] = standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole}
-	}
-	if err := s.check(r, q, streams, standings); err != nil {
-		return nil, err
-	}
-	if !q.DryRun {
-		askLeaders(r.Context(), r.User, s.peers, promotePath, streams, standings)
-	}
-	outcomes := outcomesOf(streams)
-	for i, m := range standings {
-		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
-			m.Warning = planHole(r.View, streams[i], holeRequest{Force: q.Force, NoHole: q.NoHole}).Warning
-		}
-		outcomes[i].ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
-		outcomes[i].Warning = m.Warning
-		if outcomes[i].Next, outcomes[i].Error = uint64(m.Next), m.Error; m.Error == "" && !q.DryRun {
-			r.Audit("mirror promoted", "stream", streams[i].Name, "vhost", streams[i].VHost, "next_offset", m.Next, "continues_at", outcomes[i].ContinuesAt, "force", q.Force)
-		}
-	}
-	return outcomes, nil
-}
-
-// complete takes over the source's newest definitions. The promotion of a whole feed fails if a
-// stream has no mirror, because that stream would be left behind unnoticed.
-func (s *Service) complete(r *admin.Request, q Request) (err error) {
-	if err := s.readAtLeader(r, q.Feed); err != nil {
-		return err
-	}
-	if r.View, err = s.currentView(r.Context()); err != nil || len(q.Streams) > 0 {
-		return err
-	}
-	report, err := s.report(r, q.Feed)
-	var reasons []string
-	for _, m := range report.Mirrors {
-		if stream, ok := r.View.Stream(m.VHost, m.Stream); !ok || stream.Mirror.Feed != q.Feed {
-			reasons = append(reasons, fmt.Sprintf("%q has no mirror: %s", m.Stream, m.Reason))
-		}
-	}
-	return errors.Join(err, refusal(reasons))
-}
-
-func refusal(reasons []string) error {
-	if len(reasons) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: nothing was promoted: %s", catalog.ErrUnsafe, strings.Join(firstOf(reasons), "; "))
-}
-
-// firstOf shortens a list for a message.
-func firstOf(list []string) []string {
-	if more := len(list) - namedMax; more > 0 {
-		return append(list[:namedMax], fmt.Sprintf("and %d more", more))
-	}
-	return list
-}
-
-// check fills in the standings.
-func (s *Service) check(r *admin.Request, q Request, streams []*catalog.Stream, standings []standing) error {
-	if q.Force {
-		if q.DryRun {
-			askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
-		}
-		return nil
-	}
-	askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
-	if first := slices.Clone(standings); allFine(standings) {
-		select {
-		case <-time.After(stillFor):
-		case <-r.Context().Done():
-			return r.Context().Err()
-		}
-		askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
-		for i := range standings {
-			if standings[i].Error == "" {
-				standings[i].Error = admin.ErrorText(standings[i].since(first[i]))
-			}
-		}
-	}
-	if allFine(standings) {
-		askLeaders(r.Context(), r.User, s.peers, referencesPath, streams, standings)
-	}
-	var reasons []string
-	for i, m := range standings {
-		if m.Error != "" {
-			reasons = append(reasons, fmt.Sprintf("%q: %s", streams[i].Name, m.Error))
-		}
-	}
-	return refusal(reasons)
-}
-
-func allFine(standings []standing) bool {
-	return !slices.ContainsFunc(standings, func(m standing) bool { return m.Error != "" })
-}
-
 // since returns an error if the mirror has changed since an earlier standing.
 func (m standing) since(earlier standing) error {
 	switch {
 	case m.Epoch != earlier.Epoch || m.Began != earlier.Began:
 		return errors.New("its leader has changed; try again")
-	case m != earlier:
+	case m.Next != earlier.Next || m.Changes != earlier.Changes:
 		return errMoving
 	}
 	return nil
+}
+
+// promote makes mirrors ordinary streams. It promotes none if a finding of the audit refuses. With
+// ?report=true it answers with the whole Promotion, and a refusal is no error.
+func (s *Service) promote(r *admin.Request, q Request) (any, error) {
+	if q.Undo {
+		return nil, fmt.Errorf("%w: only a switch can be undone", catalog.ErrBadArgument)
+	}
+	if err := refuseDuringSwitch(r.View, q.Feed); err != nil && !q.Force && !q.DryRun {
+		return nil, err
+	}
+	p, err := s.examine(r, q, toPromote)
+	if err != nil {
+		return nil, err
+	}
+	report := p.report()
+	if report.Refusal() == nil {
+		report.Streams, err = p.carryOut()
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Query("report") == "true":
+		return report, nil
+	}
+	return report.Streams, report.Refusal()
+}
+
+// carryOut promotes the examined streams, unless the request is a dry run.
+func (p *promotion) carryOut() ([]Outcome, error) {
+	r, q := p.r, p.q
+	if !q.DryRun {
+		p.askLeaders(promotePath)
+	}
+	outcomes := outcomesOf(p.streams)
+	for i, m := range p.standings {
+		o, stream := &outcomes[i], p.streams[i]
+		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
+			m.Warning = planHole(r.View, stream, holeRequest{Force: q.Force, NoHole: q.NoHole}).Warning
+		}
+		o.Next = uint64(m.Next)
+		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
+		o.Warning = m.Warning
+		o.Error = m.Error
+		if m.Error == "" && !q.DryRun {
+			r.Audit("mirror promoted", "stream", stream.Name, "vhost", stream.VHost, "next_offset", m.Next, "continues_at", o.ContinuesAt, "force", q.Force, "lift_max_age", m.Lift)
+		}
+	}
+	if q.DryRun || p.feed == nil || p.named() {
+		return outcomes, nil
+	}
+	late, err := p.endFeed()
+	return append(outcomes, late...), err
+}
+
+// endFeed ends a feed that had no mirror to promote. It returns a failure for each mirror that the feed
+// has created since the audit.
+func (p *promotion) endFeed() (late []Outcome, _ error) {
+	view, err := p.currentView(p.r.Context())
+	if err != nil {
+		return nil, fmt.Errorf("the streams may be promoted, but: %w", err)
+	}
+	f, ok := view.Feed(p.feed.Name)
+	if !ok || idOf(f) != idOf(p.feed) {
+		return nil, nil
+	}
+	left, examined := view.MirrorsOf(f), map[chunk.Incarnation]bool{}
+	if len(left) == 0 {
+		return nil, propose(p.r.Context(), &p.parts, &catalog.DeleteFeed{Name: f.Name, Promoted: true})
+	}
+	for _, s := range p.streams {
+		examined[s.Incarnation] = true
+	}
+	for _, s := range left {
+		if !examined[s.Incarnation] {
+			late = append(late, Outcome{VHost: s.VHost, Stream: s.Name, Error: "it has got its mirror during the promotion"})
+		}
+	}
+	return late, nil
 }
 
 // askLeaders replaces each standing by the answer of its stream's leader.
@@ -289,7 +255,7 @@ func (w *worker) promote(ctx context.Context, compared standing) (standing, erro
 		err = m.since(compared)
 	}
 	if err == nil {
-		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Holes: w.planHole(&m)})
+		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Holes: w.planHole(&m), LiftMaxAge: m.Lift})
 	}
 	if err != nil {
 		return m, err

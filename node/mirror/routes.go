@@ -28,6 +28,7 @@ const (
 	comparePath    = ownPath + "/compare"
 	levelPath      = ownPath + "/level"
 	referencesPath = ownPath + "/references"
+	auditPath      = ownPath + "/audit"
 	promotePath    = ownPath + "/promote"
 )
 
@@ -55,10 +56,16 @@ type Request struct {
 	VHost string `json:"vhost,omitempty"`
 	// Streams narrows the selection. The name of a super stream stands for its partitions.
 	Streams   []string `json:"streams,omitempty"`
-	Force     bool     `json:"force,omitempty"`      // promote without comparing
+	Force     bool     `json:"force,omitempty"`      // promote whatever the audit finds
 	NoHole    bool     `json:"no_hole,omitempty"`    // continue at the end of the copy
-	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion
+	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion or a switch
 	AcceptGap bool     `json:"accept_gap,omitempty"` // resume at the source's first message
+	Undo      bool     `json:"undo,omitempty"`       // give up an unfinished switch
+	// LiftMaxAge takes max-age from the promoted streams in which it would delete messages at once.
+	LiftMaxAge bool `json:"lift_max_age,omitempty"`
+	// ShortenRetention accepts the findings of KindRetention, and Accept those of other kinds.
+	ShortenRetention bool   `json:"shorten_retention,omitempty"`
+	Accept           []Kind `json:"accept,omitempty"`
 }
 
 // Outcome is what a request has done to one stream.
@@ -82,6 +89,7 @@ func (s *Service) extend(server *admin.Server) {
 		change(Path+"/delete", withBody(s, s.delete)),
 		change(Path+"/resume", withBody(s, s.resume)),
 		change(Path+"/promote", withBody(s, s.promote)),
+		change(Path+"/switch", withBody(s, s.switchOver)),
 		change(Path+"/demote", withBody(s, s.demote)),
 	)
 	server.ExtendPeers(
@@ -94,7 +102,8 @@ func (s *Service) extend(server *admin.Server) {
 		})),
 		change(comparePath, s.atLeader((*worker).compareFor)),
 		change(levelPath, s.atLeader((*worker).awaitLevel)),
-		change(referencesPath, s.atLeader((*worker).checkReferences)),
+		change(referencesPath, s.serveInspection),
+		change(auditPath, s.serveAudit),
 		change(promotePath, s.atLeader((*worker).promote)),
 	)
 }
@@ -264,6 +273,9 @@ func ask[T any](ctx context.Context, user string, peers *admin.Peers, node, path
 func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 	if len(q.Streams) > 0 || q.DryRun {
 		return nil, fmt.Errorf("%w: a deletion takes only the name of a feed", catalog.ErrBadArgument)
+	}
+	if err := refuseDuringSwitch(r.View, q.Feed); err != nil {
+		return nil, err
 	}
 	streams, err := selected(r.View, Request{Feed: q.Feed})
 	if err == nil {

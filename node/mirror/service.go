@@ -338,6 +338,11 @@ func (s *Service) Health() (list []admin.FeedHealth) {
 			of(f.Feed).Failure = f.Text
 		}
 	}
+	for f := range s.parts.Cluster.View().Feeds() {
+		if f.Switch.Step != catalog.SwitchNone && s.parts.Cluster.RaftStatus().Leads {
+			of(f.Name).Switch = string(f.Switch.Step)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(feeds)) {
 		list = append(list, *feeds[name])
 	}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -167,7 +168,7 @@ func (s *source) fetch(ctx context.Context, path string, patience time.Duration,
 	first := int(s.current.Load())
 	a, err := race[answer]{tries: len(s.HTTP), spares: spares, patience: patience, try: func(ctx context.Context, n int, alive func()) (answer, error) {
 		at := (first + n) % len(s.HTTP)
-		body, err := s.getFrom(ctx, s.HTTP[at], path, alive)
+		body, err := s.call(ctx, http.MethodGet, s.HTTP[at], path, nil, alive)
 		if err != nil && !errors.Is(err, errNotFound) {
 			return answer{}, err
 		}
@@ -182,12 +183,16 @@ func (s *source) fetch(ctx context.Context, path string, patience time.Duration,
 	return a.body, nil
 }
 
-func (s *source) getFrom(ctx context.Context, base, path string, alive func()) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
+// call makes one request to one node.
+func (s *source) call(ctx context.Context, method, base, path string, content []byte, alive func()) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, base+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}
 	req.SetBasicAuth(s.User, s.Password)
+	if content != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
 	res, err := s.http.Do(req)
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return nil, fmt.Errorf("%s: %w", base, failed.Err)

@@ -141,6 +141,7 @@ var namedCommands = []namedCommand{
 	{"mirror delete -- NAME", nil},
 	{"mirror promote -- NAME", nil},
 	{"mirror promote --vhost shop --force --stream=NAME", nil},
+	{"mirror switch -- NAME", nil},
 	{"mirror resume -- NAME", nil},
 	{"mirror status -- NAME", nil},
 	{"stream demote --vhost=NAME none", nil},

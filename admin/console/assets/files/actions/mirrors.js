@@ -25,14 +25,31 @@ async function change(verb, request) {
   return outcomes;
 }
 
+/**
+ * @typedef {object} Finding An entry of a promotion's report.
+ * @property {string} verdict
+ * @property {string} [stream]
+ * @property {string} text
+ */
+
+/** @param {Finding[]} findings */
+function listed(findings) {
+  const shown = findings.slice(0, 5).map((f) => `${f.stream ? `${f.stream}: ` : ""}${f.text}`);
+  if (findings.length > shown.length) shown.push(`--dry-run lists ${findings.length - shown.length} more`);
+  return shown.length ? `Findings: ${shown.join("; ")}.` : "";
+}
+
 /** @param {string} feed */
 export const promoteFeed = (feed) => ({
   label: "Promote",
   title: `Promote the mirrors of ${feed}`,
   command: () => command("mirror promote", [feed]),
   async preview() {
-    const streams = await change("promote", { feed, dry_run: true });
-    return { text: `The source has stopped changing. This opens ${counted(streams.length, "stream")} to publishers, and ends the feed.`, confirm: feed };
+    /** @type {{streams: object[], findings: Finding[]}} */
+    const { streams, findings } = await call("POST", "/api/v1/mirrors/promote?report=true", { feed, dry_run: true });
+    const refusals = findings.filter((f) => f.verdict === "refuses");
+    if (refusals.length) throw new Error(`The audit refuses. ${listed(refusals)}`);
+    return { text: `The source has stopped changing. This opens ${counted(streams.length, "stream")} to publishers, and ends the feed. ${listed(findings)}`, confirm: feed };
   },
   run: () => change("promote", { feed }),
 });

@@ -1,0 +1,281 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/node/mirror"
+)
+
+// A way leads to a site's HTTP API. A request fails if the gate returns false.
+type way struct {
+	flag string // for mirror create
+	gate atomic.Pointer[func(*http.Request) bool]
+}
+
+func wayTo(s rig.Site) *way {
+	target, err := url.Parse(s.HTTP)
+	must(s.T, err)
+	w, proxy := &way{}, httputil.NewSingleHostReverseProxy(target)
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	server := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, r *http.Request) {
+		if gate := w.gate.Load(); gate != nil && !(*gate)(r) {
+			answer.WriteHeader(http.StatusBadGateway)
+			return
+		}
+		proxy.ServeHTTP(answer, r)
+	}))
+	s.T.Cleanup(server.Close)
+	w.flag = "--from-http=" + strings.Replace(server.URL, "//", "//mover@", 1)
+	return w
+}
+
+func (w *way) set(gate func(*http.Request) bool) { w.gate.Store(&gate) }
+
+// stopAt runs a function before the nth request with the path passes, and returns when it has.
+func (w *way) stopAt(path string, nth int32, do func()) (reached chan struct{}) {
+	var seen atomic.Int32
+	reached = make(chan struct{})
+	w.set(func(r *http.Request) bool {
+		if r.URL.Path == path && seen.Add(1) == nth {
+			do()
+			close(reached)
+		}
+		return true
+	})
+	return reached
+}
+
+// switchWorld is a source with a stream in each of two virtual hosts, and its standby. An application
+// tries to publish on both sites all the time.
+type switchWorld struct {
+	t    *testing.T
+	a, b rig.Site
+	way  *way
+	stop func()
+
+	mu        sync.Mutex
+	confirmed map[string][]string // the messages, by stream
+	moved     map[string]bool     // b has confirmed one
+}
+
+var switchedStreams = []string{"one", "two"} // each in the virtual host of its name
+
+func newSwitchWorld(t *testing.T) *switchWorld {
+	w := &switchWorld{t: t, confirmed: map[string][]string{}, moved: map[string]bool{}}
+	w.a, w.b = twoSites(t)
+	w.way = wayTo(w.a)
+	addUser(w.a, "app", "app", "management")
+	for _, name := range switchedStreams {
+		put(w.a, "vhosts/"+name, object{})
+		put(w.a, "permissions/"+name+"/app", object{"configure": ".*", "write": ".*", "read": ".*"})
+		w.a.Run("stream create", name, "--vhost", name)
+	}
+	w.b.Run("mirror create dr --all", w.way.flag)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	for _, name := range switchedStreams {
+		for _, site := range []rig.Site{w.a, w.b} {
+			addresses := rig.Site{T: t, Node: &harness.Node{Management: site.Management}} // a restart changes the node
+			running.Go(func() { w.publish(ctx, addresses, site == w.b, name) })
+		}
+	}
+	w.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(w.stop)
+	w.awaitSource()
+	return w
+}
+
+func (w *switchWorld) publish(ctx context.Context, site rig.Site, standby bool, stream string) {
+	for n, tick := 0, time.Tick(100*time.Millisecond); ctx.Err() == nil; n++ {
+		<-tick
+		w.mu.Lock()
+		moved := w.moved[stream]
+		w.mu.Unlock()
+		text := fmt.Sprintf("<%t %d>", standby, n)
+		if send(site, "app", stream, stream, text) != nil {
+			continue
+		}
+		if moved && !standby {
+			w.t.Errorf("the old site confirms a message of %q after the new one has", stream)
+		}
+		w.mu.Lock()
+		w.confirmed[stream] = append(w.confirmed[stream], text)
+		w.moved[stream] = w.moved[stream] || standby
+		w.mu.Unlock()
+	}
+}
+
+// awaitSource waits until the old site takes messages for all streams.
+func (w *switchWorld) awaitSource() {
+	for _, name := range switchedStreams {
+		rig.Retry(w.t, time.Minute, func() error { return send(w.a, "app", name, name, "probe") })
+	}
+}
+
+// check demands that the new site takes messages, and has every one that either site has confirmed.
+func (w *switchWorld) check() {
+	rig.Eventually(w.t, "the new site confirms", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.moved["one"] && w.moved["two"]
+	})
+	w.stop()
+	for _, name := range switchedStreams {
+		if send(w.a, "app", name, name, "late") == nil {
+			w.t.Errorf("the old site still takes messages for %q", name)
+		}
+		stored := harness.Run(w.t, "consume", name, "--vhost", name, "--stream", w.b.Stream, "--raw", "--offset", "first", "--user", "app", "--password-file", rig.WriteFile(w.t, "password", "app"))
+		for _, text := range w.confirmed[name] {
+			if !strings.Contains(stored, text) {
+				w.t.Fatalf("%q lacks the confirmed message %s", name, text)
+			}
+		}
+	}
+}
+
+func (w *switchWorld) start(args ...string) *harness.Command {
+	return harness.StartCommand(w.t, nil, append([]string{"MILLRACE_ADDR=" + w.b.HTTP, "mirror", "switch", "dr"}, args...)...)
+}
+
+// interrupt starts the command, and kills its victim when the source is about to get a request.
+func (w *switchWorld) interrupt(victim, path string, nth int32, args ...string) {
+	started := make(chan *harness.Command, 1)
+	reached := w.way.stopAt(path, nth, func() { w.kill(victim, <-started) })
+	c := w.start(args...)
+	started <- c
+	select {
+	case <-reached:
+	case <-time.After(2 * time.Minute):
+		w.t.Fatalf("the source has not got %s:\n%s%s", path, c.Out(), c.Err())
+	}
+	w.revive(c)
+}
+
+func (w *switchWorld) kill(victim string, c *harness.Command) {
+	switch victim {
+	case "command":
+		c.Signal(syscall.SIGKILL)
+	case "standby":
+		w.b.Kill()
+	case "source":
+		w.a.Kill()
+	}
+}
+
+func (w *switchWorld) revive(c *harness.Command) {
+	for _, site := range []rig.Site{w.a, w.b} {
+		if !site.Running() {
+			site.Restart()
+		}
+	}
+	c.Wait(3 * time.Minute)
+}
+
+// finish runs the switch again, unless the interrupted one has ended the feed.
+func (w *switchWorld) finish() {
+	if len(rig.GetJSON[mirror.Report](w.t, w.b.Node, mirror.Path).Feeds) > 0 {
+		w.b.Run("mirror switch dr")
+	}
+	w.check()
+}
+
+func TestSwitch_canBeFinishedAfterAKillAtAnyStep(t *testing.T) {
+	t.Parallel()
+	const demote, open, fenced = mirror.Path + "/demote", mirror.Path + "/promote", "/api/v1/streams"
+	const line = "switch decided"
+	afterDecision := func(w *switchWorld) (unfinished bool) {
+		c := w.start()
+		for end := time.Now().Add(2 * time.Minute); !strings.Contains(w.b.Log(), line); time.Sleep(200 * time.Microsecond) {
+			if time.Now().After(end) {
+				w.t.Fatalf("the log lacks %q:\n%s%s", line, c.Out(), c.Err())
+			}
+		}
+		w.kill("standby", c)
+		w.revive(c)
+		return len(rig.GetJSON[mirror.Report](w.t, w.b.Node, mirror.Path).Feeds) > 0
+	}
+	for name, interrupt := range map[string]func(*switchWorld){
+		"before the demotion": func(w *switchWorld) { w.interrupt("standby", demote, 1) },
+		"within the demotion": func(w *switchWorld) { w.interrupt("source", demote, 2) },
+		"in the audit, and undone": func(w *switchWorld) {
+			w.interrupt("command", fenced, 1)
+			w.b.Expect(7, "is unfinished", "mirror promote dr")
+			w.b.Expect(7, "is unfinished", "mirror delete dr")
+			w.b.Expect(0, "2 streams opened on the source", "mirror switch dr --undo")
+			w.awaitSource()
+		},
+		"within the undo": func(w *switchWorld) {
+			w.interrupt("standby", fenced, 1)
+			w.interrupt("standby", open, 2, "--undo")
+			remedy := rig.AwaitProblem(w.t, w.b.Node, "switch_unfinished")
+			remedy.Run("mirror switch dr", "2 streams promoted")
+			remedy.Ends()
+		},
+		"after the decision": func(w *switchWorld) {
+			if afterDecision(w) {
+				w.b.Expect(7, "can only be finished", "mirror switch dr --undo")
+			}
+		},
+		"within the promotion": func(w *switchWorld) {
+			if afterDecision(w) && len(rig.GetJSON[mirror.Report](w.t, w.b.Node, mirror.Path).Mirrors) == 2 {
+				w.b.Await("one", mirror.Level, 0)
+				w.b.Run("mirror promote dr --force --no-hole --vhost one") // no kill can be aimed between two promotions
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newSwitchWorld(t)
+			interrupt(w)
+			w.finish()
+		})
+	}
+}
+
+func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
+	t.Parallel()
+	w := newSwitchWorld(t)
+	w.b.Run("policy set cap . --vhost one --operator --max-bytes 1GB --yes")
+	w.b.Expect(7, "it keeps less than its source", "mirror switch dr")
+	if strings.Contains(w.a.Log(), "stream demoted") {
+		t.Error("the switch has stopped publishers before it refused")
+	}
+	// Stored offsets can be compared only when the source is still.
+	w.a.Run("stream create closed --vhost one")
+	w.a.Run("stream demote closed --vhost one")
+	w.a.Run("tracking set two c 0 --vhost two")
+	rig.Eventually(t, "the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
+	w.b.Run("tracking set two c 1 --vhost two --yes")
+	w.b.Expect(7, `"c" has 1 here and 0 there`, "mirror switch dr --shorten-retention")
+	w.awaitSource()
+	w.a.Expect(0, "a mirror", "stream describe closed --vhost one")
+
+	report := w.b.Run("mirror switch dr --shorten-retention --accept offsets")
+	w.check()
+	password := filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(password, []byte(rig.SourcePassword), 0o600))
+	_, back, _ := strings.Cut(report, "run there:\n  millrace ")
+	w.a.Run(strings.Replace(back, "FILE", password, 1))
+	w.a.Expect(0, "3 streams promoted", "mirror switch dr")
+	w.awaitSource()
+}

@@ -1,0 +1,262 @@
+package mirror
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// audit compares the definitions of both sides before a promotion. It does no I/O. audit_stream.go
+// compares what only a stream's leader knows.
+type audit struct {
+	here  *catalog.State
+	feed  *catalog.Feed
+	there *offer
+	// clients is nil if the source was not asked.
+	clients *clients
+	// unmirrored says why streams have no mirror.
+	unmirrored map[place]string
+
+	promoted []*catalog.Stream
+	// named means that the operator has chosen the streams, and so expects others to stay.
+	named bool
+	// vhost is set if the operator has chosen one virtual host of a whole cluster.
+	vhost string
+	// switching means that the source must take no messages.
+	switching bool
+	caller    string
+	now       time.Time
+
+	findingList
+}
+
+func (a *audit) run() findingList {
+	offers, byVHost := map[place]*offered{}, map[string][]*catalog.Stream{}
+	for i := range a.there.streams {
+		offers[placeOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
+	}
+	for _, s := range a.promoted {
+		byVHost[s.VHost] = append(byVHost[s.VHost], s)
+		a.limits(s, offers[placeOf(s)])
+	}
+	a.demotions(offers)
+	a.publishers(offers)
+	sections := sectionsOf(a.there.all.Definitions, a.feed.Source.VHost)
+	vhosts := map[string]string{} // the local name of each audited virtual host, by the source's
+	for vhost := range byVHost {
+		vhosts[a.feed.SourceVHost(vhost)] = vhost
+	}
+	ends := a.ends()
+	for _, name := range slices.Sorted(maps.Keys(sections)) {
+		switch vhost, covered := a.localVHost(name); {
+		case covered && (ends || !a.named && vhost == a.vhost):
+			vhosts[name] = vhost
+			a.leftOut(vhost, sections[name], offers)
+		case !covered && ends:
+			a.unfollowed(name, sections[name])
+		}
+	}
+	resources := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(vhosts)) {
+		vhost := vhosts[name]
+		if _, exists := a.here.VHost(vhost); !exists {
+			a.add(Refuses, KindLeftOut, place{vhost: vhost}, "the virtual host %q is missing here", vhost)
+			continue
+		}
+		section := cmp.Or(sections[name], &definitions.File{})
+		resources[name] = a.routes(vhost, section, byVHost[vhost])
+		a.policies(vhost, section)
+	}
+	a.rights(vhosts, resources)
+	return a.findingList.bounded()
+}
+
+// ends reports whether the promotion ends the feed.
+func (a *audit) ends() bool {
+	return !a.named && a.vhost == "" || len(a.promoted) == len(a.here.MirrorsOf(a.feed))
+}
+
+// localVHost returns where the feed puts the streams of one of the source's virtual hosts.
+func (a *audit) localVHost(name string) (vhost string, covered bool) {
+	if a.feed.All {
+		return name, true
+	}
+	return a.feed.VHost, name == a.feed.Source.VHost
+}
+
+// sectionsOf splits a source's definitions by virtual host, without the users and their rights. Entries
+// that name none belong to home.
+func sectionsOf(all *definitions.File, home string) map[string]*definitions.File {
+	sections := map[string]*definitions.File{}
+	of := func(vhost string) *definitions.File {
+		vhost = cmp.Or(vhost, home)
+		if sections[vhost] == nil {
+			sections[vhost] = &definitions.File{}
+		}
+		return sections[vhost]
+	}
+	for _, v := range all.VHosts {
+		of(v.Name)
+	}
+	for _, q := range all.Queues {
+		of(q.VHost).Queues = append(of(q.VHost).Queues, q)
+	}
+	for _, x := range all.Exchanges {
+		of(x.VHost).Exchanges = append(of(x.VHost).Exchanges, x)
+	}
+	for _, b := range all.Bindings {
+		of(b.VHost).Bindings = append(of(b.VHost).Bindings, b)
+	}
+	for _, p := range all.Policies {
+		of(p.VHost).Policies = append(of(p.VHost).Policies, p)
+	}
+	for _, p := range all.Parameters {
+		of(p.VHost).Parameters = append(of(p.VHost).Parameters, p)
+	}
+	return sections
+}
+
+// queuesOf returns the names of the streams, and of all other queues.
+func queuesOf(section *definitions.File) (streams, others []string) {
+	for _, q := range section.Queues {
+		if q.Declaration().Kind("classic") == "stream" {
+			streams = append(streams, q.Name)
+		} else {
+			others = append(others, q.Name)
+		}
+	}
+	return streams, others
+}
+
+// leftOut finds the queues of a followed virtual host that stay on the source.
+func (a *audit) leftOut(vhost string, section *definitions.File, offers map[place]*offered) {
+	streams, others := queuesOf(section)
+	promoted := map[place]bool{}
+	for _, s := range a.promoted {
+		promoted[placeOf(s)] = true
+	}
+	for _, name := range streams {
+		at := place{vhost, name}
+		twin, exists := a.here.Stream(vhost, name)
+		switch {
+		case promoted[at] || a.feed.Released(vhost, name):
+		case exists && a.here.FeedOf(twin) == a.feed:
+			a.add(Refuses, KindChanging, at, "it has got its mirror during the audit; try again")
+		case offers[at] != nil && a.unmirrored[at] == "":
+			a.add(refusesIf(!a.named), KindChanging, at, "it is new on the source, and has no mirror yet")
+		case offers[at] != nil:
+			a.add(refusesIf(!a.named), KindLeftOut, at, "it has no mirror: %s", a.unmirrored[at])
+		case exists && a.here.FeedOf(twin) != nil:
+		case exists:
+			a.add(Noted, KindLeftOut, at, "the feed does not select it, and has not copied it into the stream of this name here")
+		default:
+			a.add(Noted, KindLeftOut, at, "the feed does not select it, so it stays on the source")
+		}
+	}
+	if len(others) > 0 {
+		a.add(Noted, KindLeftOut, place{vhost: vhost}, "queues that are no streams stay on the source: %s", quoted(others))
+	}
+}
+
+// unfollowed notes a virtual host of the source that no feed follows.
+func (a *audit) unfollowed(name string, section *definitions.File) {
+	for other := range a.here.Feeds() {
+		sameSource := slices.ContainsFunc(other.Source.HTTP, func(url string) bool { return slices.Contains(a.feed.Source.HTTP, url) })
+		if sameSource && (other.All || other.Source.VHost == name) {
+			return
+		}
+	}
+	streams, others := queuesOf(section)
+	if len(streams)+len(others) == 0 {
+		return
+	}
+	at := place{vhost: name}
+	a.add(Noted, KindLeftOut, at, "no feed follows the source's virtual host %q, which has %s", name, quoted(slices.Concat(streams, others)))
+	twins := slices.DeleteFunc(streams, func(stream string) bool {
+		s, exists := a.here.Stream(name, stream)
+		return !exists || s.Mirrored()
+	})
+	if len(twins) > 0 {
+		a.add(Noted, KindLeftOut, at, "streams here have the same names, but this feed has copied nothing into them: %s", quoted(twins))
+	}
+}
+
+func (a *audit) limits(s *catalog.Stream, source *offered) {
+	if source == nil {
+		a.add(Noted, KindMessages, placeOf(s), "the source no longer has it")
+		return
+	}
+	if cut := s.Retention().Cuts(source.Retention()); cut != "" {
+		a.add(Refuses, KindRetention, placeOf(s), "it keeps less than its source: %s", cut)
+	}
+	if cut := source.Retention().Cuts(s.Retention()); cut != "" {
+		a.add(Noted, KindRetention, placeOf(s), "it keeps more than its source, which has %s", cut)
+	}
+}
+
+// demotions finds the streams for which both sides would take messages.
+func (a *audit) demotions(offers map[place]*offered) {
+	var open []place
+	demoted := 0
+	for _, s := range a.promoted {
+		switch at := placeOf(s); {
+		case offers[at] == nil:
+		case !offers[at].mirrored:
+			open = append(open, at)
+		case offers[at].home != a.there.all.Site:
+			a.add(Noted, KindWritable, at, "its source is a mirror too, and the site behind that may still take messages")
+		case a.clients != nil && !a.clients.closed[at]:
+			demoted++
+			a.add(Refuses, KindChanging, at, "its source is demoted, but has not yet replaced the leader that takes messages; try again")
+		default:
+			demoted++
+		}
+	}
+	if demoted == 0 && !a.switching && len(open) > 0 {
+		a.add(Noted, KindWritable, place{}, "the source still takes messages for these streams, and no later message is copied")
+		return
+	}
+	for _, at := range open {
+		a.add(Refuses, KindWritable, at, "its source is not demoted, so both sides would take its messages")
+	}
+}
+
+// publishers finds the clients that may still write to a promoted stream on the source.
+func (a *audit) publishers(offers map[place]*offered) {
+	if a.clients == nil {
+		return
+	}
+	open := map[place]bool{} // has the streams and their virtual hosts
+	for _, s := range a.promoted {
+		if source := offers[placeOf(s)]; source != nil && !source.mirrored {
+			open[placeOf(s)] = true
+			open[place{vhost: s.VHost}] = true
+		}
+	}
+	if len(open) == 0 {
+		return
+	}
+	for _, p := range a.clients.publishers {
+		if vhost, covered := a.localVHost(p.vhost); covered && open[place{vhost, p.stream}] {
+			a.add(Refuses, KindPublisher, place{vhost, p.stream}, "the source still has a publisher%s; stop it", p.describe())
+		}
+	}
+	for _, why := range a.clients.unknown {
+		a.add(Noted, KindUnknown, place{}, "the source's publishers are unknown: %s", why)
+	}
+	writers := map[[2]string]bool{}
+	for _, p := range a.there.all.Definitions.Permissions {
+		writers[[2]string{p.VHost, p.User}] = p.Write != "" && p.Write != "^$"
+	}
+	for _, c := range a.clients.connections {
+		// A publisher outlives its permission on RabbitMQ, so only a list of publishers clears a connection.
+		mayWrite, local := writers[[2]string{c.vhost, c.user}]
+		if vhost, covered := a.localVHost(c.vhost); covered && open[place{vhost: vhost}] && (mayWrite || !local || !c.listsPublishers) {
+			a.add(Noted, KindPublisher, place{vhost: vhost}, "user %q is connected to the source (%s), and may publish", c.user, c.name)
+		}
+	}
+}

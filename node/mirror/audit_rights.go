@@ -1,0 +1,156 @@
+package mirror
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// rights compares users and permissions. vhosts has the local names of the source's virtual hosts, and
+// resources the names that applications use in each.
+func (a *audit) rights(vhosts map[string]string, resources map[string][]string) {
+	file := a.there.all.Definitions
+	if file.Users == nil { // the definitions of one virtual host have none
+		return
+	}
+	users, granted := map[string]bool{}, map[[2]string]bool{}
+	for _, p := range file.Permissions {
+		if vhost, audited := vhosts[p.VHost]; audited {
+			users[p.User] = true
+			granted[[2]string{vhost, p.User}] = true
+			if p.User == a.feed.Source.User {
+				a.permission(vhost, p, nil) // it is seldom an application's, so it never refuses
+			} else {
+				a.permission(vhost, p, resources[p.VHost])
+			}
+		}
+	}
+	whole, known := a.feed.All && a.ends(), map[string]bool{a.caller: true}
+	for _, u := range file.Users {
+		known[u.Name] = true
+		if (users[u.Name] || whole) && u.Name != a.feed.Source.User {
+			a.user(&u, users[u.Name])
+		}
+	}
+	for u := range a.here.Users() {
+		if whole && !known[u.Name] {
+			a.add(Noted, KindRights, place{}, "user %q exists only here, with the tags %q", u.Name, u.Tags)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(vhosts)) {
+		vhost := vhosts[name]
+		for p := range a.here.PermissionsIn(vhost) {
+			if granted[[2]string{vhost, p.User}] {
+				a.topics(name, p)
+			} else if p.User != a.caller {
+				a.add(Noted, KindRights, place{vhost: vhost}, "user %q has a permission here, and none on the source", p.User)
+			}
+		}
+	}
+}
+
+func (a *audit) user(there *definitions.User, hasPermission bool) {
+	u, exists := a.here.User(there.Name)
+	if !exists {
+		if !hasPermission { // otherwise its permission is reported
+			a.add(Noted, KindRights, place{}, "user %q is missing here", there.Name)
+		}
+		return
+	}
+	here := definitions.UserOf(u)
+	switch {
+	case here.Hash == there.Hash || u.Name == a.caller:
+	case here.Hash == "":
+		a.add(Refuses, KindRights, place{}, "user %q has no password here; set it with millrace user passwd", u.Name)
+	default:
+		a.add(Noted, KindRights, place{}, "user %q has another password hash here, so its password may differ", u.Name)
+	}
+	if !slices.Equal(slices.Sorted(slices.Values(u.Tags)), slices.Compact(slices.Sorted(slices.Values(there.TagList())))) {
+		a.add(Noted, KindRights, place{}, "user %q has the tags %q here, and %q on the source", u.Name, u.Tags, there.TagList())
+	}
+	if ours, theirs := limitsIn(here.Limits), limitsIn(there.Limits); !maps.Equal(ours, theirs) {
+		a.add(Noted, KindRights, place{}, "user %q has the limits %s here, and %s on the source", u.Name, here.Limits, cmp.Or(string(there.Limits), "{}"))
+	}
+}
+
+// limitsIn reads a user's limits. A negative one is none.
+func limitsIn(text json.RawMessage) (limits map[string]int64) {
+	_ = json.Unmarshal(text, &limits) // RabbitMQ writes no limits as an empty list
+	maps.DeleteFunc(limits, func(_ string, most int64) bool { return most < 0 })
+	return limits
+}
+
+// permission refuses if the user may do less with one of the resources than on the source.
+func (a *audit) permission(vhost string, there admin.Permission, resources []string) {
+	at := place{vhost: vhost}
+	here, exists := a.here.Permission(vhost, there.User)
+	set, untranslatable := definitions.TranslatePermission(a.here, there)
+	if !exists {
+		uses := len(resources) > 0 && untranslatable != nil ||
+			untranslatable == nil && slices.ContainsFunc([]string{set.Configure, set.Write, set.Read}, func(pattern string) bool {
+				return len(lost(pattern, resources, func(string) bool { return false })) > 0
+			})
+		a.add(refusesIf(uses), KindRights, at, "user %q has a permission on the source, and none here", there.User)
+		return
+	}
+	if untranslatable != nil {
+		a.add(refusesIf(len(resources) > 0), KindRights, at, "the source's permission of user %q can't be compared: %v", there.User, untranslatable)
+		return
+	}
+	ours := [...]string{here.Configure, here.Write, here.Read}
+	for i, theirs := range [...]string{set.Configure, set.Write, set.Read} {
+		action := catalog.Action(i)
+		allows := func(name string) bool { return here.Allows(action, name) }
+		if ours[i] == theirs {
+			continue
+		}
+		if names := lost(theirs, resources, allows); len(names) > 0 {
+			a.add(Refuses, KindRights, at, "user %q may %s %s on the source, but not here", there.User, action, quoted(names))
+		} else {
+			a.add(Noted, KindRights, at, "user %q has the %s pattern %q here, and %q on the source", there.User, action, ours[i], theirs)
+		}
+	}
+	if former := here.FormerWrite; here.Write == set.Write && former.Counts(chunk.Timestamp(a.now.UnixMilli())) {
+		if names := lost(former.Pattern, resources, func(name string) bool { return here.Allows(catalog.Write, name) }); len(names) > 0 {
+			a.add(Refuses, KindRights, at, "user %q could write to %s until %s, and can't here; give the permission back on the source if it only stopped publishers",
+				there.User, quoted(names), time.UnixMilli(int64(former.Until)).UTC().Format(time.RFC3339))
+		}
+	}
+}
+
+// lost returns the names that a pattern of a permission matches, and that are no longer allowed.
+func lost(pattern string, names []string, allowed func(string) bool) []string {
+	matcher, err := regexp.Compile(pattern)
+	if pattern == "" || err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !matcher.MatchString(name) || allowed(name) })
+}
+
+// topics compares a user's limits on keys. Nobody knows which keys are in use, so every other limit
+// may lock the user out.
+func (a *audit) topics(sourceVHost string, p *catalog.Permission) {
+	at, there := place{vhost: p.VHost}, map[string]catalog.KeyPatterns{}
+	for _, t := range a.there.all.Definitions.TopicPermissions {
+		if t.VHost != sourceVHost || t.User != p.User || t.Exchange == nil {
+			continue
+		}
+		there[*t.Exchange] = catalog.KeyPatterns{Write: t.Write, Read: t.Read}
+		if _, limited := a.here.TopicPermission(p.VHost, p.User, *t.Exchange); !limited {
+			a.add(Noted, KindRights, at, "user %q may use every key of %q here, and has a topic permission on the source", p.User, *t.Exchange)
+		}
+	}
+	for t := range a.here.TopicPermissionsOf(p.VHost, p.User) {
+		if keys, limited := there[t.Exchange]; !limited || keys != t.Keys {
+			a.add(Refuses, KindRights, at, "user %q has a topic permission for %q here that the source does not have", p.User, t.Exchange)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package mirror
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
+	"github.com/millrace/millrace/tracking"
+)
+
+// storedOffsets holds a stream's stored offsets by reference.
+type storedOffsets map[string]chunk.Offset
+
+// streamAudit compares a mirror's log with its source. It does no I/O.
+type streamAudit struct {
+	stream      *catalog.Stream
+	here, there logState
+	fromRabbit  bool
+	// asked means that the source has answered. Otherwise its side has only the offsets that were copied last.
+	asked bool
+	// going is what retention deletes after the promotion, and goingLifted what it does without max-age.
+	going, goingLifted going
+	liftMaxAge         bool // the operator allows that
+
+	findingList
+}
+
+// logState is one side of a stream.
+type logState struct {
+	first, next chunk.Offset
+	offsets     storedOffsets
+}
+
+// going is the start of a log that retention deletes.
+type going struct {
+	messages uint64
+	before   chunk.Offset
+	limit    string
+}
+
+func goingOf(units []retention.Unit) (g going) {
+	for _, u := range units {
+		if u.Goes() && u.Verdict != retention.Trimmed && u.Records > 0 {
+			g.messages += u.Records
+			g.before = u.NextOffset
+			g.limit = map[retention.Verdict]string{retention.TooOld: "max-age", retention.TooMuch: "max-length-bytes"}[u.Verdict]
+		}
+	}
+	return g
+}
+
+// run also reports whether the promotion lifts the stream's max-age.
+func (a *streamAudit) run() (_ findingList, lifts bool) {
+	if a.asked {
+		a.ends()
+	}
+	a.offsets()
+	lifts = a.retention()
+	return a.findingList, lifts
+}
+
+func (a *streamAudit) ends() {
+	at := placeOf(a.stream)
+	if a.there.first < a.here.first {
+		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
+	}
+	// RabbitMQ also ends later if tracking chunks follow its last message.
+	gap := a.stream.Mirror.Gap == catalog.Given(int64(a.here.next)) || a.there.first > a.here.next && !a.fromRabbit
+	read := slices.ContainsFunc(slices.Collect(maps.Values(a.there.offsets)), func(o chunk.Offset) bool { return o != tracking.AtStart && o > a.here.next })
+	switch {
+	case a.there.next <= a.here.next:
+	case gap || a.fromRabbit && read:
+		a.add(Refuses, KindMessages, at, "it ends at offset %d and its source at %d, so new messages would reuse offsets; publish one message to the source", a.here.next, a.there.next)
+	case !a.fromRabbit:
+		a.add(Refuses, KindChanging, at, "it ends at offset %d, and its source has gone on to %d", a.here.next, a.there.next)
+	}
+}
+
+func (a *streamAudit) offsets() {
+	var differing, own []string
+	for _, reference := range slices.Sorted(maps.Keys(a.there.offsets)) {
+		if here, there := a.here.offsets.text(reference), a.there.offsets.text(reference); here != there {
+			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", reference, here, there))
+		}
+	}
+	if len(differing) > 0 {
+		a.add(Refuses, KindOffsets, placeOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
+	}
+	for _, reference := range slices.Sorted(maps.Keys(a.here.offsets)) {
+		if _, known := a.there.offsets[reference]; a.asked && !known && a.here.offsets[reference] != tracking.AtStart { // the source's answer lacks these
+			own = append(own, reference)
+		}
+	}
+	if len(own) > 0 {
+		a.add(Noted, KindOffsets, placeOf(a.stream), "only this cluster has stored offsets for %s", quoted(own))
+	}
+}
+
+func (o storedOffsets) text(reference string) string {
+	switch offset, ok := o[reference]; {
+	case !ok:
+		return "none"
+	case offset == tracking.AtStart:
+		return "the start"
+	default:
+		return fmt.Sprint(offset)
+	}
+}
+
+// retention names what goes after the promotion. A mirror keeps all that its source has, and RabbitMQ
+// never deletes its newest segment.
+func (a *streamAudit) retention() (lifts bool) {
+	at, g := placeOf(a.stream), a.going
+	liftable := a.goingLifted.messages < g.messages
+	lifts = liftable && a.liftMaxAge
+	if lifts {
+		a.add(Noted, KindRetention, at, "its max-age of %s is lifted, which keeps %s", a.stream.Retention().MaxAge, counted(g.messages-a.goingLifted.messages, "message"))
+		g = a.goingLifted
+	}
+	if g.messages == 0 {
+		return lifts
+	}
+	var readers []string
+	for _, reference := range slices.Sorted(maps.Keys(a.here.offsets)) {
+		if o := a.here.offsets[reference]; o == tracking.AtStart || o+1 < g.before {
+			readers = append(readers, reference)
+		}
+	}
+	text := fmt.Sprintf("%s deletes %s before offset %d", g.limit, counted(g.messages, "message"), g.before)
+	if len(readers) > 0 {
+		text += ", unread by " + quoted(readers)
+	}
+	if liftable && !lifts {
+		text += "; --lift-max-age prevents that"
+	} else if capping := a.stream.OperatorPolicy; g.limit == "max-age" && capping.MaxAge != "" {
+		text += fmt.Sprintf("; operator policy %q sets that limit", capping.Policy)
+	}
+	a.add(refusesIf(len(readers) > 0), KindRetention, at, "%s", text)
+	a.findingList[len(a.findingList)-1].LiftHelps = liftable && !lifts
+	return lifts
+}

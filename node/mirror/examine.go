@@ -1,0 +1,296 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// stillFor is how long a source must not change before its mirror is promoted.
+	stillFor = 2 * time.Second
+	// forcedPatience bounds each of the two waits of a forced promotion for its source: for the
+	// definitions, and for the streams.
+	forcedPatience = 3 * time.Second
+)
+
+// purpose says why mirrors are examined.
+type purpose int
+
+const (
+	toPromote  purpose = iota
+	toRehearse         // before a switch, while the source is in use
+	toSwitch           // after its demotion
+)
+
+// promotion collects both sides' states for the audit, on the node that has got the request.
+type promotion struct {
+	*Service
+	r       *admin.Request
+	q       Request
+	purpose purpose
+	feed    *catalog.Feed // nil for mirrors without one
+
+	streams   []*catalog.Stream
+	standings []standing
+	findingList
+	comparedAt time.Time
+}
+
+// examine changes nothing, except that the feed takes over the source's newest definitions. The order
+// matters: the ends are compared last, when the source has said that it is demoted.
+func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotion, err error) {
+	if err := q.check(r.View); err != nil {
+		return nil, err
+	}
+	if q.Feed != "" && !q.Force {
+		if err := s.readAtLeader(r, q.Feed); err != nil {
+			return nil, err
+		}
+		if r.View, err = s.currentView(r.Context()); err != nil {
+			return nil, err
+		}
+	}
+	p := &promotion{Service: s, r: r, q: q, purpose: why}
+	p.feed, _ = r.View.Feed(q.Feed)
+	if p.streams, err = selected(r.View, q); err != nil {
+		return nil, err
+	}
+	if len(p.streams) == 0 && (p.feed == nil || q.Force && !p.feed.All) {
+		return nil, errNothing
+	}
+	for _, stream := range p.streams {
+		p.standings = append(p.standings, standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole})
+	}
+	if err := p.awaitStillness(); err != nil {
+		return nil, err
+	}
+	answers, err := p.compareDefinitions()
+	if err != nil {
+		return nil, err
+	}
+	if len(p.streams) == 0 && !p.feed.All && p.report().Refusal() == nil {
+		return nil, errNothing
+	}
+	p.inspect(answers)
+	if q.Force && q.DryRun {
+		p.askLeaders(comparePath)
+	}
+	return p, r.Context().Err()
+}
+
+var errNothing = fmt.Errorf("%w: there is nothing to promote", catalog.ErrNoMirror)
+
+// check refuses flags that are wrong, or that an older node would not carry out.
+func (q *Request) check(view *catalog.State) error {
+	for _, kind := range q.Accept {
+		if !slices.Contains(Acceptable, kind) {
+			return fmt.Errorf("%w: %q is no kind of finding that can be accepted; those are %s", catalog.ErrBadArgument, kind, Acceptable)
+		}
+	}
+	if q.LiftMaxAge {
+		return view.Requires(catalog.Release04)
+	}
+	return nil
+}
+
+// named reports whether the operator has chosen some of the feed's streams.
+func (p *promotion) named() bool { return len(p.q.Streams) > 0 || p.feed.All && p.q.VHost != "" }
+
+func (p *promotion) askLeaders(path string) {
+	askLeaders(p.r.Context(), p.r.User, p.peers, path, p.streams, p.standings)
+}
+
+// awaitStillness leaves an error in each standing that is not level twice, with no change in between.
+func (p *promotion) awaitStillness() error {
+	if p.q.Force {
+		return nil
+	}
+	p.askLeaders(comparePath)
+	first := slices.Clone(p.standings)
+	if p.purpose != toRehearse && !slices.ContainsFunc(first, standing.failed) {
+		select {
+		case <-time.After(stillFor):
+		case <-p.r.Context().Done():
+			return p.r.Context().Err()
+		}
+		p.askLeaders(comparePath)
+		for i, m := range p.standings {
+			if err := m.since(first[i]); err != nil && !m.failed() {
+				p.add(Refuses, KindChanging, placeOf(p.streams[i]), "%v", err)
+			}
+		}
+	}
+	for i, m := range p.standings {
+		if m.failed() {
+			p.add(Refuses, KindMessages, placeOf(p.streams[i]), "%s", m.Error)
+		}
+	}
+	return nil
+}
+
+func (m standing) failed() bool { return m.Error != "" }
+
+// inspect lets the leaders audit their streams. A stream with a finding so far is not compared with its
+// source again, but its retention is audited.
+func (p *promotion) inspect(sourceAnswers bool) {
+	unsettled := map[place]bool{}
+	for _, f := range p.findingList {
+		if f.Kind == KindChanging || f.Kind == KindMessages {
+			unsettled[place{f.VHost, f.Stream}] = true
+		}
+	}
+	for i, stream := range p.streams {
+		p.standings[i].Error = ""
+		p.standings[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[placeOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
+	}
+	p.askLeaders(referencesPath)
+	for i, stream := range p.streams {
+		m, at := &p.standings[i], placeOf(stream)
+		switch {
+		case m.failed() && !unsettled[at]:
+			p.add(Refuses, KindMessages, at, "%s", m.Error)
+		case m.Inspection == nil:
+			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not audit retention")
+		case !m.failed():
+			p.findingList = append(p.findingList, m.Inspection.Findings...)
+			p.compared(m.Inspection.LevelAt)
+		}
+		if m.failed() { // nobody knows what max-age would delete
+			m.Lift = p.q.LiftMaxAge && stream.Retention().MaxAge != ""
+		}
+		m.Error = ""
+		m.Inspection = nil
+	}
+}
+
+// compared keeps the oldest time of a comparison.
+func (p *promotion) compared(at time.Time) {
+	if !at.IsZero() && (p.comparedAt.IsZero() || at.Before(p.comparedAt)) {
+		p.comparedAt = at
+	}
+}
+
+// report judges the findings. A rehearsal leaves out those that the demotion will end.
+func (p *promotion) report() *Promotion {
+	list := slices.DeleteFunc(slices.Clone(p.findingList), func(f Finding) bool {
+		return p.purpose == toRehearse && slices.Contains([]Kind{KindChanging, KindOffsets, KindPublisher, KindWritable}, f.Kind)
+	})
+	return &Promotion{Streams: []Outcome{}, Findings: list.judged(&p.q), ComparedAt: p.comparedAt.UTC()}
+}
+
+// auditRequest asks for the audit of a feed's definitions.
+type auditRequest struct {
+	Feed, VHost             string
+	Streams                 []chunk.Incarnation
+	Named, Switching, Force bool
+}
+
+// auditAnswer is the result of that audit.
+type auditAnswer struct {
+	Findings findingList
+	At       time.Time // of the definitions
+	Fresh    bool      // the source has answered just now
+}
+
+// compareDefinitions asks the metadata's leader, which has the last reading if the source is gone.
+func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
+	if p.feed == nil {
+		return false, nil
+	}
+	q := auditRequest{Feed: p.feed.Name, Named: len(p.q.Streams) > 0, Switching: p.purpose == toSwitch, Force: p.q.Force}
+	if p.feed.All {
+		q.VHost = p.q.VHost
+	}
+	for _, s := range p.streams {
+		q.Streams = append(q.Streams, s.Incarnation)
+	}
+	var answer auditAnswer
+	switch leader, ok := p.parts.Cluster.Leader(); {
+	case p.r.View.Agreed() < catalog.Release04: // an older leader does not know the call
+		answer, err = p.auditDefinitions(p.r, q)
+	case ok:
+		answer, err = ask[auditAnswer](p.r.Context(), p.r.User, p.peers, string(leader), auditPath, q)
+	default:
+		err = cluster.ErrNoLeader
+	}
+	if err != nil && p.q.Force {
+		p.add(Noted, KindUnknown, place{}, "the definitions were not compared, so streams, limits, routes and rights may be missing: %v", err)
+		return false, nil
+	}
+	p.findingList = append(p.findingList, answer.Findings...)
+	p.compared(answer.At)
+	return answer.Fresh, err
+}
+
+func (s *Service) serveAudit(r *admin.Request) (any, error) {
+	var q auditRequest
+	if err := r.ReadLenientJSON(&q, standingsBytesMax); err != nil {
+		return nil, err
+	}
+	return s.auditDefinitions(r, q)
+}
+
+func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer auditAnswer, err error) {
+	a := &audit{named: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[place]string{}}
+	if a.feed, err = s.currentFeed(r.Context(), q.Feed); err != nil {
+		return answer, err
+	}
+	if err := s.askSource(r.Context(), a, q.Force); err != nil {
+		return answer, err
+	}
+	a.here = s.parts.Cluster.View()
+	for _, incarnation := range q.Streams {
+		if stream, ok := a.here.Incarnation(incarnation); ok {
+			a.promoted = append(a.promoted, stream)
+		}
+	}
+	report, err := s.report(r, q.Feed)
+	for _, m := range report.Mirrors {
+		a.unmirrored[place{m.VHost, m.Stream}] = m.Reason
+	}
+	return auditAnswer{a.run(), a.there.at, a.clients != nil}, err
+}
+
+// askSource gives an audit the source's definitions and clients. If it is forced, the last reading may do.
+func (s *Service) askSource(ctx context.Context, a *audit, forced bool) (err error) {
+	s.mu.Lock()
+	state := s.feed(a.feed)
+	last := state.last
+	s.mu.Unlock()
+	if forced {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, forcedPatience)
+		defer cancel()
+	}
+	if err = state.err; err == nil {
+		a.there, err = state.source.offer(ctx, a.feed)
+	}
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge && !a.feed.All {
+		a.add(Noted, KindUnknown, place{}, "the source's definitions are too large to compare its rights and its other virtual hosts")
+		a.there, err = state.source.narrowOffer(ctx, a.feed)
+	}
+	switch {
+	case err == nil:
+		s.mu.Lock()
+		state.last = a.there
+		s.mu.Unlock()
+		a.clients = a.clientsOf(ctx, state.source)
+	case !forced:
+		return err
+	case last == nil:
+		return fmt.Errorf("this node has no earlier reading, and %w", err)
+	default:
+		a.there = last
+		a.add(Noted, KindUnknown, place{}, "the source does not answer, so all that it has done since the last comparison is missing here and in this report: %v", err)
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// Promotion is the report of a promotion or a switch.
+type Promotion struct {
+	// Streams is empty if the promotion is refused.
+	Streams  []Outcome `json:"streams"`
+	Findings []Finding `json:"findings"`
+	// ComparedAt is the time of the oldest comparison that the findings rest on. They don't cover what
+	// the source has done since. It is zero if there was none.
+	ComparedAt time.Time `json:"compared_at,omitzero"`
+}
+
+// A Finding is something that an application would notice after a promotion.
+type Finding struct {
+	Kind    Kind    `json:"kind"`
+	Verdict Verdict `json:"verdict"`
+	VHost   string  `json:"vhost,omitempty"`
+	Stream  string  `json:"stream,omitempty"`
+	Text    string  `json:"text"`
+	// Accept is the flag with which a promotion goes on in spite of it.
+	Accept string `json:"accept,omitempty"`
+	// LiftHelps means that Request.LiftMaxAge would keep some of the messages.
+	LiftHelps bool `json:"lift_helps,omitempty"`
+}
+
+// Kind says what a Finding is about.
+type Kind string
+
+// The kinds.
+const (
+	KindLeftOut   Kind = "left-out"  // something of the source has no copy
+	KindMessages  Kind = "messages"  // a mirror lacks new messages, or can't be compared
+	KindChanging  Kind = "changing"  // the source has changed during the audit
+	KindRetention Kind = "retention" // old messages are missing or will go, or a limit differs
+	KindOffsets   Kind = "offsets"
+	KindRoutes    Kind = "routes"
+	KindRights    Kind = "rights"
+	KindPublisher Kind = "publisher"
+	KindWritable  Kind = "writable" // the source is not demoted
+	KindUnknown   Kind = "unknown"  // something could not be compared
+)
+
+// Acceptable are the kinds that Request.Accept may name.
+var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable}
+
+// Verdict says what a Finding does to a promotion.
+type Verdict string
+
+// The verdicts. A finding refuses if messages would be lost or applications locked out.
+const (
+	Refuses  Verdict = "refuses"
+	Accepted Verdict = "accepted" // it would refuse, but a flag has accepted it
+	Noted    Verdict = "note"
+)
+
+// findingList collects those of an audit.
+type findingList []Finding
+
+func placeOf(s *catalog.Stream) place { return place{s.VHost, s.Name} }
+
+func (l *findingList) add(verdict Verdict, kind Kind, at place, format string, args ...any) {
+	*l = append(*l, Finding{Kind: kind, Verdict: verdict, VHost: at.vhost, Stream: at.name, Text: fmt.Sprintf(format, args...)})
+}
+
+func refusesIf(harmful bool) Verdict {
+	if harmful {
+		return Refuses
+	}
+	return Noted
+}
+
+func (f Finding) refuses() bool { return f.Verdict == Refuses }
+
+// acceptance returns the flag that accepts a kind, and whether the request has it.
+func (q *Request) acceptance(kind Kind) (flag string, given bool) {
+	switch {
+	case kind == KindRetention:
+		return "--shorten-retention", q.ShortenRetention
+	case slices.Contains(Acceptable, kind):
+		return "--accept " + string(kind), slices.Contains(q.Accept, kind)
+	}
+	return "--force", false
+}
+
+// judged applies a request's flags, and sorts the findings that refuse to the front.
+func (l findingList) judged(q *Request) []Finding {
+	list := append([]Finding{}, l...)
+	for i := range list {
+		if f := &list[i]; f.refuses() {
+			flag, given := q.acceptance(f.Kind)
+			if given || q.Force {
+				f.Verdict = Accepted
+			} else {
+				f.Accept = flag
+			}
+		}
+	}
+	order := []Verdict{Refuses, Accepted, Noted}
+	slices.SortStableFunc(list, func(a, b Finding) int {
+		return cmp.Or(slices.Index(order, a.Verdict)-slices.Index(order, b.Verdict), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream))
+	})
+	return list
+}
+
+// findingsMax bounds the findings of one kind and verdict about definitions, so that they fit one
+// answer between nodes.
+const findingsMax = 1000
+
+// bounded counts the findings beyond findingsMax, in place of listing them.
+func (l findingList) bounded() (kept findingList) {
+	counts := map[Finding]int{}
+	var full []Finding
+	for _, f := range l {
+		class := Finding{Kind: f.Kind, Verdict: f.Verdict}
+		counts[class]++
+		if counts[class] <= findingsMax {
+			kept = append(kept, f)
+		} else if counts[class] == findingsMax+1 {
+			full = append(full, class)
+		}
+	}
+	for _, class := range full {
+		kept.add(class.Verdict, class.Kind, place{}, "%d more findings of this kind are not listed", counts[class]-findingsMax)
+	}
+	return kept
+}
+
+// Refusal returns nil unless a finding refuses the promotion.
+func (p *Promotion) Refusal() error {
+	var reasons []string
+	for _, f := range p.Findings {
+		switch {
+		case !f.refuses():
+		case f.Stream == "":
+			reasons = append(reasons, f.Text)
+		default:
+			reasons = append(reasons, fmt.Sprintf("%q: %s", f.Stream, f.Text))
+		}
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: nothing was promoted: %s", catalog.ErrUnsafe, strings.Join(firstOf(reasons), "; "))
+}
+
+// firstOf shortens a list for a message.
+func firstOf(list []string) []string {
+	if more := len(list) - namedMax; more > 0 {
+		return append(list[:namedMax:namedMax], fmt.Sprintf("and %d more", more))
+	}
+	return list
+}
+
+// quoted lists the first of some names.
+func quoted(names []string) string {
+	list := make([]string, len(names))
+	for i, name := range names {
+		list[i] = fmt.Sprintf("%q", name)
+	}
+	return strings.Join(firstOf(list), ", ")
+}
+
+func counted[N int | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

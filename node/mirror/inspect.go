@@ -1,0 +1,199 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// inspection is the step of a promotion in which a mirror's leader collects the states for a streamAudit.
+type inspection struct {
+	Ask        bool // the source is worth asking
+	LiftMaxAge bool
+
+	Findings findingList
+	LevelAt  time.Time
+}
+
+// serveInspection lets all streams of a forced promotion share one wait for the source.
+func (s *Service) serveInspection(r *admin.Request) (any, error) {
+	hasty, cancel := context.WithTimeout(r.Context(), forcedPatience)
+	defer cancel()
+	return s.atLeader(func(w *worker, ctx context.Context, m standing) (standing, error) {
+		asking := ctx
+		if m.Force {
+			asking = hasty
+		}
+		if m.Inspection != nil {
+			return m, w.inspect(ctx, asking, &m)
+		}
+		older := standing{Inspection: &inspection{Ask: true}} // release 0.3 understands only an error
+		if err := w.inspect(ctx, asking, &older); err != nil {
+			return m, err
+		}
+		return m, (&Promotion{Findings: older.Inspection.Findings}).Refusal()
+	})(r)
+}
+
+// inspect fills in a standing's Inspection and Lift. It asks the source until asking ends.
+func (w *worker) inspect(ctx, asking context.Context, m *standing) (err error) {
+	in := m.Inspection
+	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
+	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
+		a.stream = stream // a worker outlives a change of limits
+	}
+	if m.Force && a.asked {
+		a.asked = w.compare(asking) == nil
+	}
+	if !a.asked && (m.Force || in.Ask) {
+		w.lacks(a)
+	}
+	if err := w.readOwn(ctx, a); err != nil {
+		return err
+	}
+	if a.asked {
+		there, err := w.readSource(asking, a)
+		switch {
+		case err == nil:
+			a.there = there
+		case m.Force:
+			a.asked = false
+			a.add(Noted, KindUnknown, placeOf(w.stream), "its start and its stored offsets were not compared: %v", err)
+		default:
+			return err
+		}
+	}
+	in.LevelAt = w.seen().levelAt
+	in.Findings, m.Lift = a.run()
+	return nil
+}
+
+// lacks says what the last comparison has left uncopied.
+func (w *worker) lacks(a *streamAudit) {
+	switch m, at := w.status(), placeOf(w.stream); {
+	case w.stream.Mirror.Demoted:
+		a.add(Noted, KindUnknown, at, "it was demoted here, so it continues without a hole; if another site has taken messages since, their offsets are used again")
+	case m.State == Detached:
+		a.add(Noted, KindUnknown, at, "it has no feed, so it was not compared with a source")
+	case m.State.stopped():
+		a.add(Refuses, KindMessages, at, "it is %s: %s", m.State, m.Reason)
+	case m.Behind > 0:
+		a.add(Refuses, KindMessages, at, "it lacks at least %s of its source, and its stored offsets may be older", counted(m.Behind, "offset"))
+	case m.LevelAt.IsZero():
+		a.add(Refuses, KindMessages, at, "its leader has never seen it level, so it may lack any later message or stored offset")
+	}
+}
+
+// readOwn fills in the mirror's side, and the source's offsets that the worker has copied last.
+func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
+	release, err := w.freeze(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	replica, err := w.replica()
+	if err != nil {
+		return err
+	}
+	end, err := readEnd(ctx, replica)
+	if err != nil {
+		return err
+	}
+	tracked, err := await(ctx, replica.BeginTracked)
+	if err != nil {
+		return err
+	}
+	a.here = logState{next: end.Next, offsets: storedOffsets{}}
+	for _, o := range slices.Concat(end.Offsets, tracked.Starts) {
+		a.here.offsets[o.Ref] = o.Offset
+	}
+	w.mu.Lock()
+	a.there.offsets = maps.Clone(w.offsets)
+	w.mu.Unlock()
+	now, err := forecast(ctx, replica, a.stream)
+	if err != nil {
+		return err
+	}
+	lifted, err := forecast(ctx, replica, a.stream.With(catalog.RetentionChange{MaxAge: new("")}))
+	if err != nil {
+		return err
+	}
+	a.here.first = now.First
+	a.going = goingOf(now.Units)
+	a.goingLifted = goingOf(lifted.Units)
+	return nil
+}
+
+// forecast asks what a stream's limits delete once it is promoted.
+func forecast(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*replication.RetentionReport, error) {
+	limits := s.Retention()
+	millis, _ := catalog.ParseAge(limits.MaxAge) // the catalog has checked it
+	query := replication.RetentionQuery{Promoted: true, Bytes: &limits.MaxLengthBytes, Age: new(time.Duration(millis) * time.Millisecond)}
+	return await(ctx, func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
+}
+
+// await waits for a replica's answer.
+func await[T any](ctx context.Context, begin func(func(*T, error))) (*T, error) {
+	var answer *T
+	c := &commit{done: make(chan struct{})}
+	begin(func(value *T, err error) {
+		answer = value
+		c.err = err
+		close(c.done)
+	})
+	if err := c.await(ctx); err != nil {
+		return nil, err
+	}
+	return answer, nil
+}
+
+// readSource asks for the source's side. RabbitMQ answers only for references that the mirror knows.
+func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState, err error) {
+	name := w.stream.Name
+	if !a.fromRabbit {
+		cut, err := w.source.cutByName(ctx, name)
+		if err != nil {
+			return there, err
+		}
+		there = logState{cut.Description.First, cut.Description.Next, storedOffsets{}}
+		for _, o := range cut.Offsets {
+			there.offsets[o.Reference] = o.Offset
+		}
+		return there, nil
+	}
+	there.next = w.seen().end
+	if a.here.first > 0 {
+		if there.first, err = w.source.firstOffset(ctx, name); err != nil {
+			return there, err
+		}
+	}
+	known := maps.Clone(a.there.offsets)
+	maps.Copy(known, a.here.offsets)
+	there.offsets, err = w.source.rabbit.storedOffsets(ctx, name, known)
+	return there, err
+}
+
+func (p *pool) storedOffsets(ctx context.Context, stream string, known storedOffsets) (storedOffsets, error) {
+	conn, err := p.leader(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	defer p.release(conn)
+	there := storedOffsets{}
+	for reference := range known {
+		if offset, err := conn.QueryOffset(ctx, reference, stream); err == nil {
+			there[reference] = chunk.Offset(offset)
+		} else if client.Code(err) != wire.CodeNoOffset {
+			return nil, p.failed(conn, err)
+		}
+	}
+	return there, nil
+}

@@ -1,0 +1,310 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// switchPatience bounds how long a switch waits for demoted streams to become level and still, and an
+	// undo for their leaders. Publishers are refused on both sides meanwhile.
+	switchPatience = time.Minute
+	// namesAtOnce lets the longest names of streams fit into one request to the source.
+	namesAtOnce = 32
+)
+
+// switcher moves the publishers' side from a Millrace source to this cluster.
+//
+// Both sides never take messages for one stream. The mirrors are promoted only after the audit has seen
+// every source demoted, and after the catalog has gone from SwitchDemoting to SwitchPromoting. The sources
+// are opened again only after it has gone to SwitchUndoing instead. Every step may be repeated.
+type switcher struct {
+	*Service
+	r      *admin.Request
+	q      Request
+	feed   *catalog.Feed // has the step that this command has reached
+	source *source
+}
+
+func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
+	w := &switcher{Service: s, r: r, q: q}
+	if w.feed, err = s.currentFeed(r.Context(), q.Feed); err != nil {
+		return nil, err
+	}
+	if err := checkSwitch(r.View, w.feed, &q); err != nil {
+		return nil, err
+	}
+	if w.source, err = newSource(w.feed, &s.memory); err != nil {
+		return nil, err
+	}
+	defer w.source.close()
+	switch {
+	case q.Undo:
+		opened, err := w.undo()
+		return &Promotion{Streams: opened, Findings: []Finding{}}, err
+	case q.DryRun:
+		return w.rehearse()
+	case w.feed.Switch.Step == catalog.SwitchUndoing:
+		if _, err := w.undo(); err != nil {
+			return nil, err
+		}
+	}
+	if w.feed.Switch.Step == catalog.SwitchNone {
+		if report, err := w.rehearse(); err != nil || report.Refusal() != nil {
+			return report, err
+		}
+		if err := w.begin(); err != nil {
+			return nil, err
+		}
+	}
+	report, err := w.finish()
+	if err != nil {
+		return nil, fmt.Errorf("the switch is unfinished, and its streams may take no messages on either side: %w", err)
+	}
+	return report, nil
+}
+
+// refuseDuringSwitch keeps other commands from ending a feed whose source a switch may have demoted.
+func refuseDuringSwitch(view *catalog.State, feed string) error {
+	if f, ok := view.Feed(feed); ok && f.Switch.Step != catalog.SwitchNone {
+		return fmt.Errorf("%w: a switch of feed %q is unfinished; run millrace mirror switch again, or mirror promote --force if the source is gone", catalog.ErrUnsafe, feed)
+	}
+	return nil
+}
+
+func checkSwitch(view *catalog.State, f *catalog.Feed, q *Request) error {
+	switch {
+	case len(f.Source.Rabbit) > 0:
+		return fmt.Errorf("%w: RabbitMQ can't be demoted; stop its applications, and use millrace mirror promote", catalog.ErrBadArgument)
+	case len(q.Streams) > 0 || q.VHost != "" || q.Force || q.NoHole || slices.Contains(q.Accept, KindWritable):
+		return fmt.Errorf("%w: a switch takes all streams of its feed, and only from a demoted source", catalog.ErrBadArgument)
+	case q.Undo && q.DryRun:
+		return fmt.Errorf("%w: an undo has no dry run", catalog.ErrBadArgument)
+	}
+	return view.Requires(catalog.Release04)
+}
+
+// step records the next step.
+func (w *switcher) step(to catalog.SwitchStep, readOnly []chunk.Incarnation) error {
+	f := *w.feed
+	f.Switch = catalog.Switch{Step: to, Serial: f.Switch.Serial + 1, ReadOnly: readOnly}
+	if err := propose(w.r.Context(), &w.parts, &catalog.StepSwitch{Feed: f.Name, Created: f.Created, To: f.Switch}); err != nil {
+		return err
+	}
+	w.feed = &f
+	w.r.Audit(switchEvents[to], "feed", f.Name)
+	return nil
+}
+
+var switchEvents = map[catalog.SwitchStep]string{
+	catalog.SwitchDemoting: "switch started", catalog.SwitchPromoting: "switch decided", catalog.SwitchUndoing: "switch given up", catalog.SwitchNone: "switch undone",
+}
+
+// rehearse finds what would refuse the switch, before any publisher is stopped.
+func (w *switcher) rehearse() (*Promotion, error) {
+	q := w.q
+	q.DryRun = true
+	p, err := w.examine(w.r, q, toRehearse)
+	if err != nil {
+		return nil, err
+	}
+	if err := w.checkOrigin(p.streams); err != nil {
+		return nil, err
+	}
+	report := p.report()
+	if report.Refusal() == nil {
+		report.Streams, err = p.carryOut()
+	}
+	return report, err
+}
+
+// checkOrigin refuses a source that follows a feed itself, because no demotion stops the site behind it.
+func (w *switcher) checkOrigin(streams []*catalog.Stream) error {
+	var theirs Report
+	if err := w.source.getList(w.r.Context(), Path, &theirs); err != nil {
+		return err
+	}
+	follows := map[place]string{}
+	for _, m := range theirs.Mirrors {
+		follows[place{m.VHost, m.Stream}] = m.Feed
+	}
+	for _, s := range streams {
+		if feed := follows[place{w.feed.SourceVHost(s.VHost), s.Name}]; feed != "" {
+			return fmt.Errorf("%w: the source of %q is a mirror of its feed %q, so a third site takes the messages", catalog.ErrUnsafe, s.Name, feed)
+		}
+	}
+	return nil
+}
+
+func (w *switcher) begin() error {
+	demoted, err := w.demoted()
+	if err != nil {
+		return err
+	}
+	var readOnly []chunk.Incarnation
+	for _, s := range demoted {
+		readOnly = append(readOnly, s.Incarnation)
+	}
+	return w.step(catalog.SwitchDemoting, readOnly)
+}
+
+// finish demotes and audits until nothing changes any more. If the audit refuses, it undoes the switch.
+func (w *switcher) finish() (*Promotion, error) {
+	promoted, sent := []Outcome{}, map[chunk.Incarnation]bool{}
+	for until := time.Now().Add(switchPatience); ; time.Sleep(retryMin) {
+		if err := w.demote(sent); err != nil {
+			return nil, err
+		}
+		p, err := w.examine(w.r, w.q, toSwitch)
+		if err != nil {
+			return nil, err
+		}
+		report, late := p.report(), time.Now().After(until)
+		switch refusal := report.Refusal(); {
+		case refusal != nil && !late && !slices.ContainsFunc(report.Findings, lasts):
+			continue
+		case refusal != nil && w.feed.Switch.Step == catalog.SwitchPromoting:
+			return nil, refusal
+		case refusal != nil:
+			if _, err := w.undo(); err != nil {
+				return nil, fmt.Errorf("%w; the undo has failed: %w", refusal, err)
+			}
+			return report, nil
+		}
+		if w.feed.Switch.Step == catalog.SwitchDemoting {
+			if err := w.step(catalog.SwitchPromoting, nil); err != nil {
+				return nil, err
+			}
+		}
+		outcomes, err := p.carryOut()
+		if err != nil {
+			return nil, err
+		}
+		if late || !slices.ContainsFunc(outcomes, Outcome.failed) {
+			report.Streams = append(promoted, outcomes...)
+			return report, nil
+		}
+		promoted = append(promoted, slices.DeleteFunc(outcomes, Outcome.failed)...)
+	}
+}
+
+func (o Outcome) failed() bool { return o.Error != "" }
+
+// lasts reports whether a finding refuses, and waiting would not end it.
+func lasts(f Finding) bool {
+	return f.refuses() && !slices.Contains([]Kind{KindChanging, KindMessages, KindWritable, KindPublisher}, f.Kind)
+}
+
+// mirrors returns those of the feed, unless another command has taken a step.
+func (w *switcher) mirrors() ([]*catalog.Stream, error) {
+	view, err := w.currentView(w.r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if f, ok := view.Feed(w.feed.Name); ok && f.Switch.Serial != w.feed.Switch.Serial {
+		return nil, fmt.Errorf("%w: another command has changed the switch", catalog.ErrUnsafe)
+	}
+	return view.MirrorsOf(w.feed), nil
+}
+
+// demote demotes the sources of the mirrors that are not in sent, and adds them.
+func (w *switcher) demote(sent map[chunk.Incarnation]bool) error {
+	streams, err := w.mirrors()
+	if err != nil {
+		return err
+	}
+	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return sent[s.Incarnation] })
+	for _, s := range streams {
+		sent[s.Incarnation] = true
+	}
+	_, err = w.atSource("demote", Request{}, streams)
+	return err
+}
+
+// demoted returns the mirrors whose sources are read-only.
+func (w *switcher) demoted() ([]*catalog.Stream, error) {
+	o, err := w.source.offer(w.r.Context(), w.feed)
+	if err != nil {
+		return nil, err
+	}
+	readOnly := map[place]bool{}
+	for i := range o.streams {
+		readOnly[placeOf(&o.streams[i].Stream)] = o.streams[i].mirrored
+	}
+	streams, err := w.mirrors()
+	return slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !readOnly[placeOf(s)] }), err
+}
+
+// undo opens the sources that the switch has demoted, and returns them.
+func (w *switcher) undo() (opened []Outcome, err error) {
+	switch now := w.feed.Switch; now.Step {
+	case catalog.SwitchNone:
+		return []Outcome{}, nil
+	case catalog.SwitchPromoting:
+		return nil, fmt.Errorf("%w: the switch has begun to promote, so it can only be finished; run it again", catalog.ErrUnsafe)
+	case catalog.SwitchDemoting:
+		if err := w.step(catalog.SwitchUndoing, now.ReadOnly); err != nil {
+			return nil, err
+		}
+	}
+	opened = []Outcome{}
+	for until := time.Now().Add(switchPatience); ; time.Sleep(retryMin) {
+		streams, err := w.demoted()
+		if err != nil {
+			return nil, err
+		}
+		streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return slices.Contains(w.feed.Switch.ReadOnly, s.Incarnation) })
+		if len(streams) == 0 {
+			return opened, w.step(catalog.SwitchNone, nil)
+		}
+		outcomes, err := w.atSource("promote", Request{Force: true}, streams)
+		opened = append(opened, outcomes...)
+		if err != nil && time.Now().After(until) {
+			return nil, err
+		}
+	}
+}
+
+// atSource makes a call for the sources of some mirrors. It returns the outcomes of those that have changed.
+func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (done []Outcome, failure error) {
+	names := map[string][]string{}
+	for _, s := range streams {
+		vhost := w.feed.SourceVHost(s.VHost)
+		names[vhost] = append(names[vhost], s.Name)
+	}
+	for _, q.VHost = range slices.Sorted(maps.Keys(names)) {
+		for q.Streams = range slices.Chunk(names[q.VHost], namesAtOnce) {
+			var outcomes []Outcome
+			if err := w.source.postJSON(w.r.Context(), Path+"/"+call, q, &outcomes); err != nil {
+				return done, err
+			}
+			if at := slices.IndexFunc(outcomes, Outcome.failed); at >= 0 {
+				failure = sourceFailed(fmt.Errorf("it can't %s %q: %s", call, outcomes[at].Stream, outcomes[at].Error))
+			}
+			done = append(done, slices.DeleteFunc(outcomes, Outcome.failed)...)
+		}
+	}
+	return done, failure
+}
+
+// postJSON makes a call that may be repeated, on one node of the source after the other.
+func (s *source) postJSON(ctx context.Context, path string, body, into any) (err error) {
+	text, _ := json.Marshal(body) // strings and numbers always encode
+	first := int(s.current.Load())
+	for i := range s.HTTP {
+		var answer []byte
+		if answer, err = s.call(ctx, http.MethodPost, s.HTTP[(first+i)%len(s.HTTP)], path, text, func() {}); err == nil {
+			return decodeAnswer(answer, nil, into)
+		}
+	}
+	return sourceFailed(err)
+}
