@@ -75,7 +75,6 @@ For a feed with --all it also accepts the deletions that millrace mirror status 
 	}
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
-	cmd.Flags().StringVar(&q.request.VHost, "vhost", "", "for a feed of a whole cluster: only this virtual host")
 	cmd.Flags().BoolVar(&q.request.AcceptGap, "accept-gap", false, "do without the messages that the source has deleted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = args[0]
