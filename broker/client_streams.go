@@ -212,7 +212,7 @@ func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reas
 		case node.diskAlarm.Load() && c.streams.ledHere(stream):
 			blocked("low on disk")
 		default:
-			return c.flow.belowLimits()
+			return c.flow.belowLimits(len(b.Data))
 		}
 		return false
 	})

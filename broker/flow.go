@@ -70,8 +70,9 @@ func batchBytes(b *replication.Batch) int64 {
 }
 
 // add counts a batch as unconfirmed.
-func (f *flow) add(b *replication.Batch) {
-	size := batchBytes(b)
+func (f *flow) add(b *replication.Batch) { f.addBytes(batchBytes(b)) }
+
+func (f *flow) addBytes(size int64) {
 	f.unconfirmed.Add(size)
 	f.node.unconfirmed.Add(size)
 	f.config.Memory.Add(size)
@@ -83,41 +84,65 @@ func (f *flow) release(b *replication.Batch) {
 	f.told(b)
 }
 
-// answered is the first half of release, for a batch that the leader has answered. It returns the
+// answered stops counting a batch against the node, because the leader has answered it. It returns the
 // batch's bytes. They wait for the client from now on, and must not stop other connections.
 func (f *flow) answered(b *replication.Batch) int64 {
 	size := batchBytes(b)
+	f.freeOnNode(size)
+	return size
+}
+
+func (f *flow) freeOnNode(size int64) {
 	f.config.Memory.Add(-size)
 	most := f.config.UnconfirmedBytesNode
 	if left := f.node.unconfirmed.Add(-size); left < most && left+size >= most {
 		f.node.room.Announce()
 	}
-	return size
 }
 
-// told is the second half of release.
+// told stops counting an answered batch against the connection, and frees it.
 func (f *flow) told(b *replication.Batch) {
 	size := batchBytes(b)
 	route.FreeBatch(b)
+	f.freeOnConnection(size)
+}
+
+func (f *flow) freeOnConnection(size int64) {
 	f.unconfirmed.Add(-size)
 	if f.waiter.Blocked.Load() {
 		wait.Signal(f.room)
 	}
 }
 
-func (f *flow) belowLimits() bool {
-	return f.unconfirmed.Load() < f.config.UnconfirmedBytes && f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode
+// CountUnconfirmed counts memory that unconfirmed batches need beside their own, until release is called.
+// Any goroutine may call both.
+func (c *Client) CountUnconfirmed(bytes int64) (release func()) {
+	c.flow.addBytes(bytes)
+	return func() {
+		c.flow.freeOnNode(bytes)
+		c.flow.freeOnConnection(bytes)
+	}
+}
+
+// sparePart says by which part the node's limit may be exceeded for connections without unconfirmed bytes.
+// Busy connections fill the limit again at once, so a quiet one would seldom find room.
+const sparePart = 8
+
+// belowLimits reports whether the connection may add about so many bytes.
+func (f *flow) belowLimits(bytes int) bool {
+	own, all, most := f.unconfirmed.Load(), f.node.unconfirmed.Load(), f.config.UnconfirmedBytesNode
+	return own < f.config.UnconfirmedBytes && all < most || own == 0 && all+int64(bytes) <= most+most/sparePart
 }
 
 // hasRoom lets a closed publisher pass, because its batch fails at once. The client may be asking
 // for the new leader on this connection.
-func (f *flow) hasRoom(p *publisher) bool {
-	return f.belowLimits() && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
+func (f *flow) hasRoom(p *publisher, bytes int) bool {
+	return f.belowLimits(bytes) && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
 }
 
 // awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
-func (f *flow) awaitRoom(p *publisher) error {
-	return f.await(func() bool { return f.hasRoom(p) })
+func (f *flow) awaitRoom(p *publisher, bytes int) error {
+	return f.await(func() bool { return f.hasRoom(p, bytes) })
 }
 
 func (f *flow) await(hasRoom func() bool) error {

@@ -207,6 +207,23 @@ func TestMemory_unreadConfirmsStopNobodyElse(t *testing.T) {
 	})
 }
 
+func TestMemory_quietPublisherPassesBusyOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.Memory = admission.NewBudget(smallBudget) })
+		busy, quiet := h.open(t), h.open(t)
+		busy.create("slow")
+		busy.create("s")
+		busy.declare(1, "", "slow")
+		quiet.declare(1, "", "s")
+		h.replica(t, "slow").hold()
+		frame := publishFrame(func(b *wire.PublishBuilder) { b.Add(1, []byte(largeBody[:100_000])) })
+		go busy.Write([]byte(strings.Repeat(string(frame), 50)))
+		wantSettled(t, "the busy one waits", func() bool { return h.broker.Stats().Blocked == 1 })
+		quiet.publish(1, 1, "m")
+		quiet.wantConfirms(1, 1, 1)
+	})
+}
+
 // fanOut binds new streams to amq.fanout.
 func (h *server) fanOut(t *testing.T, streams int) {
 	h.upgrade(t)
@@ -274,16 +291,17 @@ func TestAMQP_fanoutKeepsBatchesWhole(t *testing.T) {
 		h := serve(t, nil)
 		h.fanOut(t, streams)
 		p := h.openAMQP(t).confirming()
-		p.wantSilence()
+		p.write(outgoing{exchange: "amq.fanout"}.on(1)) // the first one opens the outlets
+		p.wantAcks(1)
 		before, _ := h.replica(t, "s7").Committed()
 		var frames []byte
-		var stored []string
+		stored := []string{"0:"}
 		for i := range messages {
 			frames = append(frames, outgoing{exchange: "amq.fanout", body: fmt.Sprintf("%0100d", i)}.on(1)...)
-			stored = append(stored, fmt.Sprintf("%d:%0100[1]d", i))
+			stored = append(stored, fmt.Sprintf("%d:%0100d", i+1, i))
 		}
 		p.write(frames)
-		p.wantAcks(messages)
+		p.wantAcks(1 + messages)
 		if after, _ := h.replica(t, "s7").Committed(); after != before+1 {
 			t.Errorf("one write made %d batches", after-before)
 		}

@@ -26,6 +26,9 @@ const (
 	// probeEvery is how often an outlet checks a leader that answers nothing for an alarm. Two such
 	// periods are shorter than the time for which the leader's node keeps a batch during an alarm.
 	probeEvery = 20 * time.Second
+	// holdBytes is the stack of the goroutine that holds batches. It counts as unconfirmed, which bounds
+	// the number of these goroutines.
+	holdBytes = 8 << 10
 	// The pause between two attempts to reach a leader doubles from the first to the last.
 	retryFirst, retryLast = 5 * time.Millisecond, 100 * time.Millisecond
 )
@@ -71,7 +74,7 @@ type lease struct {
 	inFlight int           // batches without an answer
 	drained  chan struct{} // gets a token when inFlight falls to 0
 	heard    bool          // an answer has come since the probe was set
-	probing  bool          // the probe is set
+	probe    *time.Timer   // nil unless the probe is set
 	retired  bool          // renew has waited for its answers; owned by hold
 	refusing time.Time     // when isUnanswered first found batches in flight; zero after an answer
 	closing  sync.Once
@@ -96,6 +99,9 @@ func (o *outlet) send(p *pendingBatch) {
 	o.sent++
 	p.number = o.sent
 	stream, _ := o.client.Directory().View().Incarnation(o.stream)
+	if o.sent == 1 && stream != nil && string(stream.Leader.Node) == o.client.Config().NodeName {
+		_ = o.renew() // a local leader answers at once, which saves the goroutine; hold repeats a failure
+	}
 	o.mu.Lock()
 	direct := !o.holding && o.assignLocked(p, stream)
 	if !direct {
@@ -130,9 +136,9 @@ func (l *lease) leaveLocked() {
 }
 
 func (o *outlet) setProbeLocked(l *lease) {
-	if !l.probing && l.inFlight > 0 && !l.ended && !o.closed {
-		l.probing, l.heard = true, false
-		time.AfterFunc(probeEvery, func() { o.probe(l) })
+	if l.probe == nil && l.inFlight > 0 && !l.ended && !o.closed {
+		l.heard = false
+		l.probe = time.AfterFunc(probeEvery, func() { o.probe(l) })
 	}
 }
 
@@ -141,7 +147,7 @@ func (o *outlet) setProbeLocked(l *lease) {
 func (o *outlet) probe(l *lease) {
 	o.mu.Lock()
 	silent := !l.heard && l.inFlight > 0 && !l.ended && !o.closed
-	l.probing = false
+	l.probe = nil
 	o.setProbeLocked(l)
 	o.mu.Unlock()
 	if !silent {
@@ -172,7 +178,11 @@ func (o *outlet) holdLocked(p *pendingBatch) {
 	o.held = slices.Insert(o.held, at, p)
 	if !o.holding {
 		o.holding = true
-		o.holdRuns.Go(o.hold)
+		release := o.client.CountUnconfirmed(holdBytes)
+		o.holdRuns.Go(func() {
+			defer release()
+			o.hold()
+		})
 	}
 }
 
@@ -298,6 +308,9 @@ func (o *outlet) isUnanswered() bool {
 func (o *outlet) close() {
 	o.mu.Lock()
 	o.closed = true
+	if l := o.lease; l != nil && l.probe != nil {
+		l.probe.Stop() // it would keep the outlet in memory
+	}
 	o.mu.Unlock()
 	o.releaseIfClosed()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
 )
@@ -18,9 +19,8 @@ import (
 // openBytesMax bounds what a connection gathers before it flushes.
 const openBytesMax = 256 << 10
 
-// outletBytes is the memory that an outlet counts as. That includes its publisher at the leader, and a part
-// of the goroutine that it has while it holds batches.
-const outletBytes = 2 << 10
+// outletBytes is the memory that an outlet counts as. That includes its publisher at the leader.
+const outletBytes = 1 << 10
 
 // pruneEvery is how often a connection looks for outlets of deleted streams.
 const pruneEvery = time.Second
@@ -60,6 +60,16 @@ func (set *outlets) of(stream *catalog.Stream) *outlet {
 	return o
 }
 
+// bytesFor returns the memory of the outlets that a message to these streams would add.
+func (set *outlets) bytesFor(streams []*catalog.Stream) (bytes int) {
+	for _, stream := range streams {
+		if set.byStream[stream.Incarnation] == nil {
+			bytes += outletBytes
+		}
+	}
+	return bytes
+}
+
 // add converts a message once, and notes it for each of its streams.
 func (set *outlets) add(streams []*catalog.Stream, to receipt, m *incoming, body, filter []byte) {
 	if len(streams) == 0 {
@@ -89,6 +99,9 @@ func (set *outlets) full() bool { return set.stage.bytes()+set.spans*spanBytes >
 func (set *outlets) flush(tellBlocked bool) (failure error) {
 	// A larger message has reserved memory.
 	set.charge(min(set.stage.bytes(), openBytesMax) + set.spans*spanBytes)
+	if account := set.client.Account(); account.Tight() && account.Dropped() {
+		failure = wait.ErrClosed // the node needs this connection's memory now
+	}
 	for i, o := range set.filling {
 		p, told := set.stage.batchOf(o.open, i == len(set.filling)-1), false
 		p.outlet = o

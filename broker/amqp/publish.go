@@ -27,7 +27,7 @@ type incoming struct {
 	size          uint64             // of the whole body
 	body          []byte             // stays empty if the body is one frame
 	charged       int                // its part of Reader.Assembled
-	claim         *admission.Claim   // covers the body; may be nil
+	claim         *admission.Claim   // covers the body or new outlets; may be nil
 }
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
@@ -70,18 +70,33 @@ func (s *session) dropIncoming(ch *channel) {
 	incomings.Put(m)
 }
 
-// reserve waits for the memory of a large body.
-func (s *session) reserve(m *incoming) (err error) {
-	if !s.client.Account().Large(int(m.size)) || s.frames.Reserved() {
+// reserve waits for the memory that a message needs, if that is much and the connection has reserved none.
+// It makes the present frame invalid.
+func (s *session) reserve(m *incoming, bytes int) (err error) {
+	if !s.client.Account().Large(bytes) || s.frames.Reserved() {
 		return nil
 	}
 	if err := s.flush(); err != nil {
 		return err
 	}
-	if m.claim, err = s.frames.Reserve(int(m.size)); err == nil {
-		m.body = make([]byte, 0, m.size)
-	}
+	m.claim, err = s.frames.Reserve(bytes)
 	return err
+}
+
+// reserveOutlets waits for the memory of a whole message's new outlets. It returns the body's new place.
+func (s *session) reserveOutlets(m *incoming, body []byte, streams []*catalog.Stream) ([]byte, error) {
+	if len(streams)*outletBytes <= admission.TightBytes || m.claim != nil {
+		return body, nil
+	}
+	bytes := s.outlets.bytesFor(streams)
+	if bytes <= admission.TightBytes {
+		return body, nil
+	}
+	m.body = append(m.body[:0], body...)
+	s.charge(m)
+	err := s.reserve(m, bytes+len(body))
+	m.claim.Excuse()
+	return m.body, err
 }
 
 // content takes a header or a body frame, and passes the message on after its last frame.
@@ -98,8 +113,11 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		if most := s.client.MessageBytesMax(); m.size > uint64(most) {
 			return raise(amqp091.PreconditionFailed, "message size %d is larger than the limit of %d", m.size, most)
 		}
-		if err := s.reserve(m); err != nil {
+		if err := s.reserve(m, int(m.size)); err != nil {
 			return err
+		}
+		if m.claim != nil {
+			m.body = make([]byte, 0, m.size)
 		}
 	case uint64(len(m.body)+len(frame.Payload)) > m.size:
 		return raise(amqp091.FrameError, "a message's body is longer than the %d bytes that its header names", m.size)
@@ -115,14 +133,12 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		return nil
 	}
 	defer s.dropIncoming(ch)
-	if m.claim != nil {
-		m.claim.Excuse()
-	}
+	m.claim.Excuse()
 	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.outlets.full() {
 		return err
 	}
-	m.body = nil // the claim covers the converted message from now on
-	return s.flush()
+	m.body = nil // the claim covers the converted message from now on, and must not wait for the client
+	return s.outlets.flush(s.agreed.wantsBlocked)
 }
 
 // accept checks and routes a whole message, and adds it to the stage.
@@ -142,6 +158,9 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	}
 	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
 		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
+	}
+	if body, err = s.reserveOutlets(m, body, streams); err != nil {
+		return err
 	}
 	// A node that is cut off or behind can't tell whether a binding exists by now.
 	doubtful := len(streams) == 0 && (s.routes.behind || !s.client.InContact())

@@ -75,8 +75,8 @@ func (s *stage) batchOf(spans []span, last bool) *pendingBatch {
 		p.batch = s.copyOf(spans)
 	}
 	p.batch.Sink = p
-	for _, span := range spans {
-		for _, to := range s.receipts[span.first:span.end] {
+	for _, run := range spans {
+		for _, to := range s.receipts[run.first:run.end] {
 			p.receipts = to.appendTo(p.receipts)
 			if to.channel == nil {
 				p.untold++
@@ -88,18 +88,18 @@ func (s *stage) batchOf(spans []span, last bool) *pendingBatch {
 
 func (s *stage) copyOf(spans []span) *replication.Batch {
 	b := route.EmptyBatch()
-	for _, span := range spans {
+	for _, run := range spans {
 		from := uint32(0)
-		if span.first > 0 {
-			from = s.all.Ends[span.first-1]
+		if run.first > 0 {
+			from = s.all.Ends[run.first-1]
 		}
-		for _, end := range s.all.Ends[span.first:span.end] {
+		for _, end := range s.all.Ends[run.first:run.end] {
 			b.IDs = append(b.IDs, uint64(len(b.IDs)))
 			b.Ends = append(b.Ends, uint32(len(b.Data))+end-from)
 		}
-		b.Data = append(b.Data, s.all.Data[from:s.all.Ends[span.end-1]]...)
+		b.Data = append(b.Data, s.all.Data[from:s.all.Ends[run.end-1]]...)
 		if s.all.Filters != nil {
-			b.Filters = append(b.Filters, s.all.Filters[span.first:span.end]...)
+			b.Filters = append(b.Filters, s.all.Filters[run.first:run.end]...)
 		}
 	}
 	if !slices.ContainsFunc(b.Filters, func(filter []byte) bool { return len(filter) > 0 }) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,8 @@ const (
 	vectorsMax = 1000
 	// sectionPiece is how much of a file is copied at a time where sendfile can't be used.
 	sectionPiece = 64 << 10
-	// sendPiece is how much of a large delivery counts as progress when the client has read it.
-	sendPiece = 256 << 10
+	// Send writes a large delivery in pieces of these sizes. Each piece counts as progress.
+	sendPiece, sendPieceCrowded = 256 << 10, 32 << 10
 )
 
 // Writer gathers output and writes it with one system call. Bytes that the caller appends to Buf
@@ -94,17 +95,27 @@ func (w *Writer) RoundBytes(setting int) int {
 }
 
 // Send is Refer for data that is counted elsewhere, such as by Admit. It flushes from time to time.
+//
+// Hundreds of connections may send the same message, and each step of another client's request waits until
+// all of them have had the CPU. So in a crowd it writes less at a time, and yields.
 func (w *Writer) Send(data []byte) error {
-	for piece := range slices.Chunk(data, sendPiece) {
+	size, crowded := sendPiece, w.claim.Crowded()
+	if crowded {
+		size = sendPieceCrowded
+	}
+	for piece := range slices.Chunk(data, size) {
 		w.Refer(piece)
 		w.covered += len(piece)
-		if w.covered < sendPiece && !w.Full() {
+		if w.covered < size && !w.Full() {
 			continue
 		}
 		if err := w.Flush(); err != nil {
 			return err
 		}
 		w.claim.Progress()
+		if crowded {
+			runtime.Gosched()
+		}
 	}
 	return nil
 }

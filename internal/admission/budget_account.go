@@ -127,6 +127,11 @@ func (a *Account) Close() {
 	delete(a.budget.accounts, a)
 }
 
+// unread reports whether the client has left an answer unread for a while.
+func (a *Account) unread(now int64) bool {
+	return a.held[Answered].Load() > 0 && now-a.since[Answered].Load() >= int64(keptMin)
+}
+
 // load returns the bytes that the connection holds, and their weight: bytes × time without
 // progress.
 func (a *Account) load(now int64) (bytes int64, weight float64) {

@@ -15,7 +15,7 @@ import (
 // is full. Requests, deliveries and the lists of the HTTP ports have a room each. So neither publishers that
 // an alarm holds nor a busy dashboard can stop consumers.
 //
-// A tenant mostly waits for itself. The tenant with the least memory goes first, and a quarter of the
+// The tenant with the least memory goes first, and a quarter of the
 // room is kept for tenants with little. If a claim waits all the same, the room closes connections
 // of a tenant that has more, or ones that have stalled.
 
@@ -40,6 +40,7 @@ type room struct {
 	size    int64
 	used    atomic.Int64 // changes under mu
 	waiters atomic.Int64 // changes under mu
+	holding atomic.Int64 // the number of holders
 
 	mu       sync.Mutex // guards the fields below, and those of the claims
 	tenants  map[string]int64
@@ -112,6 +113,7 @@ func (r *room) hold(c *Claim, shared any, bytes int64) {
 	c.moved.Store(c.since)
 	c.excused.Store(false)
 	r.holders[c] = struct{}{}
+	r.holding.Add(1)
 	s, known := r.shares[shared]
 	if !known {
 		s = share{bytes: bytes, tenant: c.tenant}
@@ -136,6 +138,7 @@ func (r *room) remove(c *Claim) {
 		r.waiters.Add(-1)
 	case holding:
 		delete(r.holders, c)
+		r.holding.Add(-1)
 		s := r.shareOf(c)
 		if s.holders > 1 {
 			s.holders--
@@ -185,7 +188,8 @@ func (r *room) evict() {
 }
 
 // victims returns the connections to close for a waiting claim. Those of the tenant with the most memory
-// go first, and among them the ones that have made no progress for longest.
+// go first, and among them the ones that have made no progress for longest. A tenant's only claim goes
+// only if it has stalled. Otherwise many slow tenants would close each other, and none would finish.
 func (r *room) victims(waiter *Claim, now int64) (accounts []*Account) {
 	if now-waiter.since < int64(waitMax) {
 		return nil
@@ -198,8 +202,9 @@ func (r *room) victims(waiter *Claim, now int64) (accounts []*Account) {
 	has := r.tenants[waiter.tenant]
 	for c := range r.holders {
 		one := candidate{c, r.tenants[c.tenant], now - c.moved.Load()}
-		hasMore := c.tenant != waiter.tenant && (has == 0 || one.tenantHas > has+waiter.bytes)
-		if !c.excused.Load() && (hasMore && now-c.since >= int64(keptMin) || one.stalled >= int64(stalledAfter)) {
+		hasMore := c.tenant != waiter.tenant && one.tenantHas > max(has+waiter.bytes, c.bytes)
+		excused := c.excused.Load() && !c.account.unread(now)
+		if !excused && (hasMore && now-c.since >= int64(keptMin) || one.stalled >= int64(stalledAfter)) {
 			all = append(all, one)
 		}
 	}

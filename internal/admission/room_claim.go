@@ -7,6 +7,7 @@ import (
 )
 
 // Claim is one goroutine's reservation of memory; see room.go. It can be used again after Release.
+// A nil Claim has nothing, and ignores Release, Progress and Excuse.
 type Claim struct {
 	room    *room
 	account *Account
@@ -89,7 +90,7 @@ func (c *Claim) covers(shared any, bytes int64) bool {
 
 func (c *Claim) wake() { wait.Signal(c.granted) }
 
-// Release gives the memory back, or stops waiting. A nil Claim has nothing to release.
+// Release gives the memory back, or stops waiting.
 func (c *Claim) Release() {
 	if c == nil || !c.active {
 		return
@@ -102,6 +103,12 @@ func (c *Claim) Release() {
 	r.grant()
 }
 
+// crowdedFrom is the number of holders from which a room is crowded.
+const crowdedFrom = 64
+
+// Crowded reports whether many claims hold memory of the same kind.
+func (c *Claim) Crowded() bool { return c.room.holding.Load() >= crowdedFrom }
+
 // Progress records that the client has sent or read a part of what the memory is for.
 func (c *Claim) Progress() {
 	if c == nil {
@@ -112,5 +119,9 @@ func (c *Claim) Progress() {
 }
 
 // Excuse records that the memory waits for the node, and not for the client. The room does not close
-// the connection for it until the next Progress.
-func (c *Claim) Excuse() { c.excused.Store(true) }
+// the connection for it until the next Progress, unless the client does not read.
+func (c *Claim) Excuse() {
+	if c != nil {
+		c.excused.Store(true)
+	}
+}

@@ -83,6 +83,26 @@ func TestRoom_closesForAnotherTenant(t *testing.T) {
 	})
 }
 
+func TestRoom_sparesTheOnlyClaimOfASlowTenant(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "a", nil, 4, true)
+		b.claim(t, "b", nil, 4, true)
+		b.claim(t, "c", nil, 1, false)
+		b.wantClosedAfter(t, stalledAfter-time.Second)
+	})
+}
+
+func TestRoom_excusesNoClientThatDoesNotRead(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "a alarm", nil, 3, true).Excuse()
+		deaf := b.claim(t, "a deaf", nil, 3, true)
+		deaf.Excuse()
+		deaf.account.Hold(Answered, 100<<10)
+		b.claim(t, "b", nil, 3, false)
+		b.wantClosedAfter(t, keptMin+time.Second, "a deaf")
+	})
+}
+
 func TestRoom_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		slow := b.claim(t, "a slow", nil, 3, true)
