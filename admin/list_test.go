@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -26,6 +28,9 @@ func TestLists_largeOnesTakeTurns(t *testing.T) {
 	goOn := make(chan struct{})
 	s := newFixture(t).server()
 	s.Extend(NewRoute("GET", "/large", Tenant, func(r *Request) (any, error) {
+		ctx, cancel := context.WithTimeout(r.Context(), time.Nanosecond) // the wait must outlast it
+		defer cancel()
+		r.Request = r.WithContext(ctx)
 		if err := r.Reserve(100 << 20); err != nil {
 			return nil, err
 		}

@@ -214,9 +214,6 @@ func (s *Server) serve(route *Route, r *Request) error {
 		return err
 	}
 	defer release()
-	if err := r.Reserve(route.bytesUnseen()); err != nil {
-		return err
-	}
 	if node != s.Peers.self {
 		r.turn.leave() // the other node builds the answer
 		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))

@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/internal/admission"
 )
@@ -32,6 +34,8 @@ type throttle chan struct{}
 
 // A turn is what a request may use to build its answer.
 type turn struct {
+	context  context.Context // of the request, before a handler has given it a deadline
+	cancel   func()
 	leave    func() // gives the throttle's slot back, if it has one
 	reserved bool
 	claim    *admission.Claim
@@ -44,7 +48,7 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 	if r.fromPeer {
 		return func() {}, nil
 	}
-	own := &turn{leave: func() {}}
+	own := &turn{context: r.Context(), cancel: func() {}, leave: func() {}}
 	if route.Method == http.MethodGet && route.Right != Anyone && !strings.HasPrefix(route.Path, "/debug/") {
 		select {
 		case t <- struct{}{}:
@@ -57,6 +61,7 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 	r.turn = own
 	return func() {
 		own.leave()
+		own.cancel()
 		own.claim.Release()
 	}, nil
 }
@@ -70,20 +75,17 @@ func (r *Request) Reserve(bytes int) (err error) {
 		return nil
 	}
 	t.leave() // small answers must not wait behind large ones
-	if t.claim, err = admission.ReserveForList(r.Context(), r.User, bytes); err != nil {
+	began := time.Now()
+	if t.claim, err = admission.ReserveForList(t.context, r.User, bytes); err != nil {
 		return fmt.Errorf("wait for other large lists: %w", err)
 	}
 	t.reserved = true
-	return nil
-}
-
-// bytesUnseen returns what to reserve for a call whose size only the stream's leader knows. A stream may have
-// tens of thousands of references.
-func (route *Route) bytesUnseen() int {
-	if route.Method == http.MethodGet && strings.HasSuffix(strings.TrimSuffix(route.Path, "/{$}"), "/tracking") {
-		return 16 << 20
+	if deadline, ok := r.Context().Deadline(); ok { // the wait does not count
+		later, cancel := context.WithDeadline(t.context, deadline.Add(time.Since(began)))
+		t.cancel = cancel
+		*r.Request = *r.WithContext(later) // also for copies of r
 	}
-	return 0
+	return nil
 }
 
 type turnWriter struct {
