@@ -40,7 +40,7 @@ type pairSizes struct {
 }
 
 var (
-	smallPairs = pairSizes{memory: 256 << 20, messageBytes: 5e6, consumers: 60, publishers: 30, fanned: 300, streams: 100}
+	smallPairs = pairSizes{messageBytes: 5e6, consumers: 60, publishers: 30, fanned: 400, streams: 100}
 	fullPairs  = pairSizes{
 		memory: 512 << 20, messageBytes: 12e6, consumers: 400, publishers: 100, fanned: 1000, streams: 500, callers: 40, bindings: 50_000,
 	}
@@ -56,10 +56,12 @@ type pair struct {
 	node *harness.Node
 }
 
-func startPair(t *testing.T) *pair {
+// startPair takes the memory for the small sizes.
+func startPair(t *testing.T, smallMemory int64) *pair {
 	p := &pair{T: t, pairSizes: fullPairs}
 	if os.Getenv("PAIRS") != "full" {
 		p.pairSizes = smallPairs
+		p.memory = smallMemory
 		t.Parallel()
 	}
 	p.node = harness.StartWithin(t, harness.Allowance{Memory: p.memory, Files: 8192}, "--amqp-addr", "127.0.0.1:0")
@@ -106,6 +108,9 @@ func (p *pair) beside(what string, load func()) {
 			err = errors.Join(err, pub.Drain(p.Context()))
 			longest = max(longest, time.Since(sent))
 		}
+		if err != nil {
+			err = fmt.Errorf("the other tenant, after %v and a wait of up to %v: %w", time.Since(begin), longest, err)
+		}
 		ended <- err
 	}()
 	load()
@@ -151,7 +156,7 @@ func (p *pair) allSucceed(jobs []func() error) {
 }
 
 func TestPairs_consumersAndMessageSize(t *testing.T) {
-	p := startPair(t)
+	p := startPair(t, 256<<20)
 	consumers := func() (jobs []func() error) {
 		first := amqp091.Table(nil).With("x-stream-offset", amqp091.Text("first"))
 		for range p.consumers {
@@ -177,7 +182,7 @@ func TestPairs_consumersAndMessageSize(t *testing.T) {
 }
 
 func TestPairs_connectionsAndFrameSize(t *testing.T) {
-	p := startPair(t)
+	p := startPair(t, 256<<20)
 	body := make([]byte, p.messageBytes)
 	frame, message := streamMessage(body), amqpMessage("", "large", body)
 	// Half of the clients use AMQP, and a quarter each agree on no limit and on the default.
@@ -199,7 +204,6 @@ func TestPairs_connectionsAndFrameSize(t *testing.T) {
 	p.beside(fmt.Sprintf("%d connections publish %d MB each", p.publishers, p.messageBytes/1e6), func() { p.allSucceed(publishers(p.publishers, 0)) })
 	p.beside(fmt.Sprintf("%d connections leave out the last byte", 4*p.publishers), func() {
 		go atOnce(publishers(4*p.publishers, 1)) // until the test closes them
-		// Another large frame of the same user would wait for all of them.
 		rig.Eventually(t, "they wait", func() bool {
 			blocked := 0
 			for _, c := range rig.GetJSON[admin.Across[admin.Connection]](t, p.node, "/api/v1/connections").Items {
@@ -224,7 +228,7 @@ func (p *pair) fanOut(streams int) {
 }
 
 func TestPairs_connectionsAndTheirStreams(t *testing.T) {
-	p := startPair(t)
+	p := startPair(t, 192<<20)
 	p.fanOut(p.streams)
 	message := amqpMessage("amq.fanout", "", []byte("m"))
 	p.beside(fmt.Sprintf("%d connections publish to %d streams each", p.fanned, p.streams), func() {
@@ -253,7 +257,7 @@ func TestPairs_callersAndListLength(t *testing.T) {
 	if os.Getenv("PAIRS") != "full" {
 		t.Skip("runs in make long STEP=pairs")
 	}
-	p := startPair(t)
+	p := startPair(t, 0)
 	const perExchange = 500
 	var binders sync.WaitGroup
 	for x := range p.bindings / perExchange {
