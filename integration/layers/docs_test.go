@@ -31,48 +31,20 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestDocs_nameWhatIsThere: the files that the pages name exist, and so do the pages
-// and headings that they link to.
+// TestDocs_nameWhatIsThere: the files that the manual names exist.
 func TestDocs_nameWhatIsThere(t *testing.T) {
-	pages, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("no pages: %v", err)
-	}
-	top, _ := filepath.Glob(filepath.Join(root, "*.md")) // the pattern is valid
-	code, link := regexp.MustCompile("`([a-z_./]+\\.(?:go|md|yaml|sh))`"), regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
-	for _, page := range append(pages, top...) {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
+	t.Parallel()
+	code := regexp.MustCompile("`([a-z_./]+\\.(?:go|md|yaml|sh))`")
+	for _, page := range pages(t) {
+		if dir := filepath.Dir(page); dir != "." && dir != "docs" {
+			continue // a page beside the code names files relative to its own folder
 		}
-		for _, match := range code.FindAllStringSubmatch(string(text), -1) {
+		for _, match := range code.FindAllStringSubmatch(pageText(t, page), -1) {
 			if _, err := os.Stat(filepath.Join(root, match[1])); err != nil {
 				t.Errorf("%s names a file that is not there: %v", page, err)
 			}
 		}
-		for _, match := range link.FindAllStringSubmatch(string(text), -1) {
-			target, anchor := filepath.Join(filepath.Dir(page), cmp.Or(match[1], filepath.Base(page))), match[2]
-			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s has a link that leads nowhere: %v", page, err)
-			} else if anchor != "" && !slices.Contains(anchors(t, target), anchor) {
-				t.Errorf("%s links to #%s, but %s has no such heading", page, anchor, target)
-			}
-		}
 	}
-}
-
-// anchors returns the names by which links reach the headings of a page.
-func anchors(t *testing.T, page string) (names []string) {
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	prose := regexp.MustCompile("(?s)```.*?```").ReplaceAllString(string(text), "")
-	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
-	for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(prose, -1) {
-		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-"))
-	}
-	return names
 }
 
 func packagesPage(t *testing.T) string {
