@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -135,8 +136,9 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 // forecast asks what a stream's limits delete once it is promoted.
 func forecast(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*replication.RetentionReport, error) {
 	limits := s.Retention()
-	millis, _ := catalog.ParseAge(limits.MaxAge) // the catalog has checked it
-	query := replication.RetentionQuery{Promoted: true, Bytes: &limits.MaxLengthBytes, Age: new(time.Duration(millis) * time.Millisecond)}
+	seconds, _ := catalog.ParseAge(limits.MaxAge) // the catalog has checked it
+	age := min(time.Duration(seconds), math.MaxInt64/time.Second) * time.Second
+	query := replication.RetentionQuery{Promoted: true, Bytes: &limits.MaxLengthBytes, Age: &age}
 	return await(ctx, func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
 }
 

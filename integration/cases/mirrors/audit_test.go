@@ -81,7 +81,9 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	for name, stored := range map[string]uint64{"unread": 0, "given-up": 0, "read": 2} {
 		source.Replace(name, user(0, "a"), user(1, "b"), user(2, "c"), delta(3, stored))
 	}
-	source.Replace("empty")
+	young := user(0, "a")
+	young.Timestamp += 55 * 60_000
+	source.Replace("young", young)
 	site.Run("mirror create old", source.Flags...)
 	site.Run("mirror status old --wait")
 
@@ -94,7 +96,7 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	site.Expect(0, "accepted  retention", "mirror promote old --force --dry-run")
 	site.Expect(0, "accepted  retention", "mirror promote old --stream given-up --shorten-retention")
 	site.Expect(0, "its max-age of 10m is lifted, which keeps 3 messages", "mirror promote old --lift-max-age")
-	for name, want := range map[string]string{"unread": "3 ", "read": "3 ", "given-up": "0 10m", "empty": "0 10m"} {
+	for name, want := range map[string]string{"unread": "3 ", "read": "3 ", "given-up": "0 10m", "young": "1 10m"} {
 		rig.Eventually(t, name+" has "+want, func() bool {
 			must(t, site.Call("POST", "/api/v1/streams/%2F/"+name+"/retention/run", nil, nil))
 			s := describe(site, name)

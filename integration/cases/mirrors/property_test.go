@@ -193,6 +193,7 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 		if !forced {
 			oldest = time.Now()
 		}
+		report = mirror.Promotion{}
 		err := b.Call("POST", mirror.Path+"/promote?report=true", request, &report)
 		if len(report.Streams) == 0 && (forced || try == 5) {
 			t.Fatalf("nothing is promoted: %v, %+v", err, report)
@@ -222,6 +223,9 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 			t.Parallel()
 			d := &drawer{rand.New(rand.NewPCG(uint64(seed), 0)), map[string]time.Time{}}
 			report, there, here := promoteAtRandom(t, seed, d)
+			if slices.ContainsFunc(report.Findings, func(f mirror.Finding) bool { return strings.Contains(f.Text, "deletes") }) {
+				t.Errorf("no limit is low enough to delete a message, but: %+v", report)
+			}
 			promoted := map[[2]string]bool{}
 			for _, o := range report.Streams {
 				promoted[[2]string{o.VHost, o.Stream}] = o.Error == ""
