@@ -50,7 +50,7 @@ var layers = []layer{
 	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "internal/hosting", "internal/admission/...", "internal/declare", "internal/disks", "internal/fields", "internal/usertext"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
-	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "replication", "cluster", "cluster/catalog", "admin/...", "internal/disks"},
+	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/catalog", "admin/...", "internal/disks"},
 		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
 	{path: "node", may: []string{"node/mirror", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -88,7 +87,9 @@ func auditedCluster(t *testing.T, more ...catalog.Body) *catalog.State {
 	do(&catalog.PutUser{Name: "app"})
 	permission, _ := definitions.TranslatePermission(state, file.Permissions[0])
 	do(permission)
-	do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: "orders", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}}}})
+	orders := catalog.NewStream{VHost: "/", Name: "orders", Incarnation: 1}
+	orders.Replicas = append(orders.Replicas, "n1")
+	do(&catalog.CreateStreams{Streams: []catalog.NewStream{orders}})
 	for _, x := range file.Exchanges {
 		do(&catalog.DeclareExchange{VHost: "/", Name: x.Name, Traits: x.Declaration().Traits()})
 	}
@@ -111,7 +112,7 @@ func TestAudit(t *testing.T) {
 	}{
 		"equal":             {},
 		"a lost exchange":   {here: &catalog.DeleteExchange{VHost: "/", Name: "in"}, want: []string{`refuses routes: exchange "in" is missing`, `refuses routes: "in -> exchange events ()" is missing`}},
-		"another type":      {there: `"exchanges": [{"name": "events", "vhost": "/", "type": "fanout"}]`, want: []string{`refuses routes: has type "topic"`}},
+		"another type":      {there: `"exchanges": [{"name": "events", "vhost": "/", "type": "fanout"}]`, want: []string{`refuses routes: exchange "events" can't be copied`}},
 		"an unused one":     {there: `"exchanges": [{"name": "x", "vhost": "/", "type": "headers"}]`, want: []string{`note routes: "x" can't be copied`}},
 		"an own binding":    {here: &catalog.Bind{VHost: "/", Source: "amq.topic", Binding: catalog.Binding{To: "orders"}}, want: []string{"note routes: only this cluster binds"}},
 		"a routing policy":  {there: `"policies": [{"name": "p", "vhost": "/", "pattern": ".", "definition": {"alternate-exchange": "in"}}]`, want: []string{`refuses routes: policy "p" is missing`}},
