@@ -217,7 +217,7 @@ func (a *audit) demotions(offers map[place]*offered) {
 		}
 	}
 	if demoted == 0 && !a.switching && len(open) > 0 {
-		a.add(Noted, KindWritable, place{}, "the source still takes messages for these streams, and no later message is copied")
+		a.add(Noted, KindWritable, place{}, "the source still takes messages for these streams whenever it runs, and no later message is copied")
 		return
 	}
 	for _, at := range open {
