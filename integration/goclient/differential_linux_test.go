@@ -72,7 +72,7 @@ func TestDifferential(t *testing.T) {
 
 func startBothBrokers(t *testing.T) (rabbitmq, millrace differential.Broker) {
 	streamAddress := "127.0.0.1:" + freePort()
-	r, n := startRabbit(t, "stream.listeners.tcp.1 = "+streamAddress, "log.console.level = none"), harness.Start(t, "--amqp-addr", "localhost:0", "--log-level", "error")
+	r, n := startRabbit(t, "stream.listeners.tcp.1 = "+streamAddress, "log.console.level = critical"), harness.Start(t, "--amqp-addr", "localhost:0", "--log-level", "error")
 	rabbitmq = differential.Broker{AMQP: r.amqp, Stream: streamAddress, Management: r.Endpoint}
 	millrace = differential.Broker{AMQP: n.AMQP, Stream: n.Stream, Management: n.Management}
 	must(0, cmp.Or(rabbitmq.Prepare(t.Context()), millrace.Prepare(t.Context())))

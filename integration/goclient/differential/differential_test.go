@@ -77,6 +77,7 @@ func TestIntended_matchesNarrowly(t *testing.T) {
 		{"no write on the exchange", publish, narrowed, answer{code: "200"}, refusal("x"), false},
 		{"a refusal despite all permissions", publish, nil, answer{code: "200"}, refusal("s"), false},
 		{"a wider right", publish, narrowed, answer{code: "401"}, answer{code: "200"}, false},
+		{"the default exchange", Step{tenant, amqpPort, "find-exchange", "", nil}, nil, answer{code: "403", reason: "not permitted on the default exchange"}, answer{code: ok}, true},
 		{"no answer from either", consume, nil, answer{code: failed}, answer{code: failed}, false},
 	} {
 		found := differences(c.step, c.before, c.rabbitmq, c.millrace)

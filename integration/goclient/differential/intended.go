@@ -27,9 +27,12 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "the default exchange", rabbitmq: "lists it, with a binding for each queue", millrace: "routes by it, and leaves it out of the lists",
-		reason:  "Nobody can change it.",
-		matches: []match{{step: "http list", field: `exchanges ""$|bindings "" "queue" [^/]*$`, millrace: none}},
+		topic: "the default exchange", rabbitmq: "lists it with a binding for each queue, and refuses a passive declaration", millrace: "leaves it out of the lists, and answers that it exists",
+		reason: "Nobody can change it, and programs for release 0.3 may check for it.",
+		matches: []match{
+			{step: "http list", field: `exchanges ""$|bindings "" "queue" [^/]*$`, millrace: none},
+			{step: `amqp find-exchange ""$`, field: "code", rabbitmq: "403 .*default exchange", millrace: "ok"},
+		},
 	},
 	{
 		topic: "offsets", rabbitmq: "gives a stored offset an offset of its own, which leaves a [hole](backup.md#holes-in-the-offsets)", millrace: "numbers only messages; a mirror or an import keeps the holes",
