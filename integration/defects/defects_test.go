@@ -102,6 +102,7 @@ func notice(root, overlay, test string) (string, error) {
 		if out, err := exec.Command("go", "-C", root, "build", "-overlay", overlay, "-o", binary, "./cmd/millrace").CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%w\n%s", err, out)
 		}
+		overlay = "" // only the node needs the defect
 		env = append(env, "MILLRACE_BINARY="+binary, "RABBITMQ="+cmp.Or(os.Getenv("RABBITMQ"), filepath.Join(root, "build", "rabbitmq")))
 		return failure(`seed \d+ differs`, "integration/goclient", "-run", "^TestDifferential$", ".")
 	case "nothing:":
