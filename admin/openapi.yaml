@@ -490,7 +490,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/resume:
     post:
-      summary: Lets overtaken and diverged mirrors try again. Without streams and vhost it also accepts the deletions that wait.
+      summary: Lets overtaken and diverged mirrors try again. Without streams, vhost and accept_gap it also accepts the deletions that wait.
       x-tag: administrator
       requestBody: *mirrorRequest
       responses: *mirrorResponses

@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -29,6 +30,16 @@ func (f *Feed) Taker() func(vhost, name string) bool {
 // Released reports whether a stream of the feed was promoted. The feed then leaves it alone.
 func (f *Feed) Released(vhost, name string) bool {
 	return f.Covers(vhost) && slices.Contains(f.Promoted, f.promotedName(vhost, name))
+}
+
+// PromotedVHosts returns the virtual hosts in which a feed of a whole cluster has released streams.
+func (f *Feed) PromotedVHosts() (vhosts []string) {
+	for _, name := range f.Promoted {
+		vhost, _, _ := strings.Cut(name, keySeparator)
+		vhosts = append(vhosts, vhost)
+	}
+	slices.Sort(vhosts)
+	return slices.Compact(vhosts)
 }
 
 func (f *Feed) promotedName(vhost, name string) string {

@@ -232,7 +232,7 @@ func resumeFeed(cmd *cobra.Command, q *mirrorFlags) error {
 	if err != nil {
 		return err
 	}
-	if err := q.change(cmd, "resume", "resumed"); err != nil || len(q.request.Streams) > 0 || q.request.VHost != "" {
+	if err := q.change(cmd, "resume", "resumed"); err != nil || len(q.request.Streams) > 0 || q.request.VHost != "" || q.request.AcceptGap {
 		return err
 	}
 	for _, f := range before.Feeds {

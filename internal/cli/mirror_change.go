@@ -70,7 +70,7 @@ messages (diverged). This command compares again, and the mirror stops again if 
 --accept-gap continues an overtaken mirror at the source's first message. The deleted messages are
 missing for good. To copy a diverged stream anew, delete its mirror with millrace stream delete.
 
-For a feed with --all it also accepts the deletions that millrace mirror status lists, unless --stream or --vhost is given.`,
+Without --stream, --vhost and --accept-gap it also accepts the deletions that millrace mirror status lists.`,
 		Example: command.Examples("millrace mirror resume old --stream orders --accept-gap", ""),
 	}
 	q.addFlags(cmd, t)

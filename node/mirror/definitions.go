@@ -16,6 +16,9 @@ import (
 // has lost its metadata, which is when the standby needs its own.
 const deletionsAtOnce = 5
 
+// vhostLimits is the component of the parameter that holds the limits of a virtual host.
+const vhostLimits = "vhost-limits"
+
 // Definition is one that a feed of a whole cluster has not copied, or not deleted.
 type Definition struct {
 	Kind   string `json:"kind"`
@@ -43,13 +46,15 @@ type changes struct {
 	mark, unmark []catalog.Item
 	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
 	deletions []catalog.Item
+	suspicion string // why the source may have lost what it lacks
 	queues    []Definition
 }
 
 // planChanges compares the definitions of a source with those here.
 func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *changes {
 	here, c := setOf(view.Items()), &changes{file: *all.Definitions}
-	foreign := func(i catalog.Item) bool { return here[i] && !view.Copied(i) }
+	live := liveOf(view, f)
+	foreign := func(i catalog.Item) bool { return here[i] && (!view.Copied(i) || live.needs(i)) }
 	foreignUser := func(name string) bool { return foreign(catalog.Item{Kind: catalog.UserItem, Name: name}) }
 	// Such a user gets permissions only where it has none.
 	settled := func(vhost, user string) bool {
@@ -59,10 +64,16 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	file.Queues = nil
 	file.VHosts = slices.Clone(file.VHosts)
 	for i := range file.VHosts {
-		if v := &file.VHosts[i]; v.Change().DefaultQueueType == nil { // an export leaves out one that was taken back
+		if v := &file.VHosts[i]; live.vhosts[v.Name] {
+			*v = definitions.VHost{Name: v.Name}
+		} else if v.Change().DefaultQueueType == nil { // an export leaves out one that was taken back
 			v.DefaultQueueType = []byte(`""`)
 		}
 	}
+	file.Policies = without(file.Policies, func(p definitions.Policy) bool { return live.vhosts[p.VHost] })
+	file.Parameters = without(file.Parameters, func(p definitions.Parameter) bool {
+		return live.vhosts[p.VHost] && (p.IsPolicy() || p.Component == vhostLimits)
+	})
 	file.Users = without(file.Users, func(u definitions.User) bool { return foreignUser(u.Name) })
 	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return settled(p.VHost, p.User) })
 	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return settled(p.VHost, p.User) })
@@ -82,14 +93,42 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	there := setOf(itemsOf(all.Definitions))
 	var gone []catalog.Item
 	for i := range view.CopiedItems() {
-		if !there[i] && here[i] {
-			gone = append(gone, i)
-		} else if !there[i] {
+		switch {
+		case there[i]:
+		case !here[i]:
 			c.unmark = append(c.unmark, i)
+		case !live.needs(i):
+			gone = append(gone, i)
 		}
 	}
 	c.deletions = deletable(view, f, all.Definitions, gone)
+	c.suspicion = suspicionOf(view, f, all)
 	return c
+}
+
+// live names the virtual hosts with promoted streams, and their users. Applications run there, and an
+// operator may now take their rights away on the source.
+type live struct{ vhosts, users map[string]bool }
+
+func liveOf(view *catalog.State, f *catalog.Feed) live {
+	l := live{map[string]bool{}, map[string]bool{}}
+	if now, ok := view.Feed(f.Name); ok { // a promotion may have come since the reading began
+		for _, vhost := range now.PromotedVHosts() {
+			l.vhosts[vhost] = true
+			for p := range view.PermissionsIn(vhost) {
+				l.users[p.User] = true
+			}
+		}
+	}
+	return l
+}
+
+// needs reports whether the feed must leave an item as it is. Routes follow the rules of their streams.
+func (l live) needs(i catalog.Item) bool {
+	if i.VHost == "" {
+		return l.users[i.User()]
+	}
+	return l.vhosts[i.VHost] && i.Kind != catalog.BindingItem && i.Kind != catalog.ExchangeItem
 }
 
 // follows reports whether a stream is a mirror of the feed.
@@ -157,15 +196,24 @@ func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, g
 	return gone
 }
 
-// whyWait returns why deletions wait for an operator, or "".
-func whyWait(deletions []catalog.Item, all *backup.Catalog) string {
+// suspicionOf returns a sign that the source was set up anew, or "".
+func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) string {
+	mirrored := func(q definitions.Queue) bool { return follows(view, f, q.VHost, q.Name) }
 	switch {
 	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return s.Restoring }):
 		return "the source is being restored"
-	case len(deletions) > deletionsAtOnce:
-		return fmt.Sprintf("%d definitions would go at once", len(deletions))
+	case !slices.ContainsFunc(all.Definitions.Queues, mirrored) && len(view.MirrorsOf(f)) > 0:
+		return "the source has none of the mirrored streams"
 	}
 	return ""
+}
+
+// whyWait returns why deletions wait for an operator, or "".
+func whyWait(deletions []catalog.Item, suspicion string) string {
+	if suspicion == "" && len(deletions) > deletionsAtOnce {
+		return fmt.Sprintf("%d definitions would go at once", len(deletions))
+	}
+	return suspicion
 }
 
 // itemsOf lists the definitions of a whole cluster as catalog.State.Items would after a complete import.
@@ -196,7 +244,7 @@ func itemsOf(file *definitions.File) (list []catalog.Item) {
 			add(catalog.LimitItem, v.Name, limit, "")
 		}
 	}
-	for _, p := range without(file.Parameters, func(p definitions.Parameter) bool { return p.Component != "vhost-limits" }) {
+	for _, p := range without(file.Parameters, func(p definitions.Parameter) bool { return p.Component != vhostLimits }) {
 		for _, limit := range limitNames(p.Value) {
 			add(catalog.LimitItem, p.VHost, limit, "")
 		}

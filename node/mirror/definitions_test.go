@@ -99,13 +99,45 @@ func TestWholeReading_holdsDeletionsBackUntilTheyAreAccepted(t *testing.T) {
 	}
 	for _, c := range []struct {
 		gone, accepted int
-		restoring      bool
+		suspicion      string
 		due            int
-	}{{5, 0, false, 5}, {6, 0, false, 0}, {6, 6, false, 6}, {12, 6, false, 6}, {1, 0, true, 0}, {1, 1, true, 1}} {
-		w := wholeReading{offer: &offer{all: &backup.Catalog{Streams: []backup.Stream{{Restoring: c.restoring}}}}, accepted: users[:c.accepted]}
-		if due := w.due(users[:c.gone]); len(due) != c.due || len(w.waiting) != c.gone-c.due {
+	}{{5, 0, "", 5}, {6, 0, "", 0}, {6, 6, "", 6}, {12, 6, "", 6}, {1, 0, "why", 0}, {1, 1, "why", 1}} {
+		w := wholeReading{accepted: users[:c.accepted]}
+		if due := w.due(users[:c.gone], c.suspicion); len(due) != c.due || len(w.waiting) != c.gone-c.due {
 			t.Errorf("%+v: %d go, and %d wait", c, len(due), len(w.waiting))
 		}
+	}
+}
+
+func TestPlanChanges_suspectsASourceThatWasSetUpAnew(t *testing.T) {
+	view, f := standby(t)
+	const stream = `"queues": [{"vhost": "/", "name": "s", "type": "stream"}]`
+	restoring := catalogOf(t, stream)
+	restoring.Streams = []backup.Stream{{Restoring: true}}
+	for all, suspected := range map[*backup.Catalog]bool{catalogOf(t, stream): false, catalogOf(t, `"queues": []`): true, restoring: true} {
+		if why := planChanges(view, f, all).suspicion; (why != "") != suspected {
+			t.Errorf("%+v gives %q", all, why)
+		}
+	}
+}
+
+func TestPlanChanges_leavesTheRightsOfPromotedStreams(t *testing.T) {
+	view, f := standby(t)
+	other := catalog.NewStream{VHost: "v", Name: "s", Incarnation: 2, Mirror: true}
+	other.Replicas = append(other.Replicas, "n1")
+	for _, command := range []catalog.Body{
+		&catalog.CreateStreams{Streams: []catalog.NewStream{other}}, &catalog.ChangeMirror{Stream: 2, Step: catalog.MirrorAttach, Feed: "f"},
+		&catalog.ChangeMirror{Stream: 1, Step: catalog.MirrorPromote, Epoch: 1},
+	} {
+		view, _, _ = view.Do(catalog.Command{Body: command})
+	}
+	if gone := planChanges(view, f, catalogOf(t, "")).deletions; len(gone) > 0 {
+		t.Errorf("it deletes %v", gone)
+	}
+	file := planChanges(view, f, catalogOf(t, `"users": [{"name": "app"}], "policies": [{"vhost": "/"}, {"vhost": "v"}],
+		"permissions": [{"vhost": "/", "user": "app"}, {"vhost": "v", "user": "app"}]`)).file
+	if len(file.Users) != 0 || len(file.Policies) != 1 || len(file.Permissions) != 1 || file.Permissions[0].VHost != "v" {
+		t.Errorf("it imports %+v", file)
 	}
 }
 

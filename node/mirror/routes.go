@@ -291,7 +291,7 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 // resume lets the halted ones among the selected mirrors try again. For a whole feed it also
 // accepts the deletions that wait.
 func (s *Service) resume(r *admin.Request, q Request) (any, error) {
-	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && q.VHost == "" && !q.DryRun {
+	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && q.VHost == "" && !q.AcceptGap && !q.DryRun {
 		if err := s.acceptDeletions(r, f.Name); err != nil {
 			return nil, err
 		}

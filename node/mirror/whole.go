@@ -58,7 +58,7 @@ func (w *wholeReading) run(ctx context.Context) error {
 	if c, err = w.plan(ctx); err != nil {
 		return err
 	}
-	due := w.due(c.deletions)
+	due := w.due(c.deletions, c.suspicion)
 	routes := func(i catalog.Item) bool { return i.Kind == catalog.BindingItem || i.Kind == catalog.ExchangeItem }
 	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return !routes(i) })); err != nil {
 		return err
@@ -120,10 +120,10 @@ func (w *wholeReading) changed(message string, d Definition) {
 }
 
 // due returns the deletions of this reading, and notes those that wait.
-func (w *wholeReading) due(deletions []catalog.Item) []catalog.Item {
+func (w *wholeReading) due(deletions []catalog.Item, suspicion string) []catalog.Item {
 	accepted := setOf(w.accepted)
 	others := without(deletions, func(i catalog.Item) bool { return accepted[i] })
-	if w.whyWait = whyWait(others, w.offer.all); w.whyWait == "" {
+	if w.whyWait = whyWait(others, suspicion); w.whyWait == "" {
 		return deletions
 	}
 	w.waiting = others
@@ -176,7 +176,7 @@ func unreadable(notes []Mirror) (list []Definition) {
 func previewWhole(view *catalog.State, f *catalog.Feed, o *offer) (leftOut, deletions []Definition) {
 	c := planChanges(view, f, o.all)
 	reason := "the source does not have it"
-	if why := whyWait(c.deletions, o.all); why != "" {
+	if why := whyWait(c.deletions, c.suspicion); why != "" {
 		reason = "it would wait, because " + why
 	}
 	for _, i := range c.deletions {

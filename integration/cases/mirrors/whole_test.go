@@ -121,14 +121,14 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 	b.Run("mirror status dr")
 	same(t, "the definitions after the deletions", defined(b, own[:3]...), defined(a, own[:3]...))
 
-	// A promoted stream keeps its binding and its limit.
+	// A promoted stream keeps its binding, its limit and its users.
 	b.Expect(2, "name one with --vhost", "mirror resume dr --stream orders")
 	must(t, b.Call("POST", mirror.Path+"/promote", mirror.Request{Feed: "dr", VHost: "shop", Streams: []string{"orders"}, Force: true}, nil))
 	remove(a, "exchanges/shop/events")
 	a.Run("policy set week ^orders --vhost shop --max-age 1d --yes")
+	remove(a, "permissions/shop/app")
 	readNow(b, "dr")
-	b.Expect(0, `"orders" would get max-age 1D`, "mirror status dr")
-	if now := defined(b); !strings.Contains(now, "eu.#") || !strings.Contains(now, "3D") {
+	if now := defined(b); !strings.Contains(now, "eu.#") || !strings.Contains(now, "3D") || !strings.Contains(now, "^events$") {
 		t.Errorf("the promoted stream has changed: %s", now)
 	}
 	same(t, "the audit lines of the source", len(regexp.MustCompile("hashes of passwords.*mover").FindAllString(a.Log(), -1)), 1)
