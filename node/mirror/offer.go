@@ -213,7 +213,6 @@ func policiesOf(file *definitions.File, home string) map[string]sourcePolicies {
 func streamOf(q *definitions.Queue, policies sourcePolicies) (o offered) {
 	var arguments catalog.Arguments
 	arguments, o.note = usable(q.Arguments)
-	arguments = policies.list.Preset(q.Name, arguments) // or else the policies here would shape the mirror
 	limits := map[string]string{}
 	for key := range q.Retention {
 		limits[key] = q.Retention.Text(key)
