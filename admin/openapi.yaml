@@ -425,6 +425,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: report, in: query, schema: {type: boolean}, description: 'Answers as /api/v1/mirrors/switch does, also if a finding refuses.'}
+        - &bySwitch {name: switch, in: query, schema: {type: boolean}, description: Another cluster's switch sets it. Only that switch takes its demotion back without a hole.}
       requestBody: &mirrorRequest
         required: true
         content:
@@ -504,6 +505,7 @@ paths:
     post:
       summary: Makes the named streams mirrors without a feed.
       x-tag: administrator
+      parameters: [*bySwitch]
       requestBody: *mirrorRequest
       responses: *mirrorResponses
   /api/v1/streams/{vhost}/{stream}/leader:

@@ -63,6 +63,8 @@ type Mirror struct {
 	Gap Number `json:"gap,omitzero"`
 	// Demoted means that it was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
+	// Switched means that a switch has demoted it, so another site may have continued it.
+	Switched bool `json:"switched,omitempty" since:"5"`
 }
 
 // Halt says why a mirror has stopped copying. Only an operator lets it continue.
@@ -225,6 +227,8 @@ type ChangeMirror struct {
 	Holes *chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LiftMaxAge sets the max-age of a promoted stream to none, before retention can use it.
 	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
+	// Switched marks a demotion as that of a switch.
+	Switched bool `json:"switched,omitempty" since:"5"`
 }
 
 func (*ChangeMirror) kind() string { return "mirror.change" }
@@ -258,6 +262,7 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 			m.Since, s.Preferred = max(e.at, 1), s.place()
 			s.Epoch, s.Leader = s.Epoch+1, Leader{}
 			m.Demoted = e.Agreed() >= Release04
+			m.Switched = c.Switched
 		}
 	case !s.Mirrored():
 		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)

@@ -68,7 +68,7 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 		return nil, errNothing
 	}
 	for _, stream := range p.streams {
-		p.standings = append(p.standings, standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole})
+		p.standings = append(p.standings, standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole, Undo: q.Undo})
 	}
 	if err := p.awaitStillness(); err != nil {
 		return nil, err

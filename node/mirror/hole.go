@@ -14,6 +14,8 @@ import (
 // holeRequest describes the promotion of one mirror.
 type holeRequest struct {
 	Force, NoHole bool
+	// Undo means that a switch takes its own demotion back.
+	Undo bool
 	// Next is the end of the mirror, and Shown the highest end that its source has shown.
 	Next, Shown chunk.Offset
 }
@@ -33,7 +35,7 @@ func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holeP
 	switch {
 	case q.NoHole:
 		holes = s.Holes.Before(q.Next)
-	case !q.Force, s.Mirror.Demoted:
+	case !q.Force, undoesDemotion(s, q.Undo):
 	case view.Agreed() < catalog.Release04:
 		plan.Warning = "it has no hole, because that needs version 0.4.0 on all nodes" + reusesOffsets
 	default:
@@ -47,6 +49,12 @@ func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holeP
 	}
 	plan.ContinuesAt = max(q.Next, holes.End())
 	return plan
+}
+
+// undoesDemotion reports whether a stream's promotion only takes its demotion back. After a switch
+// the other site has given out further offsets, unless that switch itself says otherwise.
+func undoesDemotion(s *catalog.Stream, bySwitch bool) bool {
+	return s.Mirror.Demoted && (bySwitch || !s.Mirror.Switched)
 }
 
 // replacing never points to a nil list, which JSON would turn into a nil pointer.

@@ -18,6 +18,7 @@ type standing struct {
 	Stream      chunk.Incarnation
 	Force       bool
 	NoHole      bool
+	Undo        bool // see holeRequest
 	Epoch       chunk.Epoch
 	Began       int64 // tells the worker from another one of its epoch
 	Next        chunk.Offset
@@ -52,6 +53,7 @@ func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 	if q.Undo {
 		return nil, fmt.Errorf("%w: only a switch can be undone", catalog.ErrBadArgument)
 	}
+	q.Undo = sentBySwitch(r)
 	if err := refuseDuringSwitch(r.View, q.Feed); err != nil && !q.Force && !q.DryRun {
 		return nil, err
 	}
@@ -82,7 +84,7 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 	for i, m := range p.standings {
 		o, stream := &outcomes[i], p.streams[i]
 		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
-			m.Warning = planHole(r.View, stream, holeRequest{Force: q.Force, NoHole: q.NoHole}).Warning
+			m.Warning = planHole(r.View, stream, holeRequest{Force: q.Force, NoHole: q.NoHole, Undo: q.Undo}).Warning
 		}
 		o.Next = uint64(m.Next)
 		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
@@ -236,7 +238,7 @@ func (w *worker) compareFor(ctx context.Context, m standing) (standing, error) {
 func (w *worker) planHole(m *standing) *chunk.Holes {
 	s := *w.stream
 	s.Holes = w.holes()
-	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{m.Force, m.NoHole, m.Next, w.seen().end})
+	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{m.Force, m.NoHole, m.Undo, m.Next, w.seen().end})
 	m.ContinuesAt = plan.ContinuesAt
 	m.Warning = plan.Warning
 	return plan.Holes

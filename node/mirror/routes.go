@@ -305,7 +305,7 @@ func (s *Service) resume(r *admin.Request, q Request) (any, error) {
 		step = catalog.MirrorAcceptGap
 	}
 	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !s.Mirror.Halted() })
-	outcomes, err := s.changeAll(r, q, streams, step, "mirror resumed")
+	outcomes, err := s.changeAll(r, q, streams, catalog.ChangeMirror{Step: step}, "mirror resumed")
 	return append(outcomes, unsettled...), err
 }
 
@@ -361,18 +361,21 @@ func (s *Service) demote(r *admin.Request, q Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.changeAll(r, q, streams, catalog.MirrorDemote, "stream demoted")
+	switched := sentBySwitch(r) && r.View.Agreed() >= catalog.Release04
+	return s.changeAll(r, q, streams, catalog.ChangeMirror{Step: catalog.MirrorDemote, Switched: switched}, "stream demoted")
 }
 
-func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, step catalog.MirrorStep, message string) ([]Outcome, error) {
+func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, change catalog.ChangeMirror, message string) ([]Outcome, error) {
 	if q.DryRun {
 		return nil, fmt.Errorf("%w: only a promotion has a dry run", catalog.ErrBadArgument)
 	}
 	outcomes := outcomesOf(streams)
 	each(len(streams), func(i int) {
-		err := propose(r.Context(), &s.parts, &catalog.ChangeMirror{Stream: streams[i].Incarnation, Step: step})
+		change := change
+		change.Stream = streams[i].Incarnation
+		err := propose(r.Context(), &s.parts, &change)
 		if outcomes[i].Error = admin.ErrorText(err); err == nil {
-			r.Audit(message, "stream", streams[i].Name, "vhost", streams[i].VHost, "step", step)
+			r.Audit(message, "stream", streams[i].Name, "vhost", streams[i].VHost, "step", change.Step)
 		}
 	})
 	return outcomes, nil

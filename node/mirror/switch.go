@@ -274,6 +274,10 @@ func (w *switcher) undo() (opened []Outcome, err error) {
 	}
 }
 
+// sentBySwitch reports whether another cluster's switch has sent a request. The mark is in the
+// query, because release 0.3 refuses unknown fields in a body.
+func sentBySwitch(r *admin.Request) bool { return r.Query("switch") == "true" }
+
 // atSource makes a call for the sources of some mirrors. It returns the outcomes of those that have changed.
 func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (done []Outcome, failure error) {
 	names := map[string][]string{}
@@ -284,7 +288,7 @@ func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (
 	for _, q.VHost = range slices.Sorted(maps.Keys(names)) {
 		for q.Streams = range slices.Chunk(names[q.VHost], namesAtOnce) {
 			var outcomes []Outcome
-			if err := w.source.postJSON(w.r.Context(), Path+"/"+call, q, &outcomes); err != nil {
+			if err := w.source.postJSON(w.r.Context(), Path+"/"+call+"?switch=true", q, &outcomes); err != nil {
 				return done, err
 			}
 			if at := slices.IndexFunc(outcomes, Outcome.failed); at >= 0 {

@@ -279,3 +279,17 @@ func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	w.a.Expect(0, "3 streams promoted", "mirror switch dr")
 	w.awaitSource()
 }
+
+// The new site may be lost before the old one follows it.
+func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
+	t.Parallel()
+	w := newSwitchWorld(t)
+	w.interrupt("command", "/api/v1/streams", 1)
+	w.b.Run("mirror switch dr --undo")
+	if text := w.a.Run("stream describe one --vhost one -o json"); strings.Contains(text, "continues_at") || strings.Contains(text, "1000000000") {
+		t.Errorf("the undo has left a hole:\n%s", text)
+	}
+	w.finish()
+	w.b.Kill()
+	w.a.Expect(0, "1000000000000", "mirror promote --force --vhost one --stream one")
+}
