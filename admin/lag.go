@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file measures how far the stored offsets of many streams are behind, cheaply enough for
@@ -34,6 +35,9 @@ const (
 // Unread returns how many committed offsets follow a stored one, including deleted ones and holes.
 // next is the offset after the last committed message. A client may have stored any number.
 func Unread(stored, next chunk.Offset) uint64 {
+	if stored == tracking.AtStart {
+		return uint64(next)
+	}
 	if stored >= next {
 		return 0
 	}

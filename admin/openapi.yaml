@@ -1868,6 +1868,7 @@ components:
         reference: {type: string}
         reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
         before: {type: integer, description: absent if nothing was stored}
+        from_start: {type: boolean, description: the consumer was to begin at offset 0}
         value: {type: integer}
         removed: {type: boolean, description: 'the message to read next has offset 0, so nothing is stored now; value is 0'}
         dry_run: {type: boolean}

@@ -100,8 +100,9 @@ type MovedOffset struct {
 	Reference       string  `json:"reference"`
 	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see inexact
 	Before          *uint64 `json:"before,omitempty"`           // absent if nothing was stored
+	FromStart       bool    `json:"from_start,omitempty"`       // the consumer was to begin at offset 0
 	Value           uint64  `json:"value"`
-	Removed         bool    `json:"removed,omitempty"` // nothing is stored now, and Value is 0
+	Removed         bool    `json:"removed,omitempty"` // no offset is stored now, and Value is 0
 	DryRun          bool    `json:"dry_run,omitempty"`
 }
 
@@ -215,10 +216,28 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadQuery, err)
 	}
 	value, remove, err := body.resolve(replica)
+	if errors.Is(err, errNothingRead) && r.View.Agreed() >= catalog.Release04 && isPartition(r) {
+		remove = true // a move in a super stream must also cover its empty partitions
+		err = nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	return storeOffset(r, replica, MovedOffset{Reference: r.PathValue("reference"), Value: value, Removed: remove, DryRun: body.DryRun}, true)
+}
+
+// isPartition reports whether the request's stream belongs to a super stream.
+func isPartition(r *Request) bool {
+	stream, err := r.Stream()
+	if err != nil {
+		return false
+	}
+	for super := range r.View.SuperStreamsOf(stream.VHost) {
+		if r.View.PartitionIndex(stream.VHost, super.Name, stream.Name) != catalog.Plain {
+			return true
+		}
+	}
+	return false
 }
 
 // resolve returns the offset to store. For At, that is the offset before the named message.
@@ -273,9 +292,11 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	switch before, err := findReference(r, replica, KindOffset, m.Reference); {
 	case err == nil && !overwrite:
 		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
-	case err == nil && before.State != StateUnstored:
+	case err == nil && before.State == StateUnstored:
+		m.FromStart = true
+	case err == nil:
 		m.Before = &before.Value
-	case err != nil && !errors.Is(err, errNoReference):
+	case !errors.Is(err, errNoReference):
 		return nil, err
 	}
 	if m.DryRun {

@@ -126,6 +126,9 @@ func (s *lagStream) takeAnswer() {
 			for _, o := range tracked.Offsets {
 				s.stored[o.Ref] = o.Offset
 			}
+			for _, o := range tracked.Starts {
+				s.stored[o.Ref] = o.Offset
+			}
 		}
 	default:
 		s.known = false // a stuck replica leaves a gap in the chart

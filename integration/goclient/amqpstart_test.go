@@ -79,6 +79,10 @@ func TestAMQP_startSurvives(t *testing.T) {
 		for _, reference := range []string{"early", "late", "twin"} {
 			wantResumeAt(t, b.Node, reference, 0)
 		}
+		b.Expect(2, "--yes", "tracking set orders early next")
+		b.Run("super create empty --partitions 2")
+		b.Run("tracking set empty early first")
+		b.Expect(0, "unstored", "tracking get empty-1 early")
 		b.Run("tracking delete orders early --yes")
 		b.Expect(3, "early", "tracking get orders early")
 	})

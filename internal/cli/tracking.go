@@ -321,6 +321,8 @@ const withoutOffset = "reads offset 0 if it starts at first when it finds no off
 // moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
 func moveWarning(m *admin.MovedOffset) string {
 	switch {
+	case m.FromStart && !m.Removed:
+		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Reference, output.Count(m.Value))
 	case m.Before == nil || *m.Before == m.Value && !m.Removed:
 		return ""
 	case m.Removed:
@@ -337,6 +339,8 @@ func moveReport(m *admin.MovedOffset) string {
 	from := "nothing"
 	if m.Before != nil {
 		from = output.Count(*m.Before)
+	} else if m.FromStart {
+		from = "the start"
 	}
 	switch {
 	case !m.Removed:
@@ -438,6 +442,9 @@ must not be connected.`,
 func lossOf(r *admin.Reference) string {
 	if r.Kind == admin.KindWriter {
 		return terminal.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, output.Count(r.Value))
+	}
+	if r.State == admin.StateUnstored {
+		return terminal.Sprintf("This forgets that %s begins at offset 0.", r.Reference)
 	}
 	return terminal.Sprintf("This forgets that %s has read up to offset %s.", r.Reference, output.Count(r.Value))
 }

@@ -38,11 +38,12 @@ export const setOffset = (reader) => ({
   }],
   command: (v) => commandFor("tracking set", reader, v.to),
   async preview(v) {
-    const { before, value, removed } = await call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
+    const { before, value, removed, from_start: fromStart } = await call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
     if (removed) {
       const text = "This removes the stored offset, because no offset comes before 0. The consumer reads offset 0 if it starts at first when it finds no offset.";
       return { text, confirm: reader.reference };
     }
+    if (fromStart) return { text: `This moves the consumer from the start to offset ${count(value)}. It will skip the messages up to there.`, confirm: reader.reference };
     if (before === value) return { text: `The stored offset is ${count(value)} now.` };
     if (before == null) return { text: `This stores the offset ${count(value)}.` };
     const effect = value > before ? "skip the messages in between" : "read the messages in between again";
