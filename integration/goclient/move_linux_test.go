@@ -212,7 +212,7 @@ func TestMove_aClusterInTwoCommands(t *testing.T) {
 		must(0, conn.Close())
 	}
 
-	cluster := harness.StartCluster(t, 3)
+	cluster := harness.StartCluster(t, 3, withAMQP)
 	site, began := rig.Site{T: t, Node: cluster.Nodes[0]}, time.Now()
 	site.Expect(0, "with 15 mirrors", "mirror create old --all", "--from", "rabbitmq-stream://mover@"+balancer, "--from-http", peer.Endpoint)
 	site.Run("mirror status old --wait")
