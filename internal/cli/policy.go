@@ -102,6 +102,9 @@ func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
 		if q.request.Definition[catalog.KeyAlternate] != nil {
 			q.request.ApplyTo = "all"
 		}
+		if old.ApplyTo == "exchanges" {
+			fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get the limits\n", q.request.ApplyTo)
+		}
 	}
 	return nil
 }
@@ -254,6 +257,9 @@ func policyList(t *terminal.Terminal) *cobra.Command {
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Left("KIND"), output.Left("PATTERN"), output.Right("PRIORITY"),
 			output.Right("STREAMS"), output.Left("DEFINITION"), output.Left("PASSED OVER"))
 		return printList(cmd, &q.apiFlags, q.withVHost(cmd, admin.PoliciesPath), out, func(p admin.ListedPolicy) []any {
+			if p.ApplyTo == "exchanges" && !p.Operator && p.Definition[catalog.KeyAlternate] != nil {
+				p.PassedOver = "" // it works, and was never meant for streams
+			}
 			return []any{p.Name, p.VHost, catalog.PolicyName{Operator: p.Operator}.Kind(), *cmp.Or(p.Pattern, new("")), strconv.FormatInt(p.Priority, 10),
 				strconv.Itoa(p.Streams), valuesText(p.Definition), output.TextCell(p.PassedOver)}
 		})
