@@ -217,7 +217,11 @@ func (a *audit) demotions(offers map[place]*offered) {
 		}
 	}
 	if demoted == 0 && !a.switching && len(open) > 0 {
-		a.add(Noted, KindWritable, place{}, "the source still takes messages for these streams whenever it runs, and no later message is copied")
+		text := "the source still takes messages for these streams"
+		if a.clients == nil {
+			text = "the source was not demoted at the last comparison, so it may take messages for these streams when it is back"
+		}
+		a.add(Noted, KindWritable, place{}, "%s, and no later message is copied", text)
 		return
 	}
 	for _, at := range open {

@@ -127,6 +127,7 @@ func TestPromote_namesWhatStaysOnTheSource(t *testing.T) {
 	check(b.Run("mirror promote dr --dry-run"))
 	a.Kill()
 	check(b.Expect(0, "the source does not answer", "mirror promote dr --force --dry-run"))
+	b.Expect(0, "may take messages for these streams when it is back", "mirror promote dr --force --dry-run")
 	b.Kill()
 	b.Restart()
 	b.Expect(0, "the definitions were not compared", "mirror promote dr --force")
