@@ -79,14 +79,24 @@ The exit code is 8 if something is left out.`,
 		} else if slices.ContainsFunc([]string{"vhost", "from-vhost", "match", "stream"}, flags.Changed) {
 			return terminal.Usage("--all follows everything, so it takes no --vhost, --from-vhost, --match or --stream")
 		}
-		if err := cmp.Or(s.readAddresses(), s.readNames(), s.readSecrets(t)); err != nil {
+		if err := cmp.Or(s.readAddresses(), s.readNames()); err != nil {
 			return err
 		}
-		var report mirror.Report
+		if err := cmp.Or(s.checkTLS(t), s.readSecrets(t)); err != nil {
+			return err
+		}
+		var planned, report mirror.Report
+		if s.feed.All && s.feed.Replace && !s.feed.DryRun { // only a dry run lists what goes at once
+			trial := s.feed
+			trial.DryRun = true
+			if err := q.Call(cmd.Context(), "POST", mirror.Path+"/create", trial, &planned); err != nil {
+				return err
+			}
+		}
 		if err := q.Call(cmd.Context(), "POST", mirror.Path+"/create", s.feed, &report); err != nil {
 			return err
 		}
-		return printCreated(&q.apiFlags, &s.feed, &report)
+		return printCreated(&q.apiFlags, &s.feed, &report, deletedOf(&planned, &report))
 	}
 	return cmd
 }
@@ -117,6 +127,23 @@ func (s *sourceFlags) readAddresses() error {
 	if s.feed.FromUser == "" {
 		return terminal.Usage("no address names the source's user").Suggest("--from-http http://USER@HOST:PORT")
 	}
+	return nil
+}
+
+func usesTLS(address string) bool {
+	return strings.HasPrefix(address, "https://") || strings.HasPrefix(address, mirror.RabbitScheme+"+tls://")
+}
+
+// checkTLS objects to files for TLS that no address uses. Release 0.3 took them, so only --all refuses.
+func (s *sourceFlags) checkTLS(t *terminal.Terminal) error {
+	if s.ca+s.cert+s.key == "" || slices.ContainsFunc(slices.Concat(s.feed.From, s.feed.FromHTTP), usesTLS) {
+		return nil
+	}
+	const unused = "no address of the source uses TLS, so --from-ca, --from-cert and --from-key have no effect"
+	if s.feed.All {
+		return terminal.Usage(unused).Suggest("--from-http https://USER@HOST:PORT")
+	}
+	fmt.Fprintln(t.Err, "warning: "+unused)
 	return nil
 }
 
@@ -160,7 +187,20 @@ func (s *sourceFlags) readSecrets(t *terminal.Terminal) (err error) {
 	return nil
 }
 
-func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) error {
+// deletedOf returns the deletions of a dry run that the new feed has carried out.
+func deletedOf(planned, report *mirror.Report) []mirror.Definition {
+	if len(planned.Feeds) == 0 || len(report.Feeds) == 0 || len(report.Feeds[0].Deletions) > 0 { // all wait, or none
+		return nil
+	}
+	return slices.DeleteFunc(planned.Feeds[0].Deletions, func(d mirror.Definition) bool {
+		return slices.ContainsFunc(report.Feeds[0].LeftOut, func(left mirror.Definition) bool {
+			// A topic permission stays with a permission that is left out.
+			return left.VHost == d.VHost && (left.Kind == d.Kind && left.Name == d.Name || strings.HasPrefix(d.Name, left.Name+": "))
+		})
+	})
+}
+
+func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report, deleted []mirror.Definition) error {
 	out, fine := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE")), 0
 	if feed.All {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("VHOST"))
@@ -182,7 +222,7 @@ func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) erro
 	if err := printWithSummary(q, out, fmt.Sprintf("%s feed %s with %s", verb, terminal.Quote(feed.Name), output.Plural(fine, "mirror"))); err != nil {
 		return err
 	}
-	if err := printDefinitions(q, report); err != nil {
+	if err := printDefinitions(q, report, deleted); err != nil {
 		return err
 	}
 	if lacking := len(report.Mirrors) - fine; lacking > 0 {
@@ -199,9 +239,9 @@ func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) erro
 	return waitingDeletions(report)
 }
 
-// printDefinitions lists what feeds of whole clusters have not copied or deleted. Formats for programs keep
-// their one list, so there it goes to the standard error.
-func printDefinitions(q *apiFlags, report *mirror.Report) error {
+// printDefinitions lists what feeds of whole clusters have not copied or deleted, after the deleted
+// definitions. Formats for programs keep their one list, so there it goes to the standard error.
+func printDefinitions(q *apiFlags, report *mirror.Report, deleted []mirror.Definition) error {
 	out, rows := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE")), 0
 	add := func(state string, list []mirror.Definition) {
 		for _, d := range list {
@@ -209,6 +249,7 @@ func printDefinitions(q *apiFlags, report *mirror.Report) error {
 			rows++
 		}
 	}
+	add("deleted", deleted)
 	for _, f := range report.Feeds {
 		add("to delete", f.Deletions)
 		add("left out", f.LeftOut)
@@ -375,7 +416,7 @@ func printMirrors(q *apiFlags, report *mirror.Report) error {
 	if err := printWithSummary(q, out, summaryOf(report.Mirrors)); err != nil {
 		return err
 	}
-	if err := printDefinitions(q, report); err != nil {
+	if err := printDefinitions(q, report, nil); err != nil {
 		return err
 	}
 	for _, f := range report.Feeds {

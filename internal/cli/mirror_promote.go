@@ -215,10 +215,15 @@ func adviseSwitch(err error, feed string) error {
 	return problem.Suggest(again+"    finishes it", again+" --undo    opens the source again")
 }
 
-// reverseCommand returns the command that creates the feed in the other direction.
+// reverseCommand returns the command that creates the feed in the other direction. If this feed used TLS
+// and addr does not, the address is left for the operator to fill in.
 func reverseCommand(f *mirror.Feed, addr string) string {
 	if u, err := url.Parse(addr); err == nil {
 		u.User = url.User(f.FromUser)
+		if u.Scheme != "https" && slices.ContainsFunc(f.FromHTTP, usesTLS) {
+			u.Scheme = "https"
+			u.Host = "HOST:PORT"
+		}
 		addr = u.String()
 	}
 	words := []string{"millrace", "mirror", "create", f.Name, "--all", "--replace"}
@@ -229,6 +234,9 @@ func reverseCommand(f *mirror.Feed, addr string) string {
 		words = append(words, "--match", f.Match)
 	}
 	words = append(words, "--from-http", addr, "--from-password-file", "FILE")
+	if usesTLS(addr) {
+		words = append(words, "--from-ca", "CA_FILE")
+	}
 	for i, word := range words {
 		words[i] = terminal.ShellWord(word)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/millrace/millrace/admin"
@@ -41,7 +42,7 @@ func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o
 	adopt := func(ctx context.Context) []Mirror {
 		rows := make([]Mirror, len(o.streams))
 		each(len(rows), func(i int) {
-			rows[i] = adoption{&s.parts, s.peers, f, from.in(o.streams[i].VHost), &o.streams[i]}.run(ctx)
+			rows[i] = adoption{&s.parts, s.peers, f, from.in(o.streams[i].VHost), o, &o.streams[i]}.run(ctx)
 		})
 		return slices.DeleteFunc(rows, func(row Mirror) bool { return row.Reason == "" })
 	}
@@ -101,6 +102,7 @@ type adoption struct {
 	peers  *admin.Peers
 	feed   *catalog.Feed
 	source *source
+	offer  *offer
 	stream *offered
 }
 
@@ -224,19 +226,43 @@ func (a adoption) current() (*catalog.Stream, error) {
 	return nil, fmt.Errorf("%w: it has changed meanwhile", catalog.ErrNoMirror)
 }
 
-// keptName returns a free name for a stream that makes room for a mirror.
-func keptName(view *catalog.State, s *catalog.Stream) string {
+// keptName returns a free name for a stream that makes room for a mirror. The source may have kept
+// streams too, whose mirrors need their names.
+func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
 	name := s.Name + keptSuffix
 	for n := 2; ; n++ {
-		if _, taken := view.Stream(s.VHost, name); !taken {
+		_, taken := view.Stream(s.VHost, name)
+		if !taken && !o.has(place{s.VHost, name}) {
 			return name
 		}
 		name = s.Name + keptSuffix + "-" + strconv.Itoa(n)
 	}
 }
 
+func (o *offer) has(at place) bool {
+	for i := range o.streams {
+		if placeOf(&o.streams[i].Stream) == at {
+			return true
+		}
+	}
+	return false
+}
+
+// noteKept tells in each row under which name the stream that had its place is kept.
+func noteKept(rows []Mirror, before, now *catalog.State) {
+	for i, m := range rows {
+		old, existed := before.Stream(m.VHost, m.Stream)
+		if !existed {
+			continue
+		}
+		if kept, ok := now.Incarnation(old.Incarnation); ok && kept.Name != old.Name {
+			rows[i].Reason = strings.TrimSuffix(fmt.Sprintf("the former stream is kept as %q; %s", kept.Name, m.Reason), "; ")
+		}
+	}
+}
+
 func (a adoption) setAside(ctx context.Context, view *catalog.State, s *catalog.Stream) error {
-	name := keptName(view, s)
+	name := keptName(view, a.offer, s)
 	err := propose(ctx, a.parts, &catalog.RenameStream{Stream: s.Incarnation, From: s.Name, To: name})
 	if err == nil {
 		a.parts.Log.Info("stream renamed for a mirror", "stream", s.Name, "vhost", s.VHost, "to", name, "feed", a.feed.Name)
@@ -308,7 +334,7 @@ func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
 		err := s.err
 		if there, exists := view.Stream(s.VHost, s.Name); exists && err == nil {
 			if err = obstacle(view, f, there, s); !there.Mirrored() {
-				row.Reason = fmt.Sprintf("the present stream would be kept as %q", keptName(view, there))
+				row.Reason = fmt.Sprintf("the present stream would be kept as %q", keptName(view, o, there))
 			}
 		}
 		if err != nil {

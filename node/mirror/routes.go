@@ -194,6 +194,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err := s.readAtLeader(r, f.Name); err != nil {
 		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
 	}
+	before := r.View
 	if r.View, err = s.currentView(ctx); err != nil {
 		return nil, err
 	}
@@ -203,6 +204,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 			m.State, m.Reason, m.Next = Copying, "", m.First
 		}
 	}
+	noteKept(report.Mirrors, before, r.View)
 	return admin.Reply{Status: http.StatusCreated, Body: report}, err
 }
 

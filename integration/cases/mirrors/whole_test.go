@@ -137,8 +137,14 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 	b.Run("mirror promote dr --force")
 	b.Expect(0, "[]", "mirror list -o json")
 	remove(b, "users/app")
-	a.Run("mirror create back --all --replace", from(b))
-	apart := []string{"guest", "orders.before-failback", "new.before-failback"}
+	b.Run("stream create orders.before-failback") // left from an earlier failback
+	created := a.Run("mirror create back --all --replace", from(b))
+	for _, want := range []string{`(?m)^orders +/ .*kept as "orders.before-failback-2"`, `(?m)^user +app +- +deleted `} {
+		if !regexp.MustCompile(want).MatchString(created) {
+			t.Errorf("want %s in:\n%s", want, created)
+		}
+	}
+	apart := []string{"guest", "orders.before-failback", "orders.before-failback-2", "new.before-failback"}
 	same(t, "the definitions on the way back", defined(a, apart...), defined(b, apart...))
 }
 
