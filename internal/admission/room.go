@@ -17,7 +17,8 @@ import (
 //
 // The tenant with the least memory goes first, and a quarter of the
 // room is kept for tenants with little. If a claim waits all the same, the room closes connections
-// of a tenant that has more, or ones that have stalled.
+// of a tenant that has more, or ones that have stalled. These rules count a tenant's small, medium
+// and large claims apart, in lanes.
 
 const (
 	// A room has 1/roomPart of the budget's size.
@@ -43,37 +44,54 @@ type room struct {
 	holding atomic.Int64 // the number of holders
 
 	mu       sync.Mutex // guards the fields below, and those of the claims
-	tenants  map[string]int64
-	waiting  map[string][]*Claim // by tenant, oldest first
+	lanes    map[lane]int64
+	waiting  map[lane][]*Claim // oldest first
 	holders  map[*Claim]struct{}
 	shares   map[any]share
 	tickets  uint64
 	watching bool // the timer for evict is set
 }
 
-// share is memory that several claims use. It counts once, for the tenant of the first.
+// lane holds one tenant's claims of similar size. So small ones never queue behind large ones.
+type lane struct {
+	tenant string
+	size   int // 0 is small, 1 medium and 2 large
+}
+
+// laneStep is the factor between the room and its largest medium claim, and between that and its largest small one.
+const laneStep = 16
+
+func (r *room) laneOf(a *Account, bytes int64) lane {
+	l := lane{tenant: a.tenantName()}
+	for most := r.size / laneStep / laneStep; l.size < 2 && bytes > most; most *= laneStep {
+		l.size++
+	}
+	return l
+}
+
+// share is memory that several claims use. It counts once, for the lane of the first.
 type share struct {
 	bytes   int64
-	tenant  string
+	lane    lane
 	holders int
 }
 
 func newRoom(b *Budget) *room {
 	return &room{
 		budget: b, size: b.max / roomPart,
-		tenants: map[string]int64{}, waiting: map[string][]*Claim{}, holders: map[*Claim]struct{}{}, shares: map[any]share{},
+		lanes: map[lane]int64{}, waiting: map[lane][]*Claim{}, holders: map[*Claim]struct{}{}, shares: map[any]share{},
 	}
 }
 
-// fits reports whether a tenant may have more bytes now.
-func (r *room) fits(tenant string, bytes int64) bool {
-	free, has := r.size-r.used.Load()-bytes, r.tenants[tenant]
+// fits reports whether a lane may have more bytes now.
+func (r *room) fits(l lane, bytes int64) bool {
+	free, has := r.size-r.used.Load()-bytes, r.lanes[l]
 	return free >= r.size/lightPart || free >= 0 && (has == 0 || has+bytes <= r.size/lightPart)
 }
 
-// next returns the waiting claim whose tenant would have least, or nil.
+// next returns the waiting claim whose lane would have least, or nil.
 func (r *room) next() (first *Claim) {
-	after := func(c *Claim) int64 { return r.tenants[c.tenant] + c.bytes }
+	after := func(c *Claim) int64 { return r.lanes[c.lane] + c.bytes }
 	for _, queue := range r.waiting {
 		if c := queue[0]; first == nil || cmp.Or(cmp.Compare(after(c), after(first)), cmp.Compare(c.ticket, first.ticket)) < 0 {
 			first = c
@@ -87,14 +105,14 @@ func (r *room) enqueue(c *Claim) {
 	c.state = waiting
 	c.ticket = r.tickets
 	c.since = r.budget.now()
-	r.waiting[c.tenant] = append(r.waiting[c.tenant], c)
+	r.waiting[c.lane] = append(r.waiting[c.lane], c)
 	r.waiters.Add(1)
 }
 
 // grant serves waiting claims for as long as the next one fits.
 func (r *room) grant() {
 	for c := r.next(); c != nil; c = r.next() {
-		if !r.fits(c.tenant, c.bytes) {
+		if !r.fits(c.lane, c.bytes) {
 			r.watch()
 			return
 		}
@@ -116,8 +134,8 @@ func (r *room) hold(c *Claim, shared any, bytes int64) {
 	r.holding.Add(1)
 	s, known := r.shares[shared]
 	if !known {
-		s = share{bytes: bytes, tenant: c.tenant}
-		r.count(s.tenant, s.bytes)
+		s = share{bytes: bytes, lane: c.lane}
+		r.count(s.lane, s.bytes)
 	}
 	if shared != nil {
 		s.holders++
@@ -129,11 +147,11 @@ func (r *room) hold(c *Claim, shared any, bytes int64) {
 func (r *room) remove(c *Claim) {
 	switch c.state {
 	case waiting:
-		queue := r.waiting[c.tenant]
+		queue := r.waiting[c.lane]
 		at := slices.Index(queue, c)
-		r.waiting[c.tenant] = slices.Delete(queue, at, at+1)
+		r.waiting[c.lane] = slices.Delete(queue, at, at+1)
 		if len(queue) == 1 {
-			delete(r.waiting, c.tenant)
+			delete(r.waiting, c.lane)
 		}
 		r.waiters.Add(-1)
 	case holding:
@@ -145,7 +163,7 @@ func (r *room) remove(c *Claim) {
 			r.shares[c.shared] = s
 		} else {
 			delete(r.shares, c.shared)
-			r.count(s.tenant, -s.bytes)
+			r.count(s.lane, -s.bytes)
 		}
 	}
 	c.state = unused
@@ -154,16 +172,16 @@ func (r *room) remove(c *Claim) {
 
 func (r *room) shareOf(c *Claim) share {
 	if c.shared == nil {
-		return share{c.bytes, c.tenant, 1}
+		return share{c.bytes, c.lane, 1}
 	}
 	return r.shares[c.shared]
 }
 
-func (r *room) count(tenant string, bytes int64) {
+func (r *room) count(l lane, bytes int64) {
 	r.used.Add(bytes)
-	r.tenants[tenant] += bytes
-	if r.tenants[tenant] == 0 {
-		delete(r.tenants, tenant)
+	r.lanes[l] += bytes
+	if r.lanes[l] == 0 {
+		delete(r.lanes, l)
 	}
 }
 
@@ -196,20 +214,20 @@ func (r *room) victims(waiter *Claim, now int64) (accounts []*Account) {
 	}
 	type candidate struct {
 		*Claim
-		tenantHas, stalled int64
+		laneHas, stalled int64
 	}
 	var all []candidate
-	has := r.tenants[waiter.tenant]
+	has := r.lanes[waiter.lane]
 	for c := range r.holders {
-		one := candidate{c, r.tenants[c.tenant], now - c.moved.Load()}
-		hasMore := c.tenant != waiter.tenant && one.tenantHas > max(has+waiter.bytes, c.bytes)
+		one := candidate{c, r.lanes[c.lane], now - c.moved.Load()}
+		hasMore := c.lane.tenant != waiter.lane.tenant && one.laneHas > max(has+waiter.bytes, c.bytes)
 		excused := c.excused.Load() && !c.account.unread(now)
 		if !excused && (hasMore && now-c.since >= int64(keptMin) || one.stalled >= int64(stalledAfter)) {
 			all = append(all, one)
 		}
 	}
 	slices.SortFunc(all, func(x, y candidate) int {
-		return cmp.Or(cmp.Compare(y.tenantHas, x.tenantHas), cmp.Compare(y.stalled, x.stalled))
+		return cmp.Or(cmp.Compare(y.laneHas, x.laneHas), cmp.Compare(y.stalled, x.stalled))
 	})
 	freed := int64(0)
 	for _, c := range all {

@@ -19,7 +19,7 @@ type Claim struct {
 
 	// Guarded by room.mu.
 	state  claimState
-	tenant string
+	lane   lane
 	bytes  int64
 	shared any
 	since  int64  // when the state began
@@ -62,10 +62,10 @@ func (c *Claim) Reserve(shared any, bytes int) bool {
 	if !c.covers(shared, wanted) {
 		if c.state != waiting {
 			r.remove(c)
-			c.tenant = c.account.tenantName()
+			c.lane = r.laneOf(c.account, wanted)
 		}
 		c.bytes = wanted
-		if len(r.waiting) > 0 || !r.fits(c.tenant, wanted) {
+		if len(r.waiting) > 0 || !r.fits(c.lane, wanted) {
 			if c.state != waiting {
 				r.enqueue(c)
 			}
@@ -76,7 +76,7 @@ func (c *Claim) Reserve(shared any, bytes int) bool {
 		}
 	}
 	r.remove(c)
-	c.tenant = c.account.tenantName()
+	c.lane = r.laneOf(c.account, wanted)
 	r.hold(c, shared, wanted)
 	r.grant()
 	return true

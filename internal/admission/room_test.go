@@ -57,6 +57,24 @@ func TestRoom_tenantWithLeastGoesFirst(t *testing.T) {
 	})
 }
 
+// Most clusters have one tenant, so its stalled large frames must not stop its ordinary ones.
+func TestRoom_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "a1", nil, 3, true)
+		b.claim(t, "a2", nil, 3, true)
+		b.claim(t, "a3", nil, 3, false)
+		for _, bytes := range []int{20 << 10, 300 << 10} {
+			a := b.gone.open(b.Budget, "a small")
+			a.SetTenant("a", "/")
+			c := a.ClaimForAnswers(make(chan struct{}, 1))
+			t.Cleanup(c.Release)
+			if !c.Reserve(nil, bytes) {
+				t.Errorf("%d bytes wait behind large claims", bytes)
+			}
+		}
+	})
+}
+
 func TestRoom_sharedMemoryCountsOnce(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the room
