@@ -9,14 +9,17 @@ import (
 	"math"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -46,13 +49,21 @@ func TestSafety_holding_halfFrames(t *testing.T) {
 	binary.BigEndian.PutUint32(frame, frameBytes)
 	binary.BigEndian.PutUint16(frame[4:], uint16(wire.KeyPublish))
 	binary.BigEndian.PutUint16(frame[6:], 1)
-	var conns []net.Conn
+	// The node reads only the frames for which it has memory. The other writes last until the test ends.
+	taken := make(chan net.Conn, holdersAtOnce)
 	for range holdersAtOnce {
 		conn := enter(t, n)
-		send(t, conn, frame[:frameBytes-trickleBytes])
-		conns = append(conns, conn)
+		_ = conn.SetDeadline(time.Time{})
+		go func() {
+			_, _ = conn.Write(frame[:frameBytes-trickleBytes])
+			taken <- conn
+		}()
 	}
-	s.trickle(conns)
+	rig.Eventually(t, "most clients wait for memory", func() bool {
+		all := rig.GetJSON[admin.Across[admin.Connection]](t, n, "/api/v1/connections").Items
+		return len(slices.DeleteFunc(all, func(c admin.Connection) bool { return !c.Blocked })) > holdersAtOnce/2
+	})
+	s.trickle([]net.Conn{<-taken})
 	s.end(n)
 }
 
