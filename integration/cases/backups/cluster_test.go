@@ -39,6 +39,7 @@ func (o operator) load(stream string) (stop func()) {
 // A backup is taken under load and restored to a new cluster. Both commands are killed once,
 // and so are a stream's leader during the restore and all nodes after it.
 func TestBackup_afterADisaster(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	old, folder := operator{t, harness.Start(t)}, t.TempDir()
 	declared := map[string]string{"stream-max-segment-size-bytes": "500000", "stream-filter-size-bytes": "32"}
@@ -145,6 +146,7 @@ func TestExport_largestMessage(t *testing.T) {
 }
 
 func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c, file := harness.StartCluster(t, 2), filepath.Join(t.TempDir(), "file")
 	const fit = 16 << 20 / (255 + 26) // the longest reference in its record

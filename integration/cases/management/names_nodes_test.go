@@ -13,6 +13,7 @@ import (
 // TestSafety_namesAcrossNodes has nodes pass calls with odd names on to the leader of a
 // stream: while a cluster is upgraded from the last release, and afterwards.
 func TestSafety_namesAcrossNodes(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := harness.Release01.StartCluster(t, 3)
 	w := rig.NewWorld(t, c.Nodes[0])

@@ -204,6 +204,7 @@ const accessListMax = 300 * time.Millisecond
 // TestSafety_manyUsers: lists take a time that grows with the number of users, not
 // with its square.
 func TestSafety_manyUsers(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	w := &tenantsTest{t, harness.Start(t)}
 	const users, workers = 10_000, 64

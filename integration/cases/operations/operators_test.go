@@ -24,6 +24,7 @@ func newOperators(t *testing.T, args ...string) *rig.Operators {
 // An operator asks each of three nodes about streams that it does not lead or does not hold. Every
 // node gives the leader's answer, and a change on one node shows on all.
 func TestOperators_anyNode(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	o := newOperators(t)
 	const messages = 500

@@ -91,6 +91,7 @@ func TestSafety_holding_beforeLogin(t *testing.T) {
 }
 
 func TestSafety_holding_largeAnswers(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	n := harness.StartWithin(t, small, fmt.Sprintf("MILLRACE_STREAM__FRAME_MAX=%d", frameBytes))
 	s := newSteady(t, n, "steady")

@@ -229,6 +229,7 @@ func snapshotPlace(t *testing.T, dataDir string, nth int) (file string, position
 // After compaction every offset is in its place, and a consumer reaches the reported end. Kills
 // during compaction leave segments without gaps or overlaps.
 func TestCompacted_placesAndEnd(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	d := smallSegments(t)
 	for range 8 {

@@ -126,6 +126,7 @@ func TestUndelete_givesWayWithoutDiskLimits(t *testing.T) {
 
 // The only clock jumps by a year, while the node is down and again while it runs.
 func TestSafety_undeleteWindowIgnoresClocks(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	const year = 365 * 24 * time.Hour
 	n := harness.StartWithClock(t, 0)
