@@ -17,8 +17,8 @@ import (
 //
 // The tenant with the least memory goes first, and a quarter of the
 // room is kept for tenants with little. If a claim waits all the same, the room closes connections
-// of a tenant that has more, or ones that have stalled. These rules count a tenant's small, medium
-// and large claims apart, in lanes.
+// of a tenant that has more, or ones that have stalled. A tenant's small, medium and large
+// claims wait in lanes of their own, and each lane may use the kept quarter.
 
 const (
 	// A room has 1/roomPart of the budget's size.
@@ -52,7 +52,7 @@ type room struct {
 	watching bool // the timer for evict is set
 }
 
-// lane holds one tenant's claims of similar size. So small ones never queue behind large ones.
+// lane holds one tenant's claims of similar size. So its small ones go before its large ones.
 type lane struct {
 	tenant string
 	size   int // 0 is small, 1 medium and 2 large
@@ -89,9 +89,14 @@ func (r *room) fits(l lane, bytes int64) bool {
 	return free >= r.size/lightPart || free >= 0 && (has == 0 || has+bytes <= r.size/lightPart)
 }
 
-// next returns the waiting claim whose lane would have least, or nil.
+// total returns what a tenant holds in its three lanes.
+func (r *room) total(tenant string) int64 {
+	return r.lanes[lane{tenant, 0}] + r.lanes[lane{tenant, 1}] + r.lanes[lane{tenant, 2}]
+}
+
+// next returns the waiting claim whose tenant would have least, or nil.
 func (r *room) next() (first *Claim) {
-	after := func(c *Claim) int64 { return r.lanes[c.lane] + c.bytes }
+	after := func(c *Claim) int64 { return r.total(c.lane.tenant) + c.bytes }
 	for _, queue := range r.waiting {
 		if c := queue[0]; first == nil || cmp.Or(cmp.Compare(after(c), after(first)), cmp.Compare(c.ticket, first.ticket)) < 0 {
 			first = c
@@ -214,20 +219,20 @@ func (r *room) victims(waiter *Claim, now int64) (accounts []*Account) {
 	}
 	type candidate struct {
 		*Claim
-		laneHas, stalled int64
+		tenantHas, stalled int64
 	}
 	var all []candidate
-	has := r.lanes[waiter.lane]
+	has := r.total(waiter.lane.tenant)
 	for c := range r.holders {
-		one := candidate{c, r.lanes[c.lane], now - c.moved.Load()}
-		hasMore := c.lane.tenant != waiter.lane.tenant && one.laneHas > max(has+waiter.bytes, c.bytes)
+		one := candidate{c, r.total(c.lane.tenant), now - c.moved.Load()}
+		hasMore := c.lane.tenant != waiter.lane.tenant && one.tenantHas > max(has+waiter.bytes, c.bytes)
 		excused := c.excused.Load() && !c.account.unread(now)
 		if !excused && (hasMore && now-c.since >= int64(keptMin) || one.stalled >= int64(stalledAfter)) {
 			all = append(all, one)
 		}
 	}
 	slices.SortFunc(all, func(x, y candidate) int {
-		return cmp.Or(cmp.Compare(y.laneHas, x.laneHas), cmp.Compare(y.stalled, x.stalled))
+		return cmp.Or(cmp.Compare(y.tenantHas, x.tenantHas), cmp.Compare(y.stalled, x.stalled))
 	})
 	freed := int64(0)
 	for _, c := range all {

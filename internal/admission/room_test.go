@@ -75,6 +75,24 @@ func TestRoom_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
 	})
 }
 
+func TestRoom_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "a large", nil, 4, true)
+		for range 4 {
+			a := b.gone.open(b.Budget, "a medium")
+			a.SetTenant("a", "/")
+			c := a.ClaimForAnswers(make(chan struct{}, 1))
+			t.Cleanup(c.Release)
+			c.Reserve(nil, 512<<10)
+		}
+		b.claim(t, "b", nil, 3, false)
+		time.Sleep(keptMin + time.Second)
+		if len(b.gone.list()) == 0 {
+			t.Error("no connection of the tenant with most memory was closed")
+		}
+	})
+}
+
 func TestRoom_sharedMemoryCountsOnce(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the room
