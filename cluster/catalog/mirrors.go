@@ -262,8 +262,8 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 			m.Since, s.Preferred = max(e.at, 1), s.place()
 			s.Epoch, s.Leader = s.Epoch+1, Leader{}
 			m.Demoted = e.Agreed() >= Release04
-			m.Switched = c.Switched
 		}
+		m.Switched = m.Switched || c.Switched && m.Demoted
 	case !s.Mirrored():
 		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)
 	case (c.Step == MirrorHalt || c.Step == MirrorHoles || c.Step == MirrorPromote) && c.Epoch != s.Epoch:

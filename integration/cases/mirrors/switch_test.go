@@ -289,7 +289,10 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	if text := w.a.Run("stream describe one --vhost one -o json"); strings.Contains(text, "continues_at") || strings.Contains(text, "1000000000") {
 		t.Errorf("the undo has left a hole:\n%s", text)
 	}
+	w.a.Run("stream create closed --vhost one")
+	w.a.Run("stream demote closed --vhost one")
 	w.finish()
 	w.b.Kill()
+	w.a.Expect(0, "1000000000000", "mirror promote --force --vhost one --stream closed")
 	w.a.Expect(0, "1000000000000", "mirror promote --force --vhost one --stream one")
 }
