@@ -181,6 +181,16 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 			fail()
 		}
 	}
+	if seed%8 < 2 { // the mirror learns of a message that it can't fetch, so no age of the report excuses it
+		way.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/chunks" })
+		must(t, send(a, "guest", "v1", "s1", "late"))
+		rig.Eventually(t, "a mirror is behind", func() bool {
+			return slices.ContainsFunc(rig.GetJSON[mirror.Report](t, b.Node, mirror.Path).Mirrors, func(m mirror.Mirror) bool {
+				return m.VHost == "v1" && m.Stream == "s1" && m.Behind > 0
+			})
+		})
+		defer delete(d.touched, subjectOf(aspect{kind: mirror.KindMessages, vhost: "v1", stream: "s1"}))
+	}
 	var changing sync.WaitGroup
 	during := d.IntN(20)
 	changing.Go(func() {
@@ -214,7 +224,7 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 	var mu sync.Mutex
 	found := map[mirror.Kind]int{}
 	t.Cleanup(func() {
-		if t.Logf("FIGURE differences that reports have named: %v", found); len(found) < 4 && !t.Failed() {
+		if t.Logf("FIGURE differences that reports have named: %v", found); len(found) < 5 && !t.Failed() {
 			t.Error("that compares too little")
 		}
 	})
