@@ -69,7 +69,8 @@ func (s *boltStore) GetLog(index uint64, into *raft.Log) error {
 func (s *boltStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
 func (s *boltStore) StoreLogs(entries []*raft.Log) error {
-	format := codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
+	var format codec.MsgpackHandle
+	format.TimeNotBuiltin = true // as in the files of earlier releases
 	return s.Update(func(tx *bbolt.Tx) error {
 		for _, entry := range entries {
 			var value bytes.Buffer
