@@ -182,7 +182,7 @@ func (s *Server) recoverPanic(w http.ResponseWriter, req *http.Request, err *err
 	if cause == nil {
 		return
 	}
-	if cause != http.ErrAbortHandler {
+	if reason, _ := cause.(error); !errors.Is(reason, http.ErrAbortHandler) {
 		s.log.Error("an HTTP call has panicked", "method", req.Method, "path", req.URL.Path, "panic", cause, "stack", string(debug.Stack()))
 	}
 	_, forPeer := w.(*recorder)
