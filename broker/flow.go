@@ -100,6 +100,14 @@ func (f *flow) freeOnNode(size int64) {
 	}
 }
 
+// dropData frees the messages of an answered batch, and returns their bytes.
+func (f *flow) dropData(b *replication.Batch) int64 {
+	size := int64(len(b.Data))
+	b.Data = nil
+	f.freeOnConnection(size)
+	return size
+}
+
 // told stops counting an answered batch against the connection, and frees it.
 func (f *flow) told(b *replication.Batch) {
 	size := batchBytes(b)

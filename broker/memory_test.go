@@ -165,22 +165,21 @@ func TestMemory_largeFramesTakeTurns(t *testing.T) {
 			<-goOn
 			_, _ = write(all[len(all)-100:])
 		}
-		var confirms []func()
+		var confirms sync.WaitGroup // each client reads at once, because a batch counts until its confirm is read
 		for range crowd / 2 {
 			p, q := h.openAs(t, "guest", "guest", &wire.Tune{}), h.openAMQP(t).confirming()
 			p.declare(1, "", "s")
 			go send(p.Write, frame)
 			go send(q.Write, message)
-			confirms = append(confirms, func() { p.wantConfirms(1, 1, 1) }, func() { q.wantAcks(1) })
+			confirms.Go(func() { p.wantConfirms(1, 1, 1) })
+			confirms.Go(func() { q.wantAcks(1) })
 		}
 		synctest.Wait()
 		cuts, held := memory.Cuts(), memory.Held()
 		close(goOn)
+		confirms.Wait()
 		if cuts > 0 || held > smallBudget {
 			t.Fatalf("%d connections were closed, and the others hold %d bytes", cuts, held)
-		}
-		for _, want := range confirms {
-			want()
 		}
 		wantWithin(t, memory)
 	})

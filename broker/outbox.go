@@ -103,7 +103,12 @@ func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 		return
 	}
 	o.outcomes = append(o.outcomes, outcome{p, b, err})
-	o.untold += int(p.flow.answered(b))
+	short := err == nil && len(b.Data) > admission.TightBytes && o.account.Tight()
+	untold := p.flow.answered(b)
+	if short { // others take this memory at once, and a confirm needs only the ids
+		untold -= p.flow.dropData(b)
+	}
+	o.untold += int(untold)
 	o.account.Hold(admission.Queued, len(o.answers)+o.untold)
 	first := len(o.outcomes) == 1
 	o.mu.Unlock()
