@@ -230,8 +230,8 @@ func (config *Config) agreedFrameMax(asked uint32) uint32 {
 	return min(asked, config.proposedFrameMax())
 }
 
-// frameLimit returns the largest frame that a client may send, and names what sets it. What the client
-// has agreed to does not count, because rstream 1.0.1 exceeds that and does not notice a refusal.
+// frameLimit returns the largest frame that a client may send, and names what sets it. It ignores the
+// agreed size, because rstream 1.0.1 exceeds that and does not notice a refusal.
 func (config *Config) frameLimit() (limit uint32, from string) {
 	switch {
 	case config.FrameMax > 0:
