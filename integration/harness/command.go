@@ -2,6 +2,7 @@ package harness
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 type Command struct {
 	t       testing.TB
 	line    string
+	begun   time.Time
 	process *exec.Cmd
 	out     lockedBuffer
 	err     lockedBuffer
@@ -31,7 +33,7 @@ func StartCommand(t testing.TB, in io.Reader, args ...string) *Command {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Command{t: t, line: "millrace " + strings.Join(args, " "), exited: make(chan struct{})}
+	c := &Command{t: t, line: "millrace " + strings.Join(args, " "), begun: time.Now(), exited: make(chan struct{})}
 	environment := os.Environ()
 	for len(args) > 0 && strings.HasPrefix(args[0], "MILLRACE_") {
 		environment, args = append(environment, args[0]), args[1:]
@@ -90,14 +92,58 @@ func (c *Command) Wait(within time.Duration) int {
 	}
 }
 
-// Run runs a command that has to succeed, and returns its output.
+// Outcome is the result of a command that has ended.
+type Outcome struct {
+	Out, Err string
+	Code     int
+	Took     time.Duration
+
+	t    testing.TB
+	line string
+}
+
+// Finish waits for the end of the command.
+func (c *Command) Finish() Outcome {
+	c.t.Helper()
+	code := c.Wait(answerWithin)
+	return Outcome{Out: c.Out(), Err: c.Err(), Code: code, Took: time.Since(c.begun), t: c.t, line: c.line}
+}
+
+// Text is all that the command has printed.
+func (o Outcome) Text() string { return o.Out + o.Err }
+
+// Want fails the test unless the command has the exit code and has printed all parts. It returns
+// the standard output.
+func (o Outcome) Want(code int, parts ...string) string {
+	o.t.Helper()
+	if o.Code != code || !containsAll(o.Text(), parts) {
+		o.t.Fatalf("%v\nwant exit code %d and %q", o, code, parts)
+	}
+	return o.Out
+}
+
+func (o Outcome) String() string {
+	return fmt.Sprintf("%s: exit code %d\nstdout: %s\nstderr: %s", o.line, o.Code, o.Out, o.Err)
+}
+
+// Run runs a command against the node, and waits for its end.
+func (n *Node) Run(t testing.TB, args ...string) Outcome {
+	t.Helper()
+	return n.StartCommand(t, nil, args...).Finish()
+}
+
+// StartCommand starts a command against the node, for a test that gives it input or acts while it
+// runs.
+func (n *Node) StartCommand(t testing.TB, in io.Reader, args ...string) *Command {
+	t.Helper()
+	return StartCommand(t, in, append([]string{"MILLRACE_ADDR=" + n.HTTP, "MILLRACE_STREAM=" + n.Stream}, args...)...)
+}
+
+// Run runs a command that has to succeed, and returns its output. It is for a command that needs no
+// node, or whose way to the node is under test.
 func Run(t testing.TB, args ...string) string {
 	t.Helper()
-	c := StartCommand(t, nil, args...)
-	if code := c.Wait(readyWithin); code != 0 {
-		t.Fatalf("%s: exit %d\nstdout: %s\nstderr: %s", c.line, code, c.Out(), c.Err())
-	}
-	return c.Out()
+	return StartCommand(t, nil, args...).Finish().Want(0)
 }
 
 // Commands inherit the environment. They must not use the developer's profile, which may name a

@@ -3,4 +3,7 @@
 // Node and Cluster run the real binary on free ports, and can kill or pause it. Network and Wires
 // partition the nodes, and files.go damages their files. Ledger compares a stream with what was
 // sent and confirmed. The harness sees only a node's ports, files and output.
+//
+// A test drives a node with three methods: Node.Run runs a command, Node.Request calls HTTP, and
+// Node.Publish publishes messages. Must fails the test on an error.
 package harness

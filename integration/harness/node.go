@@ -3,10 +3,7 @@ package harness
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -271,64 +268,6 @@ func (n *Node) Log() string { return n.log.String() }
 
 // LogSinceStart is what the node has printed since its last start.
 func (n *Node) LogSinceStart() string { return n.Log()[n.before:] }
-
-// Get asks the node's HTTP API as guest and returns the body of a success.
-func (n *Node) Get(path string) ([]byte, error) {
-	status, body, err := ask(http.MethodGet, n.HTTP+path)
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("GET %s: status %d: %s", path, status, body)
-	}
-	return body, err
-}
-
-// Put asks the node's HTTP API to change something, as guest.
-func (n *Node) Put(path string, body any) (status int, answer []byte, err error) {
-	return n.Send(http.MethodPut, path, body)
-}
-
-// Send calls the node's HTTP API with a body (nil: none), as guest.
-func (n *Node) Send(method, path string, body any) (status int, answer []byte, err error) {
-	if body == nil {
-		return ask(method, n.HTTP+path)
-	}
-	text, err := json.Marshal(body)
-	if err != nil {
-		return 0, nil, err
-	}
-	return send(method, n.HTTP+path, bytes.NewReader(text))
-}
-
-// Post sends a POST without a body to the node's HTTP API, as guest.
-func (n *Node) Post(path string) (status int, answer []byte, err error) {
-	return ask(http.MethodPost, n.HTTP+path)
-}
-
-// Ask calls the node's HTTP API without a body, as guest.
-func (n *Node) Ask(method, path string) (status int, answer []byte, err error) {
-	return ask(method, n.HTTP+path)
-}
-
-// Manage calls the management port as guest.
-func (n *Node) Manage(method, path string) (status int, body []byte, err error) {
-	return ask(method, n.Management+path)
-}
-
-func ask(method, url string) (status int, body []byte, err error) { return send(method, url, nil) }
-
-func send(method, url string, what io.Reader) (status int, body []byte, err error) {
-	req, err := http.NewRequest(method, url, what)
-	if err != nil {
-		return 0, nil, err
-	}
-	req.SetBasicAuth("guest", "guest")
-	res, err := (&http.Client{Timeout: readyWithin}).Do(req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer res.Body.Close()
-	body, err = io.ReadAll(res.Body)
-	return res.StatusCode, body, err
-}
 
 func hostPort(url string) string { return url[len("http://"):] }
 
