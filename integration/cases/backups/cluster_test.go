@@ -145,7 +145,7 @@ func TestExport_largestMessage(t *testing.T) {
 	same(t, "digest", operator{t, c.Others(c.Leader("copy"))[0]}.report("stream import", file, "copy").Digest, saved.Digest)
 }
 
-func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
+func TestBackup_referencesBeyondOneAnswer(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	c, file := harness.StartCluster(t, 2), filepath.Join(t.TempDir(), "file")
@@ -163,7 +163,7 @@ func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
 	}
 }
 
-func TestSafety_backupWaitsForTheUpgrade(t *testing.T) {
+func TestBackup_waitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	c, folder := harness.Release01.StartCluster(t, 3), t.TempDir()
 	o := operator{t, c.Nodes[0]}

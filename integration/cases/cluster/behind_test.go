@@ -17,7 +17,7 @@ import (
 
 // A follower loses only its link to the stream's leader. The metadata's leader still reaches both,
 // so no node is down, and the follower can't hear from its leader that it is behind.
-func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
+func TestConsumers_leaveAStuckFollower(t *testing.T) {
 	t.Parallel()
 	cluster, network := harness.StartPartitionable(t, 3)
 	c := &rig.LoadedCluster{T: t, Cluster: cluster}

@@ -13,7 +13,7 @@ import (
 
 // The data directory of a running node is emptied while the node leads the metadata and a stream.
 // The other nodes continue, and no confirmed message is lost. After a restart the node is refilled.
-func TestSafety_lostDisk(t *testing.T) {
+func TestLostDisk_inACluster(t *testing.T) {
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Start()

@@ -28,7 +28,7 @@ func copyOf(c *rig.LoadedCluster, n *harness.Node) string {
 
 // n1 and n3 confirm messages while n2 is away. n3 then returns from an old copy, and meets only n2.
 // Both lack those messages, so they must wait for n1.
-func TestSafety_oldCopyIsNoMajority(t *testing.T) {
+func TestOldCopy_isNoMajority(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)
 	n1, n2, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[1], c.Cluster.Nodes[2]

@@ -93,7 +93,7 @@ const emptyFor = 4 * time.Second
 // One node and the second disk of another confirm messages and a new stream. The first node then
 // stops, and the third node meets the other's first disk. Both lack what was confirmed, so they
 // must not form a majority.
-func TestSafety_oldDiskIsNoMajority(t *testing.T) {
+func TestOldDisk_isNoMajority(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)
 	n1, n2, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[1], c.Cluster.Nodes[2]
@@ -154,7 +154,7 @@ func votes(asked, node *harness.Node) bool {
 
 // A node hangs while a second process starts under its name. Only one of the two runs in the end,
 // and no confirmed message is lost.
-func TestSafety_pausedTwin(t *testing.T) {
+func TestOldDisk_pausedTwin(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)
 	n1, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[2]

@@ -94,7 +94,7 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 
 // Each odd name goes into every place of every call. Things of that name are created, read
 // and deleted, and nothing else changes.
-func TestSafety_namesOnTheManagementPort(t *testing.T) {
+func TestNames_onTheManagementPort(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
 	m, calls := manager{t, w.Node, "guest"}, slices.Sorted(maps.Keys(managementCalls(t)))

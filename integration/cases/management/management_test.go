@@ -297,7 +297,7 @@ func TestManagement_usersAndVirtualHosts(t *testing.T) {
 }
 
 // Old and new nodes give the same partitions throughout an upgrade.
-func TestSafety_superStreamsDuringAnUpgrade(t *testing.T) {
+func TestSuperStreams_duringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	c := harness.Release01.StartCluster(t, 3)
 	m := manager{t, c.Nodes[0], "guest"}

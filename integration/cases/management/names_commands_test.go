@@ -186,7 +186,7 @@ var namedCommands = []namedCommand{
 }
 
 // Each command gets each odd name in each position. It may change only the thing with that name.
-func TestSafety_namesInCommands(t *testing.T) {
+func TestNames_inCommands(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))

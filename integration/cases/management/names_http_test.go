@@ -162,7 +162,7 @@ func always(body any) func(int) any { return func(int) any { return body } }
 
 // Each call of the API gets each odd name in each position, in its path and in its query. It may
 // change only the thing with that name.
-func TestSafety_namesOverHTTP(t *testing.T) {
+func TestNames_overHTTP(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
 	described, is := callsWithNames(t, w.Node), w.Contents()

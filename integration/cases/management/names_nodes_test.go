@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestSafety_namesAcrossNodes has nodes pass calls with odd names on to the leader of a
+// TestNames_acrossNodes has nodes pass calls with odd names on to the leader of a
 // stream: while a cluster is upgraded from the last release, and afterwards.
-func TestSafety_namesAcrossNodes(t *testing.T) {
+func TestNames_acrossNodes(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	c := harness.Release01.StartCluster(t, 3)

@@ -28,9 +28,9 @@ func TestTenants_limits(t *testing.T) {
 	newTenantLimits(t, harness.Start(t)).run()
 }
 
-// TestSafety_tenantsInACluster: the same limits hold for all nodes together, and after a
+// TestTenants_inACluster: the same limits hold for all nodes together, and after a
 // restart. The clients of a dead node don't count.
-func TestSafety_tenantsInACluster(t *testing.T) {
+func TestTenants_inACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	l := newTenantLimits(t, c.Nodes...)
@@ -51,9 +51,9 @@ func TestSafety_tenantsInACluster(t *testing.T) {
 	l.refused("connection", "max-connections", func(i int) error { return l.connect(i) })
 }
 
-// TestSafety_limitsWaitForUpgrade: while a node runs the last release, limits are refused,
+// TestTenants_limitsWaitForTheUpgrade: while a node runs the last release, limits are refused,
 // and that node goes on. They work once it is upgraded.
-func TestSafety_limitsWaitForUpgrade(t *testing.T) {
+func TestTenants_limitsWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	c := harness.Release01.StartCluster(t, 3)
 	upgrade := func(n *harness.Node) {

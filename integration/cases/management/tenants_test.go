@@ -201,9 +201,9 @@ func TestTenants_metricsByLogin(t *testing.T) {
 // accessListMax is how long a list of users or virtual hosts may take at 10,000 users.
 const accessListMax = 300 * time.Millisecond
 
-// TestSafety_manyUsers: lists take a time that grows with the number of users, not
+// TestTenants_manyUsers: lists take a time that grows with the number of users, not
 // with its square.
-func TestSafety_manyUsers(t *testing.T) {
+func TestTenants_manyUsers(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	w := &tenantsTest{t, harness.Start(t)}

@@ -83,9 +83,9 @@ var failures = []struct {
 	}},
 }
 
-// TestSafety_linesPastAHungNode stops the leader's process as a hung machine does: its
+// TestLines_pastAHungNode stops the leader's process as a hung machine does: its
 // connections live and say nothing. The commands go on while it hangs.
-func TestSafety_linesPastAHungNode(t *testing.T) {
+func TestLines_pastAHungNode(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	linesPastALostLeader(t, c, "a hung node", 10*time.Second, func(leader *harness.Node) (repair func()) {
@@ -95,9 +95,9 @@ func TestSafety_linesPastAHungNode(t *testing.T) {
 	})
 }
 
-// TestSafety_linesPastACutOffLeader cuts the leader off from the other nodes, but not from
+// TestLines_pastACutOffLeader cuts the leader off from the other nodes, but not from
 // its clients: their connections live, and nothing is confirmed over them any more.
-func TestSafety_linesPastACutOffLeader(t *testing.T) {
+func TestLines_pastACutOffLeader(t *testing.T) {
 	t.Parallel()
 	c, network := harness.StartPartitionable(t, 3)
 	linesPastALostLeader(t, c, "a leader that is cut off", 20*time.Second, func(leader *harness.Node) (repair func()) {
@@ -174,7 +174,7 @@ func expectLines(t *testing.T, what, text string, total int) {
 // Commands publish and consume line by line while the stream's leader moves and its node ends. They
 // know the address of one node only. A named publisher stores each line once, and an unnamed one
 // loses none.
-func TestSafety_linesThroughFailures(t *testing.T) {
+func TestLines_throughFailures(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)

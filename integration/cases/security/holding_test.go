@@ -41,7 +41,7 @@ const (
 	steadyWithin = 10 * time.Second
 )
 
-func TestSafety_holding_halfFrames(t *testing.T) {
+func TestHolding_halfFrames(t *testing.T) {
 	t.Parallel()
 	n := harness.StartWithin(t, small, fmt.Sprintf("MILLRACE_STREAM__FRAME_MAX=%d", frameBytes))
 	s := newSteady(t, n, "steady")
@@ -69,7 +69,7 @@ func TestSafety_holding_halfFrames(t *testing.T) {
 
 // Clients without a login open more connections than the node may have files, and send
 // their first frame slowly. New streams still get their files.
-func TestSafety_holding_beforeLogin(t *testing.T) {
+func TestHolding_beforeLogin(t *testing.T) {
 	t.Parallel()
 	n := harness.StartWithin(t, small)
 	s := newSteady(t, n, "steady")
@@ -90,7 +90,7 @@ func TestSafety_holding_beforeLogin(t *testing.T) {
 	s.end(n)
 }
 
-func TestSafety_holding_largeAnswers(t *testing.T) {
+func TestHolding_largeAnswers(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	n := harness.StartWithin(t, small, fmt.Sprintf("MILLRACE_STREAM__FRAME_MAX=%d", frameBytes))
@@ -104,7 +104,7 @@ func TestSafety_holding_largeAnswers(t *testing.T) {
 
 // A client that reads nothing is closed at its timeout. Bytes that its kernel accepts do not count
 // as progress.
-func TestSafety_holding_neverReads(t *testing.T) {
+func TestHolding_neverReads(t *testing.T) {
 	t.Parallel()
 	const patience = 4 * time.Second
 	n := harness.Start(t, "MILLRACE_STREAM__BLOCKED_SOCKET_TIMEOUT="+patience.String())

@@ -20,7 +20,7 @@ const guestLogin = "Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n"
 // A client, with or without a login, opens more connections to the HTTP ports than a node may have
 // files, and sends half of a request. Health checks are answered, publishers go on, and
 // new streams get their files.
-func TestSafety_holding_halfRequests(t *testing.T) {
+func TestHolding_halfRequests(t *testing.T) {
 	t.Parallel()
 	n := harness.StartWithin(t, small)
 	s := newSteady(t, n, "steady")
@@ -44,7 +44,7 @@ func TestSafety_holding_halfRequests(t *testing.T) {
 }
 
 // The same with answers that nobody reads.
-func TestSafety_holding_unreadAnswers(t *testing.T) {
+func TestHolding_unreadAnswers(t *testing.T) {
 	t.Parallel()
 	const streams = 300 // whose metrics take 4 MB
 	n := harness.StartWithin(t, small)

@@ -179,7 +179,7 @@ func TestLogins_anOldPassword(t *testing.T) {
 // A client sends wrong passwords for one user to both HTTP ports at once. It gets no more
 // tries than at the stream port, and other users log in meanwhile.
 // The test times password checks, so it is not parallel.
-func TestSafety_passwordGuesses(t *testing.T) {
+func TestLogins_passwordGuesses(t *testing.T) {
 	const (
 		guesses  = 250
 		limit    = 10 // a minute

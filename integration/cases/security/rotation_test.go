@@ -48,7 +48,7 @@ func restart(c *rig.LoadedCluster, n *harness.Node) {
 }
 
 // The new secret is added after the old one and then moved before it. Then the old one is removed.
-func TestSafety_rotatedSecret(t *testing.T) {
+func TestRotation_secret(t *testing.T) {
 	t.Parallel()
 	old, fresh := strings.Repeat("old secret ", 4)+"\n", strings.Repeat("new secret ", 4)+"\n"
 	cluster, files := harness.StartClusterByFiles(t, 3, map[string]string{"--cluster-secret-file": "secret"}, func(string) map[string][]byte {
@@ -81,7 +81,7 @@ func TestSafety_rotatedSecret(t *testing.T) {
 
 // The new authority is added beside the old one, and the nodes get certificates from it. Then the
 // old one is removed.
-func TestSafety_rotatedCertificates(t *testing.T) {
+func TestRotation_certificates(t *testing.T) {
 	t.Parallel()
 	const name = "rotation"
 	var authorities []*link.Authority

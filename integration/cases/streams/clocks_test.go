@@ -75,7 +75,7 @@ func (c *clockTest) wantRight(when, stream string) {
 
 // A node whose clock is two hours off removes no message early, and gives none a wrong timestamp.
 // This holds when it founds the cluster, after a restart, and when its clock is set while it leads.
-func TestSafety_oneWrongClock(t *testing.T) {
+func TestClocks_oneIsWrong(t *testing.T) {
 	t.Parallel()
 	wrong := func(off time.Duration) []time.Duration { return []time.Duration{0, 0, off} }
 	eachWay(t, wrong, func(c *clockTest) {
@@ -111,7 +111,7 @@ func TestSafety_oneWrongClock(t *testing.T) {
 
 // If the clocks of all running nodes are set, messages still expire on time. If all nodes were
 // down, the new time counts, and the log says so.
-func TestSafety_allClocksAreSet(t *testing.T) {
+func TestClocks_allAreSet(t *testing.T) {
 	t.Parallel()
 	const age = 4 * time.Second
 	right := func(time.Duration) []time.Duration { return nil }
@@ -162,7 +162,7 @@ func TestSafety_allClocksAreSet(t *testing.T) {
 
 // A node with a wrong clock has written timestamps that are two hours ahead. Those messages expire
 // after max-age, not at once and not two hours late.
-func TestSafety_timestampsToCome(t *testing.T) {
+func TestClocks_timestampsToCome(t *testing.T) {
 	t.Parallel()
 	const age = 3 * time.Second
 	node := harness.StartWithClock(t, 2*time.Hour, rig.RetainOften...)
@@ -182,7 +182,7 @@ func TestSafety_timestampsToCome(t *testing.T) {
 
 // Two of three nodes start after a power cut, and one clock is a day behind. The messages that they take
 // outlast the correction of that clock and a restart of all nodes.
-func TestSafety_twoClocksDisagree(t *testing.T) {
+func TestClocks_twoDisagree(t *testing.T) {
 	t.Parallel()
 	if _, err := harness.ClockBinary(); err != nil {
 		t.Fatal(err)

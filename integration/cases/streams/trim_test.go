@@ -113,7 +113,7 @@ func TestTrim_reachesEveryReplica(t *testing.T) {
 	}
 }
 
-func TestSafety_trimWaitsForTheUpgrade(t *testing.T) {
+func TestTrim_waitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	c := harness.Release01.StartCluster(t, 3)
 	r, units := trimmable(t, c.Nodes[2])

@@ -26,7 +26,7 @@ func awaitClosed(t *testing.T, n *harness.Node) {
 
 // One node misses the messages and the deletion. The leader then dies, and the third node is
 // restarted. That node alone must have everything.
-func TestSafety_undeleteWithoutTheOldLeader(t *testing.T) {
+func TestUndelete_withoutTheOldLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "MILLRACE_TRACKING__INTERVAL_MIN=5s")
 	harness.Run(t, "stream", "create", "s", "--addr", c.Nodes[0].HTTP)
@@ -60,7 +60,7 @@ func TestSafety_undeleteWithoutTheOldLeader(t *testing.T) {
 }
 
 // An empty replica and a lagging one are a majority of nodes, but must not elect a leader.
-func TestSafety_undeleteAfterCopiesWereGivenUp(t *testing.T) {
+func TestUndelete_afterCopiesWereGivenUp(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	leader, short, lagging := c.Nodes[0], c.Nodes[1], c.Nodes[2]
@@ -125,7 +125,7 @@ func TestUndelete_givesWayWithoutDiskLimits(t *testing.T) {
 }
 
 // The only clock jumps by a year, while the node is down and again while it runs.
-func TestSafety_undeleteWindowIgnoresClocks(t *testing.T) {
+func TestUndelete_windowIgnoresClocks(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	const year = 365 * 24 * time.Hour

@@ -102,7 +102,7 @@ func recordBackup(t *testing.T, release *harness.Release, n *harness.Node, archi
 }
 
 // The backup of every release restores to what that release answered about the original.
-func TestSafety_backupsOfAllReleases(t *testing.T) {
+func TestFormats_backupsOfAllReleases(t *testing.T) {
 	t.Parallel()
 	for _, release := range harness.Releases[1:] { // 0.1 makes no backups
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
@@ -124,7 +124,7 @@ func TestSafety_backupsOfAllReleases(t *testing.T) {
 }
 
 // The data of every release opens with all its contents, before and after its format is raised.
-func TestSafety_formatsOfAllReleases(t *testing.T) {
+func TestFormats_dataOfAllReleases(t *testing.T) {
 	t.Parallel()
 	releases, err := os.ReadDir(releasesDir)
 	if err != nil || len(releases) == 0 {
@@ -197,7 +197,7 @@ func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why str
 // refusedByRelease is what a release says about a raised data directory.
 const refusedByRelease = "written by a newer version of the format"
 
-func TestSafety_formatsRefuseADowngrade(t *testing.T) {
+func TestFormats_refuseADowngrade(t *testing.T) {
 	t.Parallel()
 	harness.EachRelease(t, refuseADowngrade)
 }

@@ -23,7 +23,7 @@ const releasedRounds = 20
 
 // A node opens the data directories that the last release left after a stop and after a kill. It
 // must find all their contents.
-func TestSafety_releasedData(t *testing.T) {
+func TestUpgrade_releasedData(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*harness.Node){
 		"stopped": func(n *harness.Node) { n.Stop() },

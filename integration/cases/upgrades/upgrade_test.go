@@ -23,7 +23,7 @@ const upgradeGapMax = 3 * time.Second
 
 // Three nodes of each release are upgraded one by one under load, and the first one is downgraded
 // once in between. At the end the nodes use the new features, and refuse a node of the old release.
-func TestSafety_rollingUpgrade(t *testing.T) {
+func TestUpgrade_rolling(t *testing.T) {
 	t.Parallel()
 	harness.EachRelease(t, upgradeUnderLoad)
 }
