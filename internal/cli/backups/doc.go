@@ -1,6 +1,6 @@
 // Package backups has the commands that save streams to files and get them back.
 //
-// export.go and import.go copy one stream. backup.go and restore.go do so for a whole cluster,
+// stream_export.go and stream_import.go copy one stream. backup.go and restore.go do so for a cluster,
 // and add its definitions. rabbit.go lets an import read the folder of a RabbitMQ stream. Package
 // archive has the file format, and package admin/backup the node's side.
 //
