@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/terminal"
@@ -29,28 +28,6 @@ const limitsAbout = `
 A limit of 0 allows none. A lower limit closes and deletes nothing; it only refuses new
 requests. The limits are the same as RabbitMQ's. They take effect once all nodes run a
 version that supports them.`
-
-func vhostLimitCommand(t *terminal.Terminal) *cobra.Command {
-	return limitCommand(t, &limitable{
-		what: "virtual host", collection: "vhosts", example: "shop", names: catalog.VHostLimits,
-		meaning: map[string]string{
-			catalog.MaxConnections: "clients that may be connected to it, on all nodes",
-			catalog.MaxQueues:      "streams that it may have, with the partitions of super streams",
-		},
-		about: "Bounds the connections and streams of a virtual host.",
-	})
-}
-
-func userLimitCommand(t *terminal.Terminal) *cobra.Command {
-	return limitCommand(t, &limitable{
-		what: "user", collection: "users", example: "billing", names: catalog.UserLimits,
-		meaning: map[string]string{
-			catalog.MaxConnections: "connections that it may have, to all nodes",
-			catalog.MaxChannels:    "publishers, subscriptions and AMQP channels that it may have, taken together",
-		},
-		about: "Bounds the connections of a user, and its publishers, subscriptions and AMQP channels.",
-	})
-}
 
 func limitCommand(t *terminal.Terminal, of *limitable) *cobra.Command {
 	prefix := "millrace " + strings.TrimSuffix(of.collection, "s") + " limit"

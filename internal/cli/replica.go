@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"io"
-
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
@@ -26,60 +23,39 @@ func replicaCommand(t *terminal.Terminal) *cobra.Command {
 		replicaList(t), replicaCount(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaUnpin(t), replicaBalance(t), repairCommand(t, "replica"))
 }
 
-// repairCommand is a subcommand of replica and of segment.
-func repairCommand(t *terminal.Terminal, of string) *cobra.Command {
-	var q replicaFlags
+func replicaList(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "repair STREAM", Short: "fetch a stream's damaged segments from another replica", Args: command.Arguments(1, 1),
-		Long: `Fetches the damaged segments of a stream's replicas from other replicas. A node takes a
-copy only if it matches the checksums of its own segment, and keeps the damaged file in
-quarantine/. The stream goes on meanwhile. Exits with 8 if something is still damaged or a
-node does not answer, and with 7 if there is no other replica.`,
-		Example: command.Examples(
-			"millrace "+of+" repair orders", "all replicas",
-			"millrace "+of+" repair orders --node n2", "only the replica on n2",
-			"millrace segment verify orders", "what is damaged"),
+		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
+		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be
+part of the majority that confirms messages and elects leaders. The others are being filled
+or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figure.`,
+		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "only the node names"),
 	}
-	q.addFlags(cmd, t, "all of them")
-	q.DefaultTimeout(cmd, remote.LogTimeout)
+	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var done admin.Repair
-		if err := q.Call(cmd.Context(), "POST", q.withNode(remote.StreamPath(q.vhost, args[0])+"/repair"), nil, &done); err != nil {
+		var list []admin.Replica
+		if err := q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
 			return err
 		}
-		if err := output.PrintOne(t.Out, q.format, done, func(w io.Writer) error { return printRepair(w, done) }); err != nil {
-			return err
-		}
-		if n := len(done.Damaged); n > 0 {
-			return terminal.Fail(terminal.Degraded, "still damaged: %s", output.Plural(n, "place"))
-		}
-		if n := len(done.Unknown); n > 0 {
-			return terminal.Fail(terminal.Degraded, "not known to be whole: %s", output.Plural(n, "replica"))
-		}
-		return nil
+		return printReplicas(t, q.format, list)
 	}
 	return cmd
 }
 
-func printRepair(w io.Writer, done admin.Repair) error {
-	for _, file := range done.Repaired {
-		if _, err := terminal.Fprintf(w, "repaired %s\n", file); err != nil {
-			return err
+func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) error {
+	out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
+		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"))
+	for _, r := range list {
+		counts := "no"
+		if r.Voter {
+			counts = "yes"
 		}
-	}
-	for _, place := range done.Damaged {
-		if _, err := terminal.Fprintf(w, "left     %s\n", place); err != nil {
-			return err
+		state := r.State
+		if r.DiskAlarm {
+			state += ", disk alarm"
 		}
+		out.Add(r, r.Node, state, counts, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell), output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell))
 	}
-	for _, node := range done.Unknown {
-		if _, err := terminal.Fprintf(w, "unknown  %s\n", node); err != nil {
-			return err
-		}
-	}
-	if len(done.Repaired)+len(done.Damaged)+len(done.Unknown) > 0 {
-		return nil
-	}
-	_, err := fmt.Fprintln(w, "nothing is known to be damaged; millrace segment verify reads every byte")
-	return err
+	return out.Print(t.Out, format)
 }

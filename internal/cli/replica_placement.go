@@ -18,43 +18,6 @@ import (
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
-func replicaList(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
-	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
-		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be
-part of the majority that confirms messages and elects leaders. The others are being filled
-or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figure.`,
-		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "only the node names"),
-	}
-	q.addFlags(cmd, t)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var list []admin.Replica
-		if err := q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
-			return err
-		}
-		return printReplicas(t, q.format, list)
-	}
-	return cmd
-}
-
-func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) error {
-	out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
-		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"))
-	for _, r := range list {
-		counts := "no"
-		if r.Voter {
-			counts = "yes"
-		}
-		state := r.State
-		if r.DiskAlarm {
-			state += ", disk alarm"
-		}
-		out.Add(r, r.Node, state, counts, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell), output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell))
-	}
-	return out.Print(t.Out, format)
-}
-
 // placementFlags are the flags of the commands that add, remove or move replicas.
 type placementFlags struct {
 	streamFlags

@@ -190,26 +190,6 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// destructiveFlags add --yes and --dry-run to the commands that overwrite or delete references.
-type destructiveFlags struct {
-	streamFlags
-	yes, dry bool
-}
-
-func (c *destructiveFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	c.streamFlags.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
-}
-
-// confirm prompts the user unless --yes is set.
-func (c *destructiveFlags) confirm(warning, name string) error {
-	if c.yes {
-		return nil
-	}
-	return terminal.Confirm(c.Terminal, warning, name)
-}
-
 func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c destructiveFlags
 	var encoded inBase64

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/remote"
@@ -214,4 +215,15 @@ func userDelete(t *terminal.Terminal) *cobra.Command {
 		return l.done(map[string]string{"deleted": args[0]}, "deleted user %s\n", args[0])
 	}
 	return cmd
+}
+
+func userLimitCommand(t *terminal.Terminal) *cobra.Command {
+	return limitCommand(t, &limitable{
+		what: "user", collection: "users", example: "billing", names: catalog.UserLimits,
+		meaning: map[string]string{
+			catalog.MaxConnections: "connections that it may have, to all nodes",
+			catalog.MaxChannels:    "publishers, subscriptions and AMQP channels that it may have, taken together",
+		},
+		about: "Bounds the connections of a user, and its publishers, subscriptions and AMQP channels.",
+	})
 }
