@@ -15,7 +15,7 @@ import (
 )
 
 func checkQuorum(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "quorum [NODE]", Short: "can a node be stopped without losing a majority?", Args: command.Arguments(0, 1),
 		Long: `Checks whether NODE (by default the node at --addr) can be stopped now. It can

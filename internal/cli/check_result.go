@@ -52,7 +52,7 @@ var checkFormats = map[string]func(io.Writer, *checkResult) error{
 
 // checkFlags holds the flags that the checks share.
 type checkFlags struct {
-	streamFlags
+	vhostCall
 	format string
 }
 

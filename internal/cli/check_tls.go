@@ -21,7 +21,7 @@ import (
 const checkWarning = 1
 
 func checkTLS(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var warning, critical time.Duration
 	cmd := &cobra.Command{
 		Use: "tls [HOST:PORT]", Short: "are the certificates good, and for how long?", Args: command.Arguments(0, 1),
@@ -61,7 +61,7 @@ replaced by a file that can't be read; 3: unknown.`,
 
 // certificates returns the certificate served at the address in at. Without an address it asks the
 // node for all of its certificates.
-func (l *apiFlags) certificates(ctx context.Context, at []string) ([]admin.Certificate, error) {
+func (l *apiCall) certificates(ctx context.Context, at []string) ([]admin.Certificate, error) {
 	if len(at) == 1 {
 		return l.servedCertificate(ctx, at[0])
 	}
@@ -76,7 +76,7 @@ func (l *apiFlags) certificates(ctx context.Context, at []string) ([]admin.Certi
 }
 
 // servedCertificate returns the certificate that the server at addr presents.
-func (l *apiFlags) servedCertificate(ctx context.Context, addr string) ([]admin.Certificate, error) {
+func (l *apiCall) servedCertificate(ctx context.Context, addr string) ([]admin.Certificate, error) {
 	settings, err := l.Trust.Settings()
 	if err != nil {
 		return nil, err

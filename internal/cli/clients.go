@@ -14,12 +14,12 @@ import (
 
 // clientFlags are the flags of the commands about connected clients.
 type clientFlags struct {
-	streamFlags
+	vhostCall
 	node string
 }
 
 func (c *clientFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	c.streamFlags.addFlags(cmd, t)
+	c.vhostCall.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&c.node, "node", "", "only those connected to this node")
 }

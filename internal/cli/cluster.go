@@ -30,7 +30,7 @@ func clusterCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 // cluster fetches the cluster's state. It fails on a removed node, whose view is out of date.
-func (l *apiFlags) cluster(ctx context.Context) (admin.Cluster, error) {
+func (l *apiCall) cluster(ctx context.Context) (admin.Cluster, error) {
 	c, err := l.lastKnown(ctx)
 	if err == nil && c.Removed {
 		err = noMemberAnyMore(c.Node)
@@ -39,7 +39,7 @@ func (l *apiFlags) cluster(ctx context.Context) (admin.Cluster, error) {
 }
 
 // lastKnown fetches the node's view of the cluster, even if the node was removed.
-func (l *apiFlags) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
+func (l *apiCall) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
 	return c, l.Call(ctx, "GET", "/api/v1/cluster", nil, &c)
 }
 
@@ -51,7 +51,7 @@ func noMemberAnyMore(node string) *terminal.Problem {
 }
 
 func clusterInfo(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "info", Short: "show the cluster at a glance", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cluster info", "", "millrace cluster info -o json", "for scripts"),
@@ -87,7 +87,7 @@ func nodesUp(c admin.Cluster) (n int) {
 }
 
 func clusterMembers(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "members", Short: "list the nodes", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cluster members", "", "millrace cluster members -o json | jq '.[] | select(.state==\"down\").node'", "who is down"),
@@ -138,7 +138,7 @@ func roleOf(m admin.Member) string {
 }
 
 func clusterLeader(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "leader", Short: "say who leads the metadata", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cluster leader", "prints only the name; exit 8 if there is none"),
@@ -162,7 +162,7 @@ func clusterLeader(t *terminal.Terminal) *cobra.Command {
 }
 
 func clusterTransfer(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "transfer [NODE]", Short: "have another node lead the metadata", Args: command.Arguments(0, 1),
 		Example: command.Examples("millrace cluster transfer n2", "to n2", "millrace cluster transfer", "to any other node"),
@@ -183,7 +183,7 @@ func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 }
 
 func clusterJoin(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "join ADDR", Short: "give a node the address of another member", Args: command.Arguments(1, 1),
 		Long: `Introduces the node at ADDR (its node.addr) and the node that is asked to each other. Use
@@ -207,7 +207,7 @@ cluster.`,
 const pollPause = 500 * time.Millisecond
 
 func clusterRemove(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var yes, wait bool
 	cmd := &cobra.Command{
 		Use: "remove NODE", Short: "take a node out of the cluster for good", Args: command.Arguments(1, 1),

@@ -17,12 +17,12 @@ import (
 
 // groupQuery asks for groups of single active consumers.
 type groupQuery struct {
-	streamFlags
+	vhostCall
 	stream, group string
 }
 
 func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	q.streamFlags.addFlags(cmd, t)
+	q.vhostCall.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&q.group, "group", "", "only groups of this name")
 	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream")
@@ -82,7 +82,7 @@ func printGroups(t *terminal.Terminal, format string, groups []admin.Group) erro
 }
 
 func consumerActivate(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "activate STREAM REFERENCE", Short: "choose the active member of a consumer group again", Args: command.Arguments(2, 2),
 		Long: `Makes the next member of a group active if the last one was told to stop and does not

@@ -26,7 +26,7 @@ type readerLag struct {
 }
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var reference, stream string
 	var over uint64
 	var sum bool
@@ -74,7 +74,7 @@ unstored where it has no offset, and all messages there count as unread.`,
 }
 
 // readers lists the consumers of all streams, or of one virtual host, stream or super stream.
-func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list []readerLag, leaderless []string, err error) {
+func (q *vhostCall) readers(ctx context.Context, vhost, stream string) (list []readerLag, leaderless []string, err error) {
 	path := "/api/v1/streams"
 	if vhost != "" {
 		path += "?vhost=" + url.QueryEscape(vhost)
@@ -129,7 +129,7 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 }
 
 // readerLags asks each stream's leader for its consumers. It also returns the streams without a leader.
-func (q *streamFlags) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
+func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
 	for _, s := range streams {
 		var references []admin.Reference
 		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references)

@@ -25,7 +25,7 @@ var changedBy = map[string]string{
 }
 
 // differs adds advice to a refused create: how to give the existing stream the requested arguments.
-func (q *streamFlags) differs(ctx context.Context, refused error, name string, asked map[string]string, flags *pflag.FlagSet) error {
+func (q *vhostCall) differs(ctx context.Context, refused error, name string, asked map[string]string, flags *pflag.FlagSet) error {
 	var there admin.Stream
 	if err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, &there); err != nil {
 		return refused // the differences are unknown

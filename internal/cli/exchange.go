@@ -26,12 +26,12 @@ func exchangeList(t *terminal.Terminal) *cobra.Command {
 		Long:    "Lists exchanges, with super streams and the built-in ones. Clients declare and delete them,\nover AMQP or the management API.",
 		Example: command.Examples("millrace exchange list", "all virtual hosts"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Left("TYPE"), output.Right("BINDINGS"), output.Left("FEATURES"))
-		return printList(cmd, &o.apiFlags, o.withVHost(cmd, "/api/v1/exchanges"), out, func(x admin.Exchange) []any {
+		return printList(cmd, &o.apiCall, o.withVHost(cmd, "/api/v1/exchanges"), out, func(x admin.Exchange) []any {
 			return []any{x.Name, x.VHost, x.Type, strconv.Itoa(x.Bindings), exchangeFeatures(&x)}
 		})
 	}
@@ -57,7 +57,7 @@ func exchangeBindings(t *terminal.Terminal) *cobra.Command {
 		Use: "bindings [NAME]", Short: "list the bindings of one exchange, or of all", Args: command.Arguments(0, 1),
 		Example: command.Examples("millrace exchange bindings", "all virtual hosts", "millrace exchange bindings amq.topic --vhost /", ""),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -66,7 +66,7 @@ func exchangeBindings(t *terminal.Terminal) *cobra.Command {
 			query.Set("vhost", o.vhost)
 		}
 		out := output.NewListing(output.Left("EXCHANGE"), output.Left("VHOST"), output.Left("KEY"), output.Left("TO"), output.Left("DESTINATION"))
-		return printList(cmd, &o.apiFlags, "/api/v1/bindings?"+query.Encode(), out, func(b admin.Binding) []any {
+		return printList(cmd, &o.apiCall, "/api/v1/bindings?"+query.Encode(), out, func(b admin.Binding) []any {
 			to := "stream"
 			if b.ToExchange {
 				to = "exchange"

@@ -13,7 +13,7 @@ import (
 const handoverPause = 100 * time.Millisecond
 
 // change is Call for a change of references. It waits up to --timeout for a planned handover.
-func (c *destructiveFlags) change(ctx context.Context, method, path string, body, into any) error {
+func (c *confirmedCall) change(ctx context.Context, method, path string, body, into any) error {
 	return acrossHandover(ctx, c.Timeout, func() error { return c.Call(ctx, method, path, body, into) })
 }
 

@@ -27,7 +27,7 @@ func importCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func importDefinitions(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and limits", Args: command.Arguments(1, 1),
 		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams, exchanges
@@ -62,7 +62,7 @@ You can repeat an import. The exit code is 1 if an entry is skipped, also in a d
 
 // importFile sends a file to the node. It parses the file first, so that an error can name
 // the line as the user sees it.
-func (l *apiFlags) importFile(ctx context.Context, path string, options url.Values) (*definitions.Report, error) {
+func (l *apiCall) importFile(ctx context.Context, path string, options url.Values) (*definitions.Report, error) {
 	text, err := usertext.Read(path, definitions.BytesMax)
 	if errors.Is(err, usertext.ErrEncoding) || errors.Is(err, usertext.ErrTooLarge) {
 		return nil, terminal.Usage("%w", err)

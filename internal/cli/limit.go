@@ -43,7 +43,7 @@ func (of *limitable) path(name string) string {
 }
 
 func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	values := make([]int64, len(of.names))
 	cmd := &cobra.Command{
 		Use: "set NAME", Short: "set limits of a " + of.what, Args: command.Arguments(1, 1),
@@ -88,7 +88,7 @@ func (of *limitable) show(limits admin.Limits) string {
 }
 
 func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "clear NAME [LIMIT…]", Short: "remove limits of a " + of.what, Args: command.Arguments(1, 1+len(of.names)),
 		Long:    "Removes the named limits of a " + of.what + ", or all of them: " + strings.Join(of.names, ", ") + ".",
@@ -117,7 +117,7 @@ func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comma
 }
 
 func limitList(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the limits that are set", Args: command.Arguments(0, 0),
 		Example: command.Examples(prefix+" list", "", prefix+" list -o json", "for scripts"),

@@ -39,7 +39,7 @@ type sourceFlags struct {
 }
 
 func mirrorCreate(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var s sourceFlags
 	cmd := &cobra.Command{
 		Use: "create FEED", Short: "create a feed, and a mirror of each of its streams", Args: command.Arguments(1, 1),
@@ -96,7 +96,7 @@ The exit code is 8 if something is left out.`,
 		if err := q.Call(cmd.Context(), "POST", mirror.Path+"/create", s.feed, &report); err != nil {
 			return err
 		}
-		return printCreated(&q.apiFlags, &s.feed, &report, deletedOf(&planned, &report))
+		return printCreated(&q.apiCall, &s.feed, &report, deletedOf(&planned, &report))
 	}
 	return cmd
 }
@@ -200,7 +200,7 @@ func deletedOf(planned, report *mirror.Report) []mirror.Definition {
 	})
 }
 
-func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report, deleted []mirror.Definition) error {
+func printCreated(q *apiCall, feed *mirror.NewFeed, report *mirror.Report, deleted []mirror.Definition) error {
 	out, fine := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE")), 0
 	if feed.All {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("VHOST"))
@@ -241,7 +241,7 @@ func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report, dele
 
 // printDefinitions lists what feeds of whole clusters have not copied or deleted, after the deleted
 // definitions. Formats for programs keep their one list, so there it goes to the standard error.
-func printDefinitions(q *apiFlags, report *mirror.Report, deleted []mirror.Definition) error {
+func printDefinitions(q *apiCall, report *mirror.Report, deleted []mirror.Definition) error {
 	out, rows := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE")), 0
 	add := func(state string, list []mirror.Definition) {
 		for _, d := range list {
@@ -269,7 +269,7 @@ func printDefinitions(q *apiFlags, report *mirror.Report, deleted []mirror.Defin
 
 // resumeFeed names the deletions that it accepts, because the answer lists only streams.
 func resumeFeed(cmd *cobra.Command, q *mirrorFlags) error {
-	before, err := fetchMirrors(cmd, &q.apiFlags, q.request.Feed, false)
+	before, err := fetchMirrors(cmd, &q.apiCall, q.request.Feed, false)
 	if err != nil {
 		return err
 	}
@@ -295,7 +295,7 @@ func waitingDeletions(report *mirror.Report) error {
 }
 
 // printWithSummary ends a table with a line of text.
-func printWithSummary(q *apiFlags, out *output.Listing, summary string) error {
+func printWithSummary(q *apiCall, out *output.Listing, summary string) error {
 	err := out.Print(q.Terminal.Out, q.format)
 	if err == nil && (q.format == "table" || q.format == "wide") {
 		_, err = io.WriteString(q.Terminal.Out, summary+"\n")
@@ -304,7 +304,7 @@ func printWithSummary(q *apiFlags, out *output.Listing, summary string) error {
 }
 
 func mirrorList(t *terminal.Terminal) *cobra.Command {
-	var q apiFlags
+	var q apiCall
 	cmd := &cobra.Command{Use: "list", Short: "list feeds", Args: command.Arguments(0, 0), Example: command.Examples("millrace mirror list", "")}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -333,7 +333,7 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 }
 
 func mirrorStatus(t *terminal.Terminal) *cobra.Command {
-	var q apiFlags
+	var q apiCall
 	cmd := &cobra.Command{
 		Use: "status [FEED]", Short: "show how far each mirror is", Args: command.Arguments(0, 1),
 		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
@@ -354,7 +354,7 @@ The exit code is 8 if a mirror has stopped or can't reach its source, or if dele
 	return cmd
 }
 
-func fetchMirrors(cmd *cobra.Command, q *apiFlags, feed string, wait bool) (*mirror.Report, error) {
+func fetchMirrors(cmd *cobra.Command, q *apiCall, feed string, wait bool) (*mirror.Report, error) {
 	var line atomic.Value
 	if line.Store(""); wait {
 		defer terminal.ShowProgress(q.Terminal, func() string { return line.Load().(string) }).End()
@@ -394,7 +394,7 @@ func summaryOf(mirrors []mirror.Mirror) string {
 
 func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First+m.Skipped, m.Next) }
 
-func printMirrors(q *apiFlags, report *mirror.Report) error {
+func printMirrors(q *apiCall, report *mirror.Report) error {
 	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("FEED"), output.Left("STATE"), output.Right("NEXT").Named("next_offset"),
 		output.Right("BEHIND").Named("behind_offsets"), output.Right("COPIED").Named("copied_ratio"), output.Right("LAG").Named("lag_ms"),
 		output.Wide(output.Left("LEADER")), output.Wide(output.Right("RAISED TIMESTAMPS")), output.Left("NOTE"))

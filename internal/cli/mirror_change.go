@@ -15,12 +15,12 @@ import (
 
 // mirrorFlags are the flags of the commands that change mirrors.
 type mirrorFlags struct {
-	apiFlags
+	apiCall
 	request mirror.Request
 }
 
 func (q *mirrorFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	q.apiFlags.addFlags(cmd, t)
+	q.apiCall.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, remote.LogTimeout)
 }
 
@@ -50,7 +50,7 @@ func (q *mirrorFlags) conclude(out *output.Listing, outcomes []mirror.Outcome, d
 			failed++
 		}
 	}
-	if err := printWithSummary(&q.apiFlags, out, fmt.Sprintf("%s %s", output.Plural(len(outcomes)-failed, "stream"), done)); err != nil {
+	if err := printWithSummary(&q.apiCall, out, fmt.Sprintf("%s %s", output.Plural(len(outcomes)-failed, "stream"), done)); err != nil {
 		return err
 	}
 	if failed > 0 {

@@ -78,7 +78,7 @@ func consumerNames(l *lookup) []string {
 
 // readers lists the references with an offset in a stream or super stream, or in any if it is "".
 func (l *lookup) readers(stream string) []string {
-	return l.ask(func(ctx context.Context, q *streamFlags) (names []string) {
+	return l.ask(func(ctx context.Context, q *vhostCall) (names []string) {
 		list, _, _ := q.readers(ctx, l.vhost(), stream)
 		for _, r := range list {
 			names = append(names, r.Reference.Reference)
@@ -90,7 +90,7 @@ func (l *lookup) readers(stream string) []string {
 // listed is a field of each entry in a list of the API. The list is the answer, or its field within.
 func listed(path, within, field string) lister {
 	return func(l *lookup) []string {
-		return l.ask(func(ctx context.Context, q *streamFlags) (names []string) {
+		return l.ask(func(ctx context.Context, q *vhostCall) (names []string) {
 			var answer any
 			_ = q.Call(ctx, "GET", path, nil, &answer) // the answer stays nil
 			if object, ok := answer.(map[string]any); ok {
@@ -135,7 +135,7 @@ func newLookup(t *terminal.Terminal, cmd *cobra.Command, args []string) (*lookup
 }
 
 // ask returns what call finds in time. It doesn't wait while a failed call diagnoses the port.
-func (l *lookup) ask(call func(context.Context, *streamFlags) []string) []string {
+func (l *lookup) ask(call func(context.Context, *vhostCall) []string) []string {
 	q, ctx := l.api(), l.cmd.Context()
 	if q == nil {
 		return nil
@@ -152,12 +152,12 @@ func (l *lookup) ask(call func(context.Context, *streamFlags) []string) []string
 
 // api returns a client for the cluster that the command uses, or nil if its HTTP address is unknown.
 // A guess could send the password to another cluster.
-func (l *lookup) api() *streamFlags {
+func (l *lookup) api() *vhostCall {
 	own := l.cmd.Flags()
 	if own.Lookup("profile") == nil || l.flag("data-dir") != "" {
 		return nil
 	}
-	api, flags := new(streamFlags), pflag.NewFlagSet("", pflag.ContinueOnError)
+	api, flags := new(vhostCall), pflag.NewFlagSet("", pflag.ContinueOnError)
 	api.AddFlags(flags, l.t)
 	own.Visit(func(f *pflag.Flag) {
 		_ = flags.Set(f.Name, f.Value.String()) // the API lacks the command's other flags

@@ -26,7 +26,7 @@ func nodeCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func nodeInfo(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "info [NODE]", Short: "show one node", Args: command.Arguments(0, 1),
 		Example: command.Examples("millrace node info", "the node at --addr", "millrace node info n2", "another one, as the cluster sees it"),
@@ -58,7 +58,7 @@ func showMember(w io.Writer, m admin.Member) error {
 }
 
 func nodeDrain(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var wait bool
 	cmd := &cobra.Command{
 		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: command.Arguments(1, 1),
@@ -92,7 +92,7 @@ leader until you undrain one of them.`,
 }
 
 func nodeUndrain(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "undrain NODE", Short: "let a drained node lead again", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace node undrain n2", ""),
@@ -108,11 +108,11 @@ func nodeUndrain(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-func setDrain(cmd *cobra.Command, l *apiFlags, method, node string) (c admin.Cluster, err error) {
+func setDrain(cmd *cobra.Command, l *apiCall, method, node string) (c admin.Cluster, err error) {
 	return c, l.Call(cmd.Context(), method, "/api/v1/cluster/members/"+url.PathEscape(node)+"/drain", nil, &c)
 }
 
-func showDrain(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) error {
+func showDrain(t *terminal.Terminal, l *apiCall, c admin.Cluster, node string) error {
 	m, ok := member(c, node)
 	if !ok {
 		return noMember(node, c)

@@ -14,13 +14,13 @@ import (
 // This file has the notes that a command prints before a change whose result will not last, or
 // that leaves something behind. A look-up that fails gives no note, and must not stop the change.
 
-func (l *apiFlags) note(format string, args ...any) {
+func (l *apiCall) note(format string, args ...any) {
 	_, _ = terminal.Fprintf(l.Terminal.Err, "note: "+format+"\n", args...)
 }
 
 // mayChange gives a dry run the refusal that a user without the tag administrator would get
 // from the change itself.
-func (l *apiFlags) mayChange(ctx context.Context, dryRun bool) error {
+func (l *apiCall) mayChange(ctx context.Context, dryRun bool) error {
 	if !dryRun {
 		return nil
 	}
@@ -32,7 +32,7 @@ func (l *apiFlags) mayChange(ctx context.Context, dryRun bool) error {
 }
 
 // kept lists the deleted streams that are still kept and match.
-func (l *apiFlags) kept(ctx context.Context, matches func(admin.DeletedStream) bool) []admin.DeletedStream {
+func (l *apiCall) kept(ctx context.Context, matches func(admin.DeletedStream) bool) []admin.DeletedStream {
 	var list admin.DeletedList
 	_ = l.Call(ctx, "GET", admin.DeletedPath, nil, &list)
 	return slices.DeleteFunc(list.Streams, func(s admin.DeletedStream) bool { return !matches(s) })
@@ -46,7 +46,7 @@ func namesOf(streams []admin.DeletedStream) (names []string) {
 }
 
 // noteRemains says which messages stay on disks although streams are deleted for good.
-func (q *streamFlags) noteRemains(ctx context.Context, streams ...admin.Stream) {
+func (q *vhostCall) noteRemains(ctx context.Context, streams ...admin.Stream) {
 	var nodes []string
 	named := map[string]bool{}
 	for i := range streams {
@@ -59,7 +59,7 @@ func (q *streamFlags) noteRemains(ctx context.Context, streams ...admin.Stream) 
 }
 
 // noteDown names the nodes that can't remove their files now.
-func (l *apiFlags) noteDown(ctx context.Context, holds func(admin.Member) bool) {
+func (l *apiCall) noteDown(ctx context.Context, holds func(admin.Member) bool) {
 	c, _ := l.cluster(ctx)
 	for _, m := range c.Members {
 		if m.State != admin.StateOf(true) && holds(m) {
@@ -69,7 +69,7 @@ func (l *apiFlags) noteDown(ctx context.Context, holds func(admin.Member) bool) 
 }
 
 // noteLostCopies names the deleted streams whose majority depends on a node.
-func (l *apiFlags) noteLostCopies(ctx context.Context, node string) {
+func (l *apiCall) noteLostCopies(ctx context.Context, node string) {
 	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
 		nodes := slices.Concat(s.Copies, s.Silent)
 		// Nodes before 0.4 never say SurvivesRemoval. There an even number ends too, because its majority would shrink.
@@ -82,7 +82,7 @@ func (l *apiFlags) noteLostCopies(ctx context.Context, node string) {
 
 // noteConnected warns that a running consumer will store its own offset again. super is nil for
 // a plain stream.
-func (q *streamFlags) noteConnected(ctx context.Context, stream string, super *admin.SuperStream, reference string) {
+func (q *vhostCall) noteConnected(ctx context.Context, stream string, super *admin.SuperStream, reference string) {
 	streams := []string{stream}
 	if super != nil {
 		streams = nil
@@ -100,7 +100,7 @@ func (q *streamFlags) noteConnected(ctx context.Context, stream string, super *a
 }
 
 // noteLoggedIn says that a user's connections outlive its password.
-func (l *apiFlags) noteLoggedIn(ctx context.Context, user string) {
+func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 	var all admin.Across[admin.Connection]
 	_ = l.Call(ctx, "GET", "/api/v1/connections", nil, &all)
 	var nodes []string
@@ -116,7 +116,7 @@ func (l *apiFlags) noteLoggedIn(ctx context.Context, user string) {
 }
 
 // tryDelete gives a dry run the refusals that the deletion of references would get.
-func (c *destructiveFlags) tryDelete(ctx context.Context, list ...readerLag) error {
+func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
 	if err := c.mayChange(ctx, c.dry); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func vhostOf(cmd *cobra.Command, args []string) (string, error) {
 }
 
 func permissionSet(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var p admin.Patterns
 	cmd := &cobra.Command{
 		Use: "set USER [VHOST]", Short: "say what a user may do in a virtual host", Args: command.Arguments(1, 2),
@@ -93,7 +93,7 @@ func addPermissionFilter(cmd *cobra.Command) func() string {
 }
 
 func permissionList(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list who may do what", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
@@ -110,7 +110,7 @@ func permissionList(t *terminal.Terminal) *cobra.Command {
 }
 
 func permissionClear(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "clear USER [VHOST]", Short: "take a user's access to a virtual host away", Args: command.Arguments(1, 2),
 		Long:    "Takes a user's access to a virtual host (/ unless named) away. Its connections there are closed.",

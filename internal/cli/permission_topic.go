@@ -26,7 +26,7 @@ func topicPermissionPath(vhost, user string) string {
 }
 
 func topicPermissionSet(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var p admin.TopicPatterns
 	cmd := &cobra.Command{
 		Use: "set USER [VHOST]", Short: "limit a user's keys on a topic exchange", Args: command.Arguments(1, 2),
@@ -63,7 +63,7 @@ only the empty key. The limit applies to open connections at once. Existing bind
 }
 
 func topicPermissionList(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the limits on keys", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace permission topic list --of acme", "of one user"),
@@ -80,7 +80,7 @@ func topicPermissionList(t *terminal.Terminal) *cobra.Command {
 }
 
 func topicPermissionClear(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "clear USER [VHOST]", Short: "let a user use every key of a topic exchange again", Args: command.Arguments(1, 2),
 		Example: command.Examples("millrace permission topic clear acme --exchange amq.topic", ""),

@@ -36,13 +36,13 @@ func policyCommand(t *terminal.Terminal) *cobra.Command {
 
 // policyFlags are the flags of the commands that change a policy.
 type policyFlags struct {
-	streamFlags
+	vhostCall
 	request admin.PolicyRequest
 	yes     bool
 }
 
 func (q *policyFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	q.streamFlags.addFlags(cmd, t)
+	q.vhostCall.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy, which caps policies and set limits, and replaces declared ones")
 	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
 	cmd.Flags().BoolVar(&q.yes, "yes", false, "do not ask for confirmation")
@@ -245,7 +245,7 @@ func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what st
 }
 
 func policyList(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list policies and operator policies", Args: command.Arguments(0, 0),
 		Long:    "Lists policies in the order in which they are tried. STREAMS counts those that a policy governs.",
@@ -256,7 +256,7 @@ func policyList(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Left("KIND"), output.Left("PATTERN"), output.Right("PRIORITY"),
 			output.Right("STREAMS"), output.Left("DEFINITION"), output.Left("PASSED OVER"))
-		return printList(cmd, &q.apiFlags, q.withVHost(cmd, admin.PoliciesPath), out, func(p admin.ListedPolicy) []any {
+		return printList(cmd, &q.apiCall, q.withVHost(cmd, admin.PoliciesPath), out, func(p admin.ListedPolicy) []any {
 			if p.ApplyTo == "exchanges" && !p.Operator && p.Definition[catalog.KeyAlternate] != nil {
 				p.PassedOver = "" // it works, and was never meant for streams
 			}

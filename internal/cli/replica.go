@@ -24,7 +24,7 @@ func replicaCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func replicaList(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
 		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be

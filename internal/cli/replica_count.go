@@ -19,7 +19,7 @@ import (
 const recountPath = "/api/v1/cluster/replicas"
 
 func replicaCount(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var request admin.Recount
 	var yes bool
 	cmd := &cobra.Command{
@@ -82,7 +82,7 @@ func parseRecount(request *admin.Recount, args []string) (err error) {
 }
 
 // confirmRecount asks the user if the request would delete replicas.
-func (q *streamFlags) confirmRecount(ctx context.Context, t *terminal.Terminal, request admin.Recount) error {
+func (q *vhostCall) confirmRecount(ctx context.Context, t *terminal.Terminal, request admin.Recount) error {
 	var plan admin.Recounted
 	request.DryRun = true
 	if err := q.Call(ctx, "POST", recountPath, request, &plan); err != nil {

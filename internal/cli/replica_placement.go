@@ -20,12 +20,12 @@ import (
 
 // placementFlags are the flags of the commands that add, remove or move replicas.
 type placementFlags struct {
-	streamFlags
+	vhostCall
 	wait bool
 }
 
 func (c *placementFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	c.streamFlags.addFlags(cmd, t)
+	c.vhostCall.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.wait, "wait", false, "wait until it is done, at most --wait-timeout")
 	cmd.Flags().Duration("wait-timeout", time.Hour, "how long --wait waits")
 }
@@ -148,7 +148,7 @@ if too few good copies would stay.`,
 }
 
 func replicaTransfer(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "transfer STREAM NODE", Short: "move a stream's leader to another node", Args: command.Arguments(2, 2),
 		Long: `The leader commits all its messages before NODE takes over, so nothing is lost. NODE must
@@ -168,7 +168,7 @@ NODE, and brings it back after a restart or a drain. millrace replica unpin ends
 }
 
 func replicaUnpin(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "unpin STREAM", Short: "let automatic balancing move a transferred leader again", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace replica unpin orders", ""),
@@ -184,7 +184,7 @@ func replicaUnpin(t *terminal.Terminal) *cobra.Command {
 }
 
 func replicaBalance(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var leaders, all, dry bool
 	cmd := &cobra.Command{
 		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),

@@ -15,7 +15,7 @@ import (
 
 // repairCommand is a subcommand of replica and of segment.
 func repairCommand(t *terminal.Terminal, of string) *cobra.Command {
-	var q replicaFlags
+	var q replicaCall
 	cmd := &cobra.Command{
 		Use: "repair STREAM", Short: "fetch a stream's damaged segments from another replica", Args: command.Arguments(1, 1),
 		Long: `Fetches the damaged segments of a stream's replicas from other replicas. A node takes a

@@ -38,14 +38,14 @@ func segmentCommand(t *terminal.Terminal) *cobra.Command {
 // source is where a segment command finds files: the API of a running node, or
 // the folders of a stopped one.
 type source struct {
-	replicaFlags
+	replicaCall
 	dataDir     string
 	incarnation string
 	warnings    io.Writer
 }
 
 func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
-	s.replicaFlags.addFlags(cmd, t, byDefault)
+	s.replicaCall.addFlags(cmd, t, byDefault)
 	s.warnings = t.Err
 	cmd.Flags().StringVar(&s.dataDir, "data-dir", "", "read the files of a stopped node in this folder instead of asking a running one")
 	cmd.Flags().StringVar(&s.incarnation, "incarnation", "", "16 hex digits; for files that were moved out of their stream's folder")

@@ -25,7 +25,7 @@ type summary struct {
 }
 
 func statusCommand(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "status", Short: "show the cluster on one screen; exit 8 if it is degraded", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace status", "exit 0: all is well", "millrace status -o json", "for scripts"),

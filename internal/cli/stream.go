@@ -35,7 +35,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func streamCreate(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
 		Example: command.Examples(
@@ -67,7 +67,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 }
 
 func streamList(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
 		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
@@ -85,7 +85,7 @@ it wants if that differs.`,
 			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
 			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
 			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
-		return printList(cmd, &q.apiFlags, path, out, func(s admin.Stream) []any {
+		return printList(cmd, &q.apiCall, path, out, func(s admin.Stream) []any {
 			if s.FiguresOf == "" {
 				return append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))
 			}
@@ -126,7 +126,7 @@ func ledBy(s *admin.Stream) output.Cell {
 }
 
 func streamDescribe(t *terminal.Terminal) *cobra.Command {
-	var q replicaFlags
+	var q replicaCall
 	cmd := &cobra.Command{
 		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders -o wide", "with the details of tracking, and the segments",
@@ -227,7 +227,7 @@ func leaderWithPin(leader, pinned string) string {
 }
 
 // describeSegments adds what segment list shows.
-func (q *replicaFlags) describeSegments(ctx context.Context, w io.Writer, stream string) error {
+func (q *replicaCall) describeSegments(ctx context.Context, w io.Writer, stream string) error {
 	var list []admin.Segment
 	if err := q.Call(ctx, "GET", q.withNode(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
 		return err
@@ -252,7 +252,7 @@ func argumentsText(arguments map[string]string) string {
 }
 
 func streamDelete(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),

@@ -18,7 +18,7 @@ import (
 const recoverPath = "/api/v1/cluster/recover-streams"
 
 func streamRecover(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var request admin.Recover
 	var yes bool
 	cmd := &cobra.Command{
@@ -76,7 +76,7 @@ moves its old replica to the folder quarantine in its data directory.`,
 }
 
 // confirmRecover shows the plan and asks the user. It returns the plan that the user has seen.
-func (q *streamFlags) confirmRecover(ctx context.Context, t *terminal.Terminal, request admin.Recover) (string, error) {
+func (q *vhostCall) confirmRecover(ctx context.Context, t *terminal.Terminal, request admin.Recover) (string, error) {
 	var plan admin.Recovered
 	request.DryRun = true
 	if err := q.Call(ctx, "POST", recoverPath, request, &plan); err != nil || continuing(plan) == 0 {

@@ -24,7 +24,7 @@ import (
 )
 
 func streamRetention(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var set []string
 	var run, dry, yes bool
 	cmd := &cobra.Command{
@@ -97,7 +97,7 @@ are. If just two nodes run then and their clocks disagree, nothing goes by age.`
 }
 
 // confirmLimits asks the user unless a dry run shows that the limits delete nothing.
-func confirmLimits(ctx context.Context, q *streamFlags, name string, limits map[string]string) error {
+func confirmLimits(ctx context.Context, q *vhostCall, name string, limits map[string]string) error {
 	var r admin.Retention
 	err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name)+"/retention"+limitQuery(limits), nil, &r)
 	var refusal *terminal.Problem

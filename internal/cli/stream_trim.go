@@ -14,7 +14,7 @@ import (
 )
 
 func streamTrim(t *terminal.Terminal) *cobra.Command {
-	var q destructiveFlags
+	var q confirmedCall
 	var before string
 	cmd := &cobra.Command{
 		Use: "trim NAME --before OFFSET|@TIME", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),

@@ -32,7 +32,7 @@ var (
 
 // deletedOptions are the flags that all these commands have.
 type deletedOptions struct {
-	apiFlags
+	apiCall
 	request admin.DeletedRequest
 }
 

@@ -36,7 +36,7 @@ func superCommand(t *terminal.Terminal) *cobra.Command {
 const superListPath = "/api/v1/super-streams"
 
 // superPath is the API's path of a super stream.
-func (q *streamFlags) superPath(name string) string {
+func (q *vhostCall) superPath(name string) string {
 	return superListPath + "/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(name)
 }
 
@@ -48,7 +48,7 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 			"millrace super create orders --partitions 3 --max-age 7d", "orders-0, orders-1 and orders-2",
 			"millrace super create orders --binding-keys eu,us", "orders-eu and orders-us"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	arguments := command.AddStreamArguments(cmd.Flags())
 	count := cmd.Flags().Int("partitions", 0, "number of partitions, for publishers that hash their routing keys")
@@ -87,7 +87,7 @@ func superRoute(t *terminal.Terminal) *cobra.Command {
 the key or looks it up among the binding keys. Exits with 3 if the key leads nowhere.`,
 		Example: command.Examples("millrace super route orders customer-17", "", "millrace super route orders 2 --routing key", "by binding key"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	var strategy string
 	command.AddRouting(cmd.Flags(), &strategy)

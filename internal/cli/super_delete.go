@@ -20,7 +20,7 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 		Use: "delete NAME", Short: "delete a super stream with all its partitions", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace super delete orders", "asks for the name first", "millrace super delete orders --yes", "in scripts"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	var deletion command.Deletion
 	deletion.AddFlags(cmd.Flags())

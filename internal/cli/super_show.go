@@ -21,14 +21,14 @@ func superList(t *terminal.Terminal) *cobra.Command {
 		Long:    `Lists super streams. A "?" stands for a figure that is unknown because nodes are down.`,
 		Example: command.Examples("millrace super list", "all virtual hosts", "millrace super list -o name", "for scripts"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		path := o.withVHost(cmd, superListPath)
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
 			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes"))
-		return printList(cmd, &o.apiFlags, path, out, func(s admin.SuperStream) []any {
+		return printList(cmd, &o.apiCall, path, out, func(s admin.SuperStream) []any {
 			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
 			return []any{s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size}
 		})
@@ -54,7 +54,7 @@ func superDescribe(t *terminal.Terminal) *cobra.Command {
 		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a consumer has stored offsets only in other partitions.",
 		Example: command.Examples("millrace super describe orders", "", "millrace super describe orders -o name", "the partitions' names"),
 	}
-	var o streamFlags
+	var o vhostCall
 	o.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.SuperStream

@@ -15,7 +15,7 @@ import (
 func isMissing(err error) bool { return err != nil && terminal.Explain(err).Code == terminal.NotFound }
 
 // superStreams lists the super streams of a virtual host, or of all for "".
-func (q *streamFlags) superStreams(ctx context.Context, vhost string) (list []admin.SuperStream, err error) {
+func (q *vhostCall) superStreams(ctx context.Context, vhost string) (list []admin.SuperStream, err error) {
 	path := "/api/v1/super-streams"
 	if vhost != "" {
 		path += "?vhost=" + url.QueryEscape(vhost)
@@ -40,7 +40,7 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 // withUnstored names the super stream in the rows of its partitions. It adds a row wherever a
 // consumer of the super stream has no offset in a partition that has messages. It skips the
 // partitions whose leader was not asked, or did not answer.
-func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
+func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
 	partitions := partitionsOf(super)
 	stored := map[string]map[string]bool{}
 	for _, p := range partitions {

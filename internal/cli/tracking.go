@@ -45,7 +45,7 @@ STREAM may be a super stream. The command then applies to all of its partitions.
 }
 
 // referencePath is the API's path of a reference.
-func (q *streamFlags) referencePath(stream, reference, kind string) string {
+func (q *vhostCall) referencePath(stream, reference, kind string) string {
 	path := remote.StreamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
 	if kind != "" {
 		path += "?kind=" + kind
@@ -54,7 +54,7 @@ func (q *streamFlags) referencePath(stream, reference, kind string) string {
 }
 
 func trackingList(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var kind string
 	cmd := &cobra.Command{
 		Use: "list STREAM", Short: "list consumers and publishers", Args: command.Arguments(1, 1),
@@ -160,7 +160,7 @@ func referenceState(r *admin.Reference) string {
 }
 
 func trackingGet(t *terminal.Terminal) *cobra.Command {
-	var q streamFlags
+	var q vhostCall
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
@@ -191,7 +191,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 }
 
 func trackingSet(t *terminal.Terminal) *cobra.Command {
-	var c destructiveFlags
+	var c confirmedCall
 	var encoded inBase64
 	cmd := &cobra.Command{
 		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a consumer", Args: command.Arguments(3, 3),
@@ -238,7 +238,7 @@ an offset already, you must type its name, or give --yes.`,
 }
 
 // noteEnds warns of a position at either end of a stream that a consumer will not continue from.
-func (c *destructiveFlags) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
+func (c *confirmedCall) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
 	if to.Offset != nil {
 		var s admin.Stream
 		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
@@ -273,7 +273,7 @@ func parsePlace(text string) (admin.SetOffset, error) {
 }
 
 // move performs a set or copy. It does a dry run first, and asks before overwriting an offset.
-func (c *destructiveFlags) move(ctx context.Context, method, path string, body func(dry bool) any) error {
+func (c *confirmedCall) move(ctx context.Context, method, path string, body func(dry bool) any) error {
 	var m admin.MovedOffset
 	if err := c.Call(ctx, method, path, body(true), &m); err != nil {
 		return err
@@ -339,7 +339,7 @@ func did(dry bool, done, would string) string {
 }
 
 func trackingCopy(t *terminal.Terminal) *cobra.Command {
-	var c destructiveFlags
+	var c confirmedCall
 	var encoded inBase64
 	cmd := &cobra.Command{
 		Use: "copy STREAM FROM TO", Short: "have one consumer begin where another is", Args: command.Arguments(3, 3),
@@ -367,7 +367,7 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 }
 
 func trackingDelete(t *terminal.Terminal) *cobra.Command {
-	var c destructiveFlags
+	var c confirmedCall
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
@@ -430,7 +430,7 @@ func lossOf(r *admin.Reference) string {
 }
 
 func trackingExpire(t *terminal.Terminal) *cobra.Command {
-	var c destructiveFlags
+	var c confirmedCall
 	var olderThan string
 	cmd := &cobra.Command{
 		Use: "expire STREAM --older-than PERIOD", Short: "forget consumers that have not been seen for long", Args: command.Arguments(1, 1),

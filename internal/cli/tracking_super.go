@@ -19,7 +19,7 @@ import (
 // changes any, so a partition without a leader stops it in time.
 
 // superNamed returns the super stream that a name means, or nil. A stream of that name goes first.
-func (q *streamFlags) superNamed(ctx context.Context, name string) (*admin.SuperStream, error) {
+func (q *vhostCall) superNamed(ctx context.Context, name string) (*admin.SuperStream, error) {
 	missing := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil)
 	if !isMissing(missing) {
 		return nil, missing
@@ -36,7 +36,7 @@ func (q *streamFlags) superNamed(ctx context.Context, name string) (*admin.Super
 
 // superReferences lists the references of all partitions. An empty kind matches all. If a name
 // is given, it lists only that reference, which must exist.
-func (q *streamFlags) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
+func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
 	for _, p := range partitionsOf(super) {
 		var references []admin.Reference
 		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking?kind="+url.QueryEscape(kind), nil, &references); err != nil {
@@ -55,7 +55,7 @@ func (q *streamFlags) superReferences(ctx context.Context, super *admin.SuperStr
 }
 
 // showSuper prints a row for each reference and partition. Tables end with each consumer's sum.
-func (q *streamFlags) showSuper(ctx context.Context, super *admin.SuperStream, kind string, name ...string) error {
+func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kind string, name ...string) error {
 	list, err := q.superReferences(ctx, super, kind, name...)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ type partitionMove struct {
 // A mover makes or tries the move in one partition.
 type mover func(p *admin.Stream, dry bool) (admin.MovedOffset, error)
 
-func (c *destructiveFlags) setSuper(ctx context.Context, super *admin.SuperStream, reference string, to admin.SetOffset) error {
+func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, reference string, to admin.SetOffset) error {
 	if to.Offset != nil {
 		return terminal.Usage("%q is a super stream, and each of its partitions has its own offsets", super.Name).
 			Suggest("first, last, next or @TIME, or the name of one partition")
@@ -94,7 +94,7 @@ func (c *destructiveFlags) setSuper(ctx context.Context, super *admin.SuperStrea
 	})
 }
 
-func (c *destructiveFlags) copySuper(ctx context.Context, super *admin.SuperStream, from, to string) error {
+func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream, from, to string) error {
 	source, err := c.superReferences(ctx, super, admin.KindOffset, from)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (c *destructiveFlags) copySuper(ctx context.Context, super *admin.SuperStre
 }
 
 // removeOffset is the move in a partition that has no offset to offer.
-func (c *destructiveFlags) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (admin.MovedOffset, error) {
+func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (admin.MovedOffset, error) {
 	m, path := admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, c.referencePath(p.Name, reference, "")
 	var r admin.Reference
 	err := c.change(ctx, "GET", path, nil, &r)
@@ -126,7 +126,7 @@ func (c *destructiveFlags) removeOffset(ctx context.Context, p *admin.Stream, re
 }
 
 // moveSuper tries the move in every partition, asks once, and then makes it.
-func (c *destructiveFlags) moveSuper(ctx context.Context, super *admin.SuperStream, reference string, move mover) error {
+func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream, reference string, move mover) error {
 	partitions := partitionsOf(super)
 	moves := make([]partitionMove, len(partitions))
 	var warnings []string
@@ -170,12 +170,12 @@ type superMove struct {
 }
 
 // stoppedAt tells the user that a change is half done, and returns err.
-func (c *destructiveFlags) stoppedAt(partition string, done int, err error) error {
+func (c *confirmedCall) stoppedAt(partition string, done int, err error) error {
 	fmt.Fprintln(c.Terminal.Err, terminal.Sprintf("note: stopped at %s after %s; repeat the command to finish", partition, output.Plural(done, "change")))
 	return err
 }
 
-func (c *destructiveFlags) deleteSuper(ctx context.Context, super *admin.SuperStream, kind, reference string) error {
+func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStream, kind, reference string) error {
 	list, err := c.superReferences(ctx, super, kind, reference)
 	if err == nil {
 		err = c.tryDelete(ctx, list...)
@@ -199,7 +199,7 @@ func (c *destructiveFlags) deleteSuper(ctx context.Context, super *admin.SuperSt
 	return c.done(result, "%s %s in %s\n", did(c.dry, "deleted", "would delete"), reference, output.Plural(len(list), "partition"))
 }
 
-func (c *destructiveFlags) deleteAll(ctx context.Context, list []readerLag) error {
+func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 	for i, l := range list {
 		if err := c.change(ctx, "DELETE", c.referencePath(l.Stream, l.Reference.Reference, l.Kind), nil, nil); err != nil && !isMissing(err) {
 			return c.stoppedAt(l.Stream, i, err)
@@ -210,7 +210,7 @@ func (c *destructiveFlags) deleteAll(ctx context.Context, list []readerLag) erro
 
 // expireSuper deletes the consumers that have stored nothing in any partition for the given time.
 // A consumer that is active keeps its offset in a quiet partition.
-func (c *destructiveFlags) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
+func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
 	idle := func() ([]readerLag, error) {
 		list, err := c.superReferences(ctx, super, admin.KindOffset)
 		active := map[string]bool{}

@@ -102,7 +102,7 @@ const tagMeanings = `  management      see the virtual hosts where the user has 
   administrator   everything`
 
 func userAdd(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var secret newSecret
 	var tags []string
 	cmd := &cobra.Command{
@@ -131,7 +131,7 @@ it may do on the HTTP API.
 }
 
 func userList(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list users", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace user list", "", "millrace user list -o json", "for scripts"),
@@ -151,7 +151,7 @@ func userList(t *terminal.Terminal) *cobra.Command {
 }
 
 func userPasswd(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var secret newSecret
 	cmd := &cobra.Command{
 		Use: "passwd NAME", Short: "give a user another password", Args: command.Arguments(1, 1),
@@ -176,7 +176,7 @@ connections stay. If no administrator can log in, use millrace user reset.`,
 }
 
 func userTags(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "tags NAME [TAG…]", Short: "say what a user may do on the HTTP API", Args: command.Arguments(1, 100),
 		Long:    "Gives a user these tags and no others. The last administrator stays one.\n\n" + tagMeanings,
@@ -194,7 +194,7 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 }
 
 func userDelete(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a user and its permissions", Args: command.Arguments(1, 1),

@@ -14,7 +14,7 @@ import (
 )
 
 func userImport(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "import FILE", Short: "import RabbitMQ's users, permissions and virtual hosts", Args: command.Arguments(1, 1),
 		Long: `Imports users, permissions and virtual hosts from RabbitMQ's exported definitions.

@@ -24,7 +24,7 @@ func vhostCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func vhostAdd(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "make a virtual host", Args: command.Arguments(1, 1),
 		Long:    "Makes a virtual host. You may do everything in it; other users need a permission.",
@@ -45,7 +45,7 @@ func vhostProtect(t *terminal.Terminal, protect bool) *cobra.Command {
 	if !protect {
 		verb, short, method, result = "unprotect", "allow the deletion of a virtual host again", "DELETE", "can be deleted"
 	}
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{Use: verb + " NAME", Short: short, Args: command.Arguments(1, 1), Example: command.Examples("millrace vhost "+verb+" shop", "")}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -58,7 +58,7 @@ func vhostProtect(t *terminal.Terminal, protect bool) *cobra.Command {
 }
 
 func vhostList(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list virtual hosts", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace vhost list", ""),
@@ -74,7 +74,7 @@ func vhostList(t *terminal.Terminal) *cobra.Command {
 }
 
 func vhostDelete(t *terminal.Terminal) *cobra.Command {
-	var l apiFlags
+	var l apiCall
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: command.Arguments(1, 1),
