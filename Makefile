@@ -16,11 +16,11 @@ lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
 docs: ## generate the pages on settings, commands, metrics, the HTTP API and packages, and the differences from RabbitMQ
 	go test ./node/config ./internal/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
-long: ## run the tests that take too long for every change, or one of them (STEP=name); resumes
-	scripts/long.sh $(STEP)
+long: ## run the tests that take too long for every change, the oldest result first (STEP=pattern, HOURS=2); LIST=1 lists the results
+	scripts/long.sh '$(STEP)'
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing
 	scripts/soak.sh
-bench: build ## measure this machine: OF=node (the default), tls, tracking, start, or guard (RECORD=1 for new baselines)
+bench: build ## measure this machine: OF=node (the default), or another of those that scripts/bench.sh lists
 	scripts/bench.sh $(OF)
 bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md, or ROWS=M1,P9
 	scripts/bench.sh peers

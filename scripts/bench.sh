@@ -7,6 +7,10 @@
 #   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
+#   release   one busy stream beside the last release, in 15 rounds
+#   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
+#   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm
+#   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
 # profiles to build/. For node, PEER=host:port measures another broker in turn.
@@ -123,7 +127,21 @@ bench_start() {
   go test ./segstore -run '^TestStart_bigNode$' -count 1 -v -start.gb 200 -start.streams 1
 }
 
-case ${1:-node} in
-  node | peers | guard | tls | tracking | start) "bench_${1:-node}" ;;
-  *) echo "usage: $0 [node|peers|guard|tls|tracking|start]" >&2; exit 2 ;;
-esac
+bench_release() { ROWS=release ROUNDS=${ROUNDS:-15} TIME=${TIME:-3s} bench_peers; }
+
+beside_rabbitmq() { # pattern variable=value…
+  env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" "${@:2}" go -C integration/goclient test -run "$1" -count 1 -timeout 60m -v
+}
+
+bench_amqp() { beside_rabbitmq '^TestAMQPSpeed$' AMQP_ROUNDS="${ROUNDS:-5}"; }
+
+bench_mirror() { beside_rabbitmq '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"; }
+
+bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }
+
+# Each function bench_NAME is a benchmark.
+if ! declare -F "bench_${1:-node}" >/dev/null; then
+  echo "There is no benchmark $1. The benchmarks are: $(compgen -A function bench_ | sed 's/^bench_//' | xargs)" >&2
+  exit 2
+fi
+"bench_${1:-node}"

@@ -1,32 +1,25 @@
 #!/usr/bin/env bash
-# Runs the tests that take too long for every change, and prints their figures at the
-# end. A step that passed is noted in build/long with its commit, and later runs skip it. With a
-# step's name as its argument, the script runs that step only.
+# Runs the tests that take too long for every change. build/long keeps each step's log, and its last
+# result with the commit that it ran on. No later commit voids a result.
+#
+#   long.sh          runs the steps that have not passed on this commit, the oldest result first
+#   long.sh PATTERN  runs the steps that match, such as sim or 'operator-*'
+#   LIST=1 long.sh   lists the last results, the oldest first
+#
+# With HOURS, no step starts after that many hours. A failed step does not stop the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+trap 'exit 130' INT
 
 notes=build/long
 mkdir -p "$notes"
-only=${1:-}
-names=
+rabbitmq=${RABBITMQ:-$PWD/build/rabbitmq}
+names=()
+declare -A commands
 
 step() { # name command…
-  local name=$1 begin=$SECONDS commit
-  shift
-  names+=" $name"
-  if [ -n "$only" ]; then
-    [ "$only" = "$name" ] || return 0
-  elif [ -e "$notes/$name.passed" ]; then
-    echo "=== $name: passed $(cat "$notes/$name.passed")"
-    return
-  fi
-  echo "=== $name: $*"
-  commit=$(git describe --always --dirty --exclude '*')
-  rm -f "$notes/$name.passed"
-  "$@" 2>&1 | tee "$notes/$name.log"
-  echo "on $commit, $(date +%F)" >"$notes/$name.passed"
-  rm -f "$notes/$name.results" # only an unfinished step resumes
-  echo "--- $name: $((SECONDS - begin)) s"
+  names+=("$1")
+  commands[$1]=$(printf '%q ' "${@:2}")
 }
 
 integration() { # folder pattern variable=value…
@@ -41,18 +34,8 @@ debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
 
-# The steps that measure times come first. They need a quiet machine.
+# A step checks something, and fails if it is wrong. What only measures belongs in bench.sh.
 step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
-step bench make bench
-step bench-peers make bench-peers
-step bench-release make bench-peers ROWS=release ROUNDS=15 TIME=3s
-step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
-step bench-amqp env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" AMQP_ROUNDS=5 go -C integration/goclient test -run '^TestAMQPSpeed$' -count 1 -v # needs micromamba
-step bench-client go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s
-step mirror-speed mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"
-step bench-tls make bench OF=tls
-step bench-tracking make bench OF=tracking
-step start make bench OF=start
 step power-loss env POWER_LOSS=10000 go -C integration/goclient test ./torture/faults -run '^TestPowerLoss_' -count 1 -timeout 30m -v
 step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
@@ -65,14 +48,13 @@ step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/
 step clients make clients
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
-step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
-step differential env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
-step mirror-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirror_'
-step move-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMove_'
+step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
+step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
+step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
+step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
-for seed in {1..10}; do # odd seeds have three nodes, and even seeds five
-  step "torture-$seed" make torture SEED="$seed" TIME=4m
-done
+step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
+step torture-2 make torture SEED=2 TIME=4m # five nodes
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m
@@ -80,9 +62,9 @@ for run in {1..6}; do # three nodes and five take turns
   step "operator-$run" make torture SEED=$((20 + run)) TIME=5m OPERATOR=1
 done
 step torture-single make torture SEED=14 TIME=2m NODES=1
-step torture-upgrade make torture SEED=15 OLD=de96cd3
-step torture-upgrade-0.2 make torture SEED=16 OLD=70a901c
-step torture-upgrade-0.3 make torture SEED=18 OLD=e69d44f7
+step torture-upgrade-0.1 make torture SEED=15 OLD=0.1
+step torture-upgrade-0.2 make torture SEED=16 OLD=0.2
+step torture-upgrade-0.3 make torture SEED=18 OLD=0.3
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
@@ -97,9 +79,71 @@ step alerts scripts/alerts.sh
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
 step defects make defects QUICK=1 RESULTS="$notes/defects.results"
 
-if [[ -n $only && "$names " != *" $only "* ]]; then
-  echo "There is no step $only. The steps are:$names" >&2
+commit() { git describe --always --dirty --exclude '*'; }
+
+# oldest_first prints the steps' names. Those that have failed or have never run come first.
+oldest_first() {
+  local name
+  for name in "${names[@]}"; do
+    echo "$(date -r "$notes/$name.passed" +%s 2>/dev/null || echo 0) $name"
+  done | sort -s -n -k 1,1 | cut -d ' ' -f 2
+}
+
+list() { # name…
+  local name result text hours
+  for name; do
+    text='never ran'
+    for result in passed failed; do
+      [ -e "$notes/$name.$result" ] || continue
+      hours=$((($(date +%s) - $(date -r "$notes/$name.$result" +%s)) / 3600))
+      text="$result $((hours / 24)) d $((hours % 24)) h ago, $(cat "$notes/$name.$result")"
+    done
+    printf '%-22s %s\n' "$name" "$text"
+  done
+}
+
+# run replaces a step's result when the step ends, so an interrupted step keeps its last one.
+run() { # name
+  local name=$1 begin=$SECONDS result=passed on
+  on=$(commit)
+  echo "=== $name: ${commands[$name]}"
+  eval "${commands[$name]}" 2>&1 | tee "$notes/$name.log" || result=failed
+  rm -f "$notes/$name".{passed,failed}
+  echo "on $on, in $((SECONDS - begin)) s" >"$notes/$name.$result"
+  echo "--- $name: $result, $((SECONDS - begin)) s"
+  [ "$result" = passed ] && rm -f "$notes/$name.results" # only an unfinished step resumes
+}
+
+pattern=${1:-}
+chosen=()
+for name in $(oldest_first); do
+  # shellcheck disable=SC2053 # it is a pattern
+  [[ $name != ${pattern:-*} ]] || chosen+=("$name")
+done
+if [ ${#chosen[@]} = 0 ]; then
+  echo "No step matches $pattern. The steps are: ${names[*]}" >&2
   exit 2
 fi
+if [ -n "${LIST:-}" ]; then
+  list "${chosen[@]}"
+  exit
+fi
+
+status=0
+ran=()
+for name in "${chosen[@]}"; do
+  [ -z "${HOURS:-}" ] || [ $SECONDS -lt $((HOURS * 3600)) ] || break
+  # Two trees with uncommitted changes have the same name, but may differ.
+  if [[ -z $pattern && $(commit) != *-dirty ]] && grep -qsF "on $(commit)," "$notes/$name.passed"; then
+    continue
+  fi
+  run "$name" || status=1
+  ran+=("$name")
+done
 echo "=== figures"
-grep -hoE 'FIGURE .*' "$notes"/*.log || true
+for name in "${ran[@]}"; do
+  grep -oE 'FIGURE .*' "$notes/$name.log" || true
+done
+echo "=== results"
+list "${chosen[@]}"
+exit $status

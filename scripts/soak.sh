@@ -22,7 +22,7 @@ integration() { # folder pattern variable=value…
 run make long STEP=crash-states STATES=2000000
 run env OVERTAKE_MANY_HOURS=24 go test ./integration/overtake -run '^TestOvertake_manyReferences$' -count 1 -timeout 60m -v
 while :; do
-  seed=$(reached torture 101)
+  seed=$(reached torture $((101 + RANDOM))) # every clone tries other seeds
   run make torture SEED="$seed" TIME=40m
   run make torture SEED="$seed" TIME=4m NODES=1
   echo $((seed + 1)) >build/soak/torture

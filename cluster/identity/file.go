@@ -29,7 +29,7 @@ import (
 //	  "sum": "0f3a55c1"
 //	}
 //
-// The copy is written first, so it is never older. Release de96cd3 wrote no sum, no change
+// The copy is written first, so it is never older. Release 0.1 wrote no sum, no change
 // and no copy. A file without a sum is accepted if it has no unknown field. That release
 // in turn ignores the new fields.
 const (

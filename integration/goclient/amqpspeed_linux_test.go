@@ -41,7 +41,7 @@ func (c *contestant) forget() {
 // the size of a round.
 func TestAMQPSpeed(t *testing.T) {
 	if os.Getenv("AMQP_ROUNDS") == "" {
-		t.Skip("make long STEP=bench-amqp runs this test")
+		t.Skip("make bench OF=amqp runs this test")
 	}
 	rounds, messages := must(strconv.Atoi(os.Getenv("AMQP_ROUNDS"))), must(strconv.Atoi(cmp.Or(os.Getenv("AMQP_MESSAGES"), "100000")))
 	peer, node := startRabbit(t), harness.Start(t, "--amqp-addr", "127.0.0.1:0")

@@ -18,7 +18,7 @@ type Release struct {
 	binary func() (string, error)
 }
 
-// The releases, oldest first.
+// The releases, oldest first. No other file names their commits.
 var (
 	Release01 = newRelease("0.1", "de96cd3")
 	Release02 = newRelease("0.2", "70a901c")
@@ -28,6 +28,16 @@ var (
 
 func newRelease(name, commit string) *Release {
 	return &Release{name, sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}
+}
+
+// ReleaseBinary builds the release of a name such as 0.2. It returns no path if there is none.
+func ReleaseBinary(name string) (string, error) {
+	for _, r := range Releases {
+		if r.Name == name {
+			return r.binary()
+		}
+	}
+	return "", nil
 }
 
 // EachRelease runs a parallel subtest for each release.

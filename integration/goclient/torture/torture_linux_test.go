@@ -32,7 +32,7 @@ var (
 	rounds  = flag.String("FAULTS", "", "cause only these faults, such as kill-leader,cut-leader+power-loss")
 	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
-	old     = flag.String("OLD", "", "start with this commit or binary, and upgrade under load")
+	old     = flag.String("OLD", "", "start with this release, commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")
 	recheck = flag.String("CHECK", "", "only check the history in this folder")
 	out     = flag.String("OUT", "build/torture", "the folder that gets a folder for each run")
@@ -141,12 +141,15 @@ func executable(path string) (string, error) {
 }
 
 func oldProgram(name string) (string, error) {
+	if path, err := harness.ReleaseBinary(name); path != "" || err != nil {
+		return path, err
+	}
 	if path, err := executable(name); err == nil {
 		return path, nil
 	}
 	commit, err := exec.Command("git", "rev-parse", "--verify", "--short", name+"^{commit}").Output()
 	if err != nil {
-		return "", fmt.Errorf("OLD=%s is neither a binary nor a commit of this clone", name)
+		return "", fmt.Errorf("OLD=%s is no release, binary or commit of this clone", name)
 	}
 	return harness.BuildCommit(strings.TrimSpace(string(commit)))
 }
