@@ -16,7 +16,7 @@ import (
 type SpecKind uint8
 
 const (
-	// First is the oldest chunk in the log.
+	// First is the oldest chunk in the log, or in its History.
 	First SpecKind = iota + 1
 	// Last is the last committed user chunk. Without one, it equals Next.
 	Last
@@ -72,6 +72,7 @@ func (s Spec) String() string {
 // a place in a segment that is known to be unreadable.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	r := l.newReader()
+	r.history = &l.history
 	if err := r.lookUp(func() error { return r.seek(spec, commit) }); err != nil {
 		return nil, l.folder.wrap("attach at "+spec.String(), err)
 	}
@@ -96,7 +97,7 @@ func (r *Reader) lookUp(search func() error) error {
 				err = ErrClosed
 				return
 			}
-			*r = Reader{progress: r.progress, segments: r.segments, cache: r.cache, cuts: r.segments.cuts.Load()}
+			*r = Reader{progress: r.progress, segments: r.segments, cache: r.cache, history: r.history, cuts: r.segments.cuts.Load()}
 			err = search()
 		}
 	})
@@ -106,6 +107,9 @@ func (r *Reader) lookUp(search func() error) error {
 func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	tail, next := r.progress.end() // read first, so that the layout covers it
 	lay := r.segments.layout.Load()
+	if entered, err := r.seekHistory(spec, lay.start.Offset, next); entered || err != nil {
+		return err
+	}
 	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
 	var err error
 	switch spec.Kind {
@@ -260,6 +264,10 @@ func (r *Reader) locate() error {
 	lay := r.segments.layout.Load()
 	if r.lsn < lay.start.LSN {
 		if r.offset < lay.start.Offset {
+			if h := r.historyBelow(lay.start.Offset); h != nil {
+				r.enter(h)
+				return nil
+			}
 			r.jumps++
 			r.offset = lay.start.Offset
 		}

@@ -2,6 +2,7 @@ package segstore
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -32,6 +33,7 @@ type Log struct {
 	segments segmentList
 	cache    logCache
 	writer   writer
+	history  atomic.Pointer[History]
 
 	// Only the mutator uses these.
 	config         Config

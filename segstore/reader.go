@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
@@ -27,15 +28,25 @@ const (
 //
 // A Reader remembers the next LSN. It looks for the chunk's place again whenever files were
 // cut, replaced or removed meanwhile. If retention removes chunks before the Reader gets
-// there, it skips them and counts that in Jumps.
+// there, it skips them and counts that in Jumps. Chunks outside the log come from a Cursor; see history.go.
 type Reader struct {
 	// Admit may be nil. The Reader asks it before it gives out a chunk's data in memory, and before it reads
 	// that from a file. shared identifies a cached chunk, and is nil otherwise.
 	Admit func(shared any, bytes int) bool
+	// Wake may be nil. If it is set, Next returns ErrNotReady in place of waiting for a chunk, and
+	// any goroutine calls Wake later. It must not block.
+	Wake func()
 
+	// These are nil in a Reader without a log.
 	progress *progress
 	segments *segmentList
 	cache    *logCache
+	history  *atomic.Pointer[History] // nil too unless Log.Attach made the Reader
+
+	cursor Cursor // supplies the chunks while it is set
+	demand Demand
+	woken  chan struct{} // signal fills it, for a Reader without Wake
+	signal func()
 
 	all    bool         // control chunks too
 	lsn    chunk.LSN    // of the next chunk to look at
@@ -71,12 +82,20 @@ func (r *Reader) Offset() chunk.Offset {
 	return r.offset
 }
 
-// LSN returns the LSN of the next chunk. Next returns nothing while it is above the commit.
+// LSN returns the LSN of the log's next chunk. Next returns nothing while it is above the commit.
 func (r *Reader) LSN() chunk.LSN {
 	if r.split.open() {
 		return r.split.whole.Header.LSN
 	}
 	return r.lsn
+}
+
+// CaughtUp reports whether the Reader has given out all chunks up to the commit.
+func (r *Reader) CaughtUp(commit chunk.LSN) bool {
+	if r.cursor != nil {
+		return !r.split.open() && r.cursor.CaughtUp()
+	}
+	return r.LSN() > commit
 }
 
 // Jumps counts the times that retention took what the Reader had not read.
@@ -89,6 +108,9 @@ func (r *Reader) VerifyAll() { r.verifyAll = true }
 // Rest gives the read-ahead buffer back, for a Reader that will not be asked
 // for a while. Next goes on where it was.
 func (r *Reader) Rest() {
+	if r.cursor != nil {
+		r.cursor.Rest()
+	}
 	if r.block != nil {
 		r.block.Release()
 		r.block = nil
@@ -105,9 +127,12 @@ func (r *Reader) Close() {
 // Next returns the next chunk at or below the commit; ok is false when there is
 // none so far. It waits for a cut that is in progress. The caller releases the View.
 //
-// Errors: ErrClosed, ErrNotAdmitted, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
-// until Skip is called.
+// Errors: ErrClosed, ErrNotAdmitted, ErrNotReady, I/O errors, those of a Cursor, or a *DamageError. The
+// Reader stays at a damaged chunk until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
+	if r.cursor != nil {
+		return r.fromHistory(commit)
+	}
 	if r.pending != nil && r.progress.closed() {
 		return View{}, false, ErrClosed // a reopened log may never reach this Reader's LSN
 	}
@@ -125,6 +150,9 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 		} else {
 			lay := r.segments.layout.Load()
 			v, ok, err = r.fromFile(commit)
+			if r.cursor != nil { // the log's start has passed the Reader
+				return r.fromHistory(commit)
+			}
 			if errors.Is(err, errMoved) {
 				r.forgetPlace()
 				continue
@@ -146,6 +174,15 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	}
 	r.Rest()
 	return View{}, false, nil
+}
+
+// Unread makes Next return the chunk again that it has just returned.
+func (r *Reader) Unread(h *chunk.Header) {
+	r.offset = h.Start()
+	if r.cursor == nil {
+		r.lsn = h.LSN
+		r.arrive(r.segment, r.position-int64(h.Length()))
+	}
 }
 
 // outdated waits for a running cut, and reports whether the log has dropped lay. A cut
@@ -173,6 +210,9 @@ func (r *Reader) wants(h *chunk.Header) bool {
 
 // ErrNotAdmitted says that Reader.Admit has refused a chunk. The next call asks again.
 var ErrNotAdmitted = errors.New("segstore: no memory for the chunk")
+
+// ErrNotReady says that the next chunk is on its way. Reader.Wake tells when to ask again.
+var ErrNotReady = errors.New("segstore: the chunk is on its way")
 
 // admitBytesMin is the size up to which a Reader does not ask Admit.
 const admitBytesMin = 16 << 10
@@ -407,7 +447,7 @@ func (v *View) Delivery() (clientHeader, data []byte) { return chunk.ClientHeade
 // Chunk returns the cached chunk, or a copy of the bytes read from a file. The caller must
 // release it. The View's data must be in memory.
 func (v *View) Chunk() *Chunk {
-	if v.owner != nil && v.owner.Header.LSN == v.Header.LSN { // not a read-ahead block
+	if v.owner != nil && v.owner.Header == v.Header { // not a block of several chunks
 		v.owner.Retain()
 		return v.owner
 	}
@@ -427,6 +467,18 @@ func (v *View) Section() (file vfs.File, position, length int64, ok bool) {
 		return nil, 0, 0, false
 	}
 	return v.file.File, v.position, chunk.ClientHeaderLength + int64(v.Header.DataLength), true
+}
+
+// CopyTo fills b with the chunk's bytes, head and data, from a position on. It does not verify data
+// that is in a file.
+func (v *View) CopyTo(b []byte, position int) error {
+	n := copy(b, v.Head[min(position, len(v.Head)):])
+	position = max(position-len(v.Head), 0)
+	if v.file == nil {
+		copy(b[n:], v.Data[position:])
+		return nil
+	}
+	return segfile.ReadFull(v.file, b[n:], v.position+chunk.ClientHeaderLength+int64(position))
 }
 
 // Release gives back what the View holds; it must not be used after.

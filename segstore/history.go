@@ -1,0 +1,232 @@
+package segstore
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file lets a Reader give out chunks that are not in a log of this node. They are addressed by
+// offset, because they may come from a log with other LSNs.
+//
+//	Log.Attach:         History's Cursor ─────────┤ log ──────────▶
+//	NewReader, Through: a Cursor alone ───────────────────────────▶
+
+// History has the committed chunks that precede a log's start. Its methods must not wait.
+type History interface {
+	// First returns the offset at which the stream begins. A Reader skips what lies below it.
+	First() chunk.Offset
+	// Open returns a Cursor for one Reader.
+	Open() Cursor
+}
+
+// Cursor supplies one Reader with committed user chunks. One goroutine at a time uses it.
+type Cursor interface {
+	// Next returns the chunk that holds q.From, or the first one after it. ok is false at the
+	// stream's end. If the chunk must be fetched first, Next returns ErrNotReady. It then calls
+	// q.Wake once it has the chunk or an error, and that must be within a bounded time.
+	Next(q *Demand) (v View, ok bool, err error)
+	// CaughtUp reports whether Next has given out all that is committed.
+	CaughtUp() bool
+	// Rest releases all memory that the Cursor keeps for itself. Some Readers are never closed, so
+	// a resting Cursor must be fit for the garbage collector.
+	Rest()
+}
+
+// Demand says what a Reader wants from its Cursor.
+type Demand struct {
+	From chunk.Offset
+	// Since is set while the Reader looks for its start by time. The Cursor may skip older chunks, but
+	// not the last one that it has.
+	Since chunk.Timestamp
+	// Wake may be called from any goroutine. It does not block.
+	Wake func()
+
+	reader *Reader
+}
+
+// View returns a verified chunk that lies at the start of b, which is a part of the block's data. The
+// View retains the block.
+//
+// Errors: ErrNotAdmitted, which the Cursor passes on without moving.
+func (q *Demand) View(block *Chunk, h *chunk.Header, b []byte) (View, error) {
+	if !q.reader.admits(&b[0], int(h.DataLength)) {
+		return View{}, ErrNotAdmitted
+	}
+	block.Retain()
+	head, all := h.HeadLength(), h.Length()
+	return View{Header: *h, Head: b[:head:head], Data: b[head:all:all], owner: block}, nil
+}
+
+// ReadFrom returns the next chunk of a log's Reader, in the form that the demanding Reader needs.
+func (q *Demand) ReadFrom(r *Reader, commit chunk.LSN) (View, bool, error) {
+	r.Admit = q.reader.Admit
+	r.Wake = q.reader.Wake
+	r.verifyAll = q.reader.verifyAll
+	r.split.wanted = q.reader.split.wanted
+	return r.Next(commit)
+}
+
+// NewBlock returns a buffer for whole chunks, whose Data has the length n and the capacity BlockBytes(n).
+func NewBlock(n int) *Chunk {
+	c := NewChunk(n)
+	if size := BlockBytes(n); cap(c.Data) != size {
+		c.Data = make([]byte, size)
+	}
+	c.Head = nil
+	c.Data = c.Data[:n]
+	return c
+}
+
+// BlockBytes returns the memory that NewBlock takes for n bytes.
+func BlockBytes(n int) int {
+	if class := classFor(n); class >= 0 {
+		return dataClasses[class]
+	}
+	return n
+}
+
+// SetHistory gives the log's Readers the chunks before its start, or with nil takes them away. It
+// holds for Readers that are attached already, but not for those of AttachLSN.
+func (l *Log) SetHistory(h History) { l.history.Store(&h) }
+
+// NewReader returns a Reader without a log, which starts at the chunk that holds an offset. It
+// ignores the commit that Next is given.
+func NewReader(c Cursor, from chunk.Offset) *Reader {
+	return &Reader{cursor: c, offset: from, split: split{from: from}}
+}
+
+// Through is NewReader for the start of a Reader that was just attached. If that start is not committed
+// yet, the Cursor may begin earlier, and the new Reader skips what precedes the start.
+func (r *Reader) Through(c Cursor) *Reader {
+	return &Reader{cursor: c, offset: r.offset, pending: r.pending, split: split{from: r.split.from}}
+}
+
+// InHistory reports whether the Reader's next chunk comes from a Cursor. Offset is then only a lower
+// bound for a start by time, and may lie inside a chunk.
+func (r *Reader) InHistory() bool { return r.cursor != nil }
+
+// historyBelow returns the log's History if that has chunks before an offset, and otherwise nil.
+func (r *Reader) historyBelow(o chunk.Offset) History {
+	if r.history == nil {
+		return nil
+	}
+	if h := r.history.Load(); h != nil && *h != nil && (*h).First() < o {
+		return *h
+	}
+	return nil
+}
+
+// seekHistory places the Reader in the log's History, if the start lies there.
+func (r *Reader) seekHistory(spec Spec, start, next chunk.Offset) (entered bool, err error) {
+	h := r.historyBelow(start)
+	if h == nil {
+		return false, nil
+	}
+	from := h.First()
+	switch {
+	case spec.Kind == First:
+	case spec.Kind == AtOffset && spec.Offset < start:
+		from = max(from, spec.Offset)
+		r.split.from = from
+	case spec.Kind == Last && start == next:
+		from = start - 1
+	case spec.Kind == AtTimestamp:
+		first, ok, err := r.headAt(start)
+		r.forgetPlace()
+		if err != nil || ok && first.Timestamp < spec.Timestamp {
+			return false, err
+		}
+		r.pending = &pendingStart{spec: spec, cuts: r.cuts}
+	default:
+		return false, nil
+	}
+	r.offset = from
+	r.enter(h)
+	return true, nil
+}
+
+func (r *Reader) enter(h History) {
+	r.forgetPlace()
+	r.cursor = h.Open()
+	r.lsn = 0
+}
+
+// leaveHistory returns to the log if the Reader has reached its start, or the History has nothing for it.
+func (r *Reader) leaveHistory() (left bool) {
+	start := r.segments.layout.Load().start
+	if h := r.historyBelow(start.Offset); h != nil && r.offset < start.Offset {
+		if first := h.First(); r.offset < first {
+			r.jumps++
+			r.offset = first
+		}
+		return false
+	}
+	if r.offset > start.Offset && r.pending == nil { // the History's last chunk is in the log too
+		r.pending = &pendingStart{spec: Spec{Kind: AtOffset, Offset: r.offset}, cuts: r.segments.cuts.Load()}
+	}
+	r.cursor.Rest()
+	r.cursor = nil
+	if r.offset < start.Offset {
+		r.jumps++
+		r.offset = start.Offset
+	}
+	r.lsn = start.LSN
+	r.anchored = false
+	return true
+}
+
+// fromHistory is Next for a Reader with a Cursor.
+func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
+	for {
+		if r.progress != nil && r.progress.closed() {
+			return View{}, false, ErrClosed
+		}
+		if r.progress != nil && r.leaveHistory() {
+			return r.Next(commit)
+		}
+		byTime := r.pending != nil && r.pending.spec.Kind == AtTimestamp
+		r.demand = Demand{From: r.offset, Wake: r.Wake, reader: r}
+		if byTime {
+			r.demand.Since = r.pending.spec.Timestamp
+		}
+		if r.Wake != nil {
+			v, ok, err = r.cursor.Next(&r.demand)
+		} else {
+			v, ok, err = r.awaitCursor()
+		}
+		if !ok {
+			return View{}, false, err
+		}
+		if v.Header.Start() > r.offset && !byTime {
+			r.jumps++
+		}
+		r.offset = v.Header.Next()
+		if r.wants(&v.Header) {
+			r.pending = nil
+			return v, true, nil
+		}
+		v.Release()
+	}
+}
+
+// awaitCursor waits for the Cursor's next chunk.
+func (r *Reader) awaitCursor() (View, bool, error) {
+	if r.woken == nil {
+		woken := make(chan struct{}, 1)
+		r.woken = woken
+		r.signal = func() {
+			select {
+			case woken <- struct{}{}:
+			default:
+			}
+		}
+	}
+	r.demand.Wake = r.signal
+	for {
+		if v, ok, err := r.cursor.Next(&r.demand); !errors.Is(err, ErrNotReady) {
+			return v, ok, err
+		}
+		<-r.woken
+	}
+}
