@@ -129,8 +129,8 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 func assemble(config Config, id identity.Identity, addresses *identity.AddressBook) *Cluster {
 	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds()}
 	c.life, c.stop = context.WithCancel(context.Background())
-	c.presence = identity.NewPresence(func(node protocol.NodeID, is catalog.Presence) {
-		if is == catalog.Gone {
+	c.presence = identity.NewPresence(func(node protocol.NodeID, up bool) {
+		if !up {
 			c.log.Warn("a node does not answer; its streams get leaders elsewhere", "node", node)
 		} else {
 			c.log.Info("a node answers again", "node", node)

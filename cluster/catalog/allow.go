@@ -103,12 +103,15 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 	return nil
 }
 
+// LearnersMax learners may be catching up on one node at the same time.
+const LearnersMax = 8
+
 // Room splits moves into those that can start now and those that must wait. At most
-// learnersMax learners may catch up on one node.
+// LearnersMax learners may catch up on one node.
 func (s *State) Room(moves []Move) (now, later []Move) {
 	taken := map[protocol.NodeID]int{}
 	for _, m := range moves {
-		if s.Load(m.To).Learners+taken[m.To] >= learnersMax {
+		if s.Load(m.To).Learners+taken[m.To] >= LearnersMax {
 			later = append(later, m)
 			continue
 		}

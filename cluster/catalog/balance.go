@@ -5,14 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore/chunk"
 )
-
-// Move takes one replica of a stream from a node to another.
-type Move struct {
-	Stream   chunk.Incarnation
-	From, To protocol.NodeID
-}
 
 // BalanceLeaders returns transfers that even out the leaders, within each super stream and
 // over all streams. Nodes that are down or draining receive none.
@@ -52,7 +45,7 @@ func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 func least(s *Stream, at protocol.NodeID, leaders LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {
-		if !fit[r.Node] || s.transferable(r.Node) != nil || r.Node == at {
+		if !fit[r.Node] || !s.MayLead(r.Node) || r.Node == at {
 			continue
 		}
 		if best == at || leaders.Gain(s, at, r.Node) > leaders.Gain(s, at, best) {
@@ -77,7 +70,7 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 		}
 	}
 	var moves []Move
-	for _, stream := range shuffled(s, (*Stream).stable) {
+	for _, stream := range shuffled(s, (*Stream).Stable) {
 		if m, ok := bestMove(stream, nodes, fit, held); ok {
 			held[m.From]--
 			held[m.To]++
@@ -87,14 +80,9 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 	return moves
 }
 
-// stable tells whether no replica of the stream is joining, leaving or set aside.
-func (s *Stream) stable() bool {
-	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.Aside })
-}
-
 // bestMove returns the stream's move that improves the balance most, if any does.
 func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[protocol.NodeID]int) (Move, bool) {
-	const rackWeight = 2 * streamsMax // outweighs any difference between two nodes
+	const rackWeight = 2 * StreamsMax // outweighs any difference between two nodes
 	best, gain := Move{}, 1
 	for _, r := range s.Replicas {
 		var others []*Node
@@ -105,7 +93,7 @@ func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[
 		}
 		from := nodes[r.Node]
 		for _, to := range fit {
-			if from == nil || s.replica(to.ID) >= 0 || sharing(to, others) > sharing(from, others) {
+			if from == nil || s.HasReplica(to.ID) || sharing(to, others) > sharing(from, others) {
 				continue
 			}
 			g := held[r.Node] - held[to.ID]

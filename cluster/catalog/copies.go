@@ -3,8 +3,13 @@ package catalog
 import (
 	"cmp"
 
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
+
+// replicasDefault is the number of voters of a stream whose creator asked for
+// none: with three, one node may fail.
+const replicasDefault = 3
 
 // CopiesMax bounds the number of replicas that a stream can want. No cluster has so many
 // nodes, so a larger declared number means the same: one on each node.
@@ -30,7 +35,7 @@ func (a Arguments) Copies() int {
 
 // WantedCopies returns the number of replicas that the stream should have in a cluster that
 // is large enough.
-func (s *Stream) WantedCopies() int { return cmp.Or(s.Copies.Wanted, s.staying()) }
+func (s *Stream) WantedCopies() int { return cmp.Or(s.Copies.Wanted, s.Staying()) }
 
 // ChosenCopies is WantedCopies, except that it lifts an inherited number to the declared one.
 func (s *Stream) ChosenCopies() int {
@@ -40,8 +45,8 @@ func (s *Stream) ChosenCopies() int {
 	return s.Copies.Wanted
 }
 
-// staying counts the replicas that are not leaving.
-func (s *Stream) staying() (n int) {
+// Staying counts the replicas that are not leaving.
+func (s *Stream) Staying() (n int) {
 	for _, r := range s.Replicas {
 		if !r.Leaving {
 			n++
@@ -75,7 +80,7 @@ func (e *edit) inheritCopies() {
 		return
 	}
 	inherit := func(s Stream) *Stream {
-		s.Copies = Copies{Wanted: s.staying(), Inherited: true, Placed: true}
+		s.Copies = Copies{Wanted: s.Staying(), Inherited: true, Placed: true}
 		return &s
 	}
 	for _, s := range e.streams.all() {
@@ -97,7 +102,7 @@ func (e *edit) placedByHand(s *Stream, before int) {
 	if e.Agreed() < Release03 {
 		return
 	}
-	switch now := s.staying(); {
+	switch now := s.Staying(); {
 	case now > before && now > s.Copies.Wanted, now < before && now < s.Copies.Wanted:
 		s.Copies = Copies{Wanted: now, Placed: true}
 	default:
@@ -140,7 +145,13 @@ func checkCopies(wanted int) *Refusal {
 	return nil
 }
 
-// MoveReplicas returns the command that starts the moves of BalanceReplicas.
+// Move takes one replica of a stream from a node to another.
+type Move struct {
+	Stream   chunk.Incarnation
+	From, To protocol.NodeID
+}
+
+// MoveReplicas returns the command that starts moves which the cluster has chosen.
 func (s *State) MoveReplicas(moves []Move) *AddReplicas {
 	body := &AddReplicas{}
 	for _, m := range moves {

@@ -84,7 +84,7 @@ func TestUndelete_afterRemovalsFromAnEvenNumber(t *testing.T) {
 		{"one of two that are not settled", 2, 1, false, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			g := newStage04(t, nodes...)
+			g := newWorld04(t, nodes...)
 			s := g.led("s", nodes[:c.replicas]...)
 			if c.settled {
 				g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})

@@ -27,7 +27,7 @@ func (d *decider) relieve(s *Stream, p *election) bool {
 	if len(roomy) < s.Configuration().Quorum() {
 		return false
 	}
-	heirs := slices.DeleteFunc(roomy, func(id protocol.NodeID) bool { return d.draining(id) != 0 || s.transferable(id) != nil })
+	heirs := slices.DeleteFunc(roomy, func(id protocol.NodeID) bool { return d.draining(id) != 0 || !s.MayLead(id) })
 	switch {
 	case len(heirs) == 0:
 		return false

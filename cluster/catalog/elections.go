@@ -36,17 +36,12 @@ const (
 	// The pause before a retry starts at retryFirst and doubles up to retryMost.
 	retryFirst protocol.Tick = 50
 	retryMost  protocol.Tick = 2_000
-	// deferral is the pause for a step that handoversMax or learnersMax has put off.
+	// deferral is the pause for a step that handoversMax or LearnersMax has put off.
 	deferral protocol.Tick = 20
 )
 
-// Bounds of what the coordinator has under way.
-const (
-	// handoversMax leaders may be handing over at the same time.
-	handoversMax = 32
-	// learnersMax learners may be catching up on one node at the same time.
-	learnersMax = 8
-)
+// handoversMax leaders may be handing over at the same time.
+const handoversMax = 32
 
 // Elections is what the coordinator knows beyond the catalog: which nodes are up, and how
 // far each election has come. It is not stored, so a new coordinator asks again. Its

@@ -51,8 +51,8 @@ func (v Survey) Flaw(r Replica) string {
 	}
 }
 
-// goodMajority tells whether most voters among the replicas are good.
-func (v Survey) goodMajority(replicas []Replica) bool {
+// GoodMajority tells whether most voters among the replicas are good.
+func (v Survey) GoodMajority(replicas []Replica) bool {
 	voters, good := 0, 0
 	for _, r := range replicas {
 		if r.Voter {
@@ -76,8 +76,8 @@ func (s *State) CanShrink(stream *Stream, v Survey) error {
 		source = source || flaw == ""
 		switch {
 		case r.Leaving:
-		case s.leaving(r.Node):
-			if stream.staying() == 1 || s.hasPlaceFor(stream, v.Up) { // a sole replica waits for a place
+		case s.Leaving(r.Node):
+			if stream.Staying() == 1 || s.hasPlaceFor(stream, v.Up) { // a sole replica waits for a place
 				coming++
 			}
 		case !r.Voter && v.Up(r.Node):
@@ -118,7 +118,7 @@ func (s *State) Shrinking(body Body) (after *State, streams []*Stream) {
 // keeps counts the voters that a stream is to keep.
 func (s *State) keeps(stream *Stream) (voters int) {
 	for _, r := range stream.Replicas {
-		if r.Voter && !r.Leaving && !s.leaving(r.Node) {
+		if r.Voter && !r.Leaving && !s.Leaving(r.Node) {
 			voters++
 		}
 	}
@@ -138,7 +138,7 @@ func (s *State) hasPlaceFor(stream *Stream, up func(protocol.NodeID) bool) bool 
 // LastCopies returns the voters of which one is to become the stream's only replica. Damage is
 // known only once it is read, so these must be verified while others can still repair them.
 func (s *State) LastCopies(stream *Stream) []Replica {
-	stay := slices.DeleteFunc(slices.Clone(stream.Replicas), func(r Replica) bool { return r.Leaving || s.leaving(r.Node) })
+	stay := slices.DeleteFunc(slices.Clone(stream.Replicas), func(r Replica) bool { return r.Leaving || s.Leaving(r.Node) })
 	if len(stream.Replicas) == 1 || len(stay) > 1 && stream.WantedCopies() > 1 {
 		return nil
 	}
@@ -155,28 +155,13 @@ func (s *Stream) Without(node protocol.NodeID) *Stream {
 	return &after
 }
 
-// demoted tells whether a replica has lost its vote, and may hold chunks that few others have.
-func demoted(r Replica) bool { return r.Leaving && !r.Voter && !r.Aside }
-
-// Removals builds the command that removes the demoted replicas of the streams that a node leads.
-// It needs a settled configuration, because only then a majority of the remaining voters holds all
-// that the demoted one has acknowledged (D3). The caller must queue the proposals in again once
-// more, because the command may fail or the replica may have to wait.
-func Removals(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup Lookup) (body *RemoveReplicas, again []Proposal) {
-	body = &RemoveReplicas{}
-	for _, x := range list {
-		s, ok := view.Incarnation(x.Stream)
-		if !ok || x.Kind != protocol.ProposeSettled || s.Leader.Node != node || x.epoch != s.Epoch || x.version != s.ConfigVersion {
-			continue
-		}
-		at := slices.IndexFunc(s.Replicas, func(r Replica) bool { return demoted(r) && r.Node != node })
-		if at < 0 {
-			continue
-		}
-		again = append(again, x)
-		if found, ok := lookup(s); ok && (Survey{up, found}).goodMajority(s.Replicas) {
-			body.Replicas = append(body.Replicas, Removed{s.Incarnation, s.Replicas[at].Node, s.Replicas[at].Registration})
-		}
+// KeepsMajority tells whether a majority of the voters is good after a change. The demotion of a
+// bad copy passes whenever the stream has such a majority now.
+func (s *Stream) KeepsMajority(c *VoterChange, v Survey) bool {
+	after := slices.Clone(s.Replicas)
+	if at := s.replica(c.Node); at >= 0 {
+		after[at].Voter = c.Voter
+		after[at].Aside = false
 	}
-	return body, again
+	return v.GoodMajority(after)
 }

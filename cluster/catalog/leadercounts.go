@@ -47,7 +47,7 @@ func (c LeaderCounts) shift(s *Stream, node protocol.NodeID, by int) {
 // Gain rates the move of a leader. It is positive only if the move evens out the stream's super
 // stream, or else evens out the nodes at no cost to the super stream. So such moves come to an end.
 func (c LeaderCounts) Gain(s *Stream, from, to protocol.NodeID) int {
-	const superWeight = 2 * streamsMax // outweighs any difference between two nodes
+	const superWeight = 2 * StreamsMax // outweighs any difference between two nodes
 	gain := c.all[from] - c.all[to] - 1
 	if counts := c.siblings[s.Incarnation]; counts != nil {
 		gain += (counts[from] - counts[to] - 1) * superWeight

@@ -146,6 +146,9 @@ func (c *TransferLeaders) apply(e *edit) []Outcome {
 	return out
 }
 
+// MayLead tells whether a stream's leader can be moved to a node.
+func (s *Stream) MayLead(node protocol.NodeID) bool { return s.transferable(node) == nil }
+
 // transferable says why a stream can't be led from a node, or nil.
 func (s *Stream) transferable(to protocol.NodeID) *Refusal {
 	if to == "" {

@@ -20,6 +20,6 @@ func TestCreateStreams_most(t *testing.T) {
 		}
 		return c
 	}
-	w.ok(make(0, streamsMax))
-	w.refused(make(streamsMax, 1), ErrLimit)
+	w.ok(make(0, StreamsMax))
+	w.refused(make(StreamsMax, 1), ErrLimit)
 }

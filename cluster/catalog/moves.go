@@ -27,14 +27,14 @@ func (d *decider) handOver(s *Stream, p *election) {
 // operator's target comes first. A draining leader moves even while that target is
 // unavailable.
 func (d *decider) wanted(s *Stream) protocol.NodeID {
-	if s.Target != "" && s.transferable(s.Target) == nil && d.elections.Present(s.Target) == Up {
+	if s.Target != "" && s.MayLead(s.Target) && d.elections.Present(s.Target) == Up {
 		return s.Target
 	}
 	if r, _ := s.Replica(s.Leader.Node); r.Voter && d.draining(s.Leader.Node) == 0 {
 		return "" // a non-voter resigns by itself, but that message may be lost
 	}
 	for _, id := range d.preference(s) {
-		if id != s.Leader.Node && d.draining(id) == 0 && s.transferable(id) == nil && d.elections.Present(id) == Up {
+		if id != s.Leader.Node && d.draining(id) == 0 && s.MayLead(id) && d.elections.Present(id) == Up {
 			return id
 		}
 	}
@@ -45,7 +45,7 @@ func (d *decider) wanted(s *Stream) protocol.NodeID {
 func (d *decider) move(s *Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
-		if !r.Leaving && !d.state.leaving(r.Node) {
+		if !r.Leaving && !d.state.Leaving(r.Node) {
 			stay++
 		}
 	}
@@ -55,7 +55,7 @@ func (d *decider) move(s *Stream) {
 			if !r.Voter && s.Leader.Node != r.Node && !d.leaderRemoves(r) {
 				d.steps.Removed = append(d.steps.Removed, Removed{s.Incarnation, r.Node, r.Registration})
 			}
-		case d.state.leaving(r.Node):
+		case d.state.Leaving(r.Node):
 			d.replace(s, r.Node, stay)
 			return // one after the other: each changes what the next one finds
 		}
@@ -63,7 +63,7 @@ func (d *decider) move(s *Stream) {
 }
 
 // leaderRemoves tells whether a replica is left to Removals. Leaders of older releases lack that.
-func (d *decider) leaderRemoves(r Replica) bool { return demoted(r) && d.state.Agreed() >= Release04 }
+func (d *decider) leaderRemoves(r Replica) bool { return r.Demoted() && d.state.Agreed() >= Release04 }
 
 // replace finds a new node for the replica on a leaving node. If there is none, it retires
 // the replica anyway, as long as others remain. Reconcile adds one when a node comes.
@@ -88,11 +88,11 @@ func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
 func (d *decider) place(s *Stream) (to protocol.NodeID, ok bool) {
 	var best *Node
 	for n := range d.state.Nodes() {
-		if n.Draining || d.elections.Present(n.ID) == Gone || s.replica(n.ID) >= 0 {
+		if n.Draining || d.elections.Present(n.ID) == Gone || s.HasReplica(n.ID) {
 			continue
 		}
 		ok = true
-		if d.state.Load(n.ID).Learners+d.learners[n.ID] >= learnersMax {
+		if d.state.Load(n.ID).Learners+d.learners[n.ID] >= LearnersMax {
 			continue
 		}
 		if best == nil || cmp.Or(
@@ -139,35 +139,13 @@ func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersio
 			continue
 		}
 		c := VoterChange{Stream: s.Incarnation, Epoch: s.Epoch, Version: settled, Node: r.Node, Registration: r.Registration}
-		if s.voterChangeable(&c, s.replica(r.Node)) != nil {
+		if !s.Allows(&c) {
 			continue
 		}
-		if found, ok := lookup(s); ok && s.keepsMajority(&c, Survey{up, found}) {
+		if found, ok := lookup(s); ok && s.KeepsMajority(&c, Survey{up, found}) {
 			return &c, false
 		}
 		blocked = true
 	}
 	return nil, blocked
-}
-
-// keepsMajority tells whether a majority of the voters is good after a change. The demotion of a
-// bad copy passes whenever the stream has such a majority now.
-func (s *Stream) keepsMajority(c *VoterChange, v Survey) bool {
-	after := slices.Clone(s.Replicas)
-	if at := s.replica(c.Node); at >= 0 {
-		after[at].Voter = c.Voter
-		after[at].Aside = false
-	}
-	return v.goodMajority(after)
-}
-
-// Departed returns the members that are to leave and hold nothing any more.
-func Departed(s *State) []protocol.NodeID {
-	var nodes []protocol.NodeID
-	for n := range s.Nodes() {
-		if n.Leaving && s.Load(n.ID).Replicas == 0 {
-			nodes = append(nodes, n.ID)
-		}
-	}
-	return nodes
 }

@@ -175,25 +175,6 @@ func TestNextSteps_leaderThatVotesNoMore(t *testing.T) {
 	}
 }
 
-func TestTransferLeaders_endsWithTheReplica(t *testing.T) {
-	for _, leave := range []func(*Stream) Body{
-		func(s *Stream) Body {
-			return &RetireReplicas{Replicas: []Retired{{Stream: s.Incarnation, Node: "n2"}}}
-		},
-		func(s *Stream) Body {
-			return &AddReplicas{Replicas: []Added{{Stream: s.Incarnation, Node: "n4", Instead: "n2"}}}
-		},
-	} {
-		g := newStage(t, "n1", "n2", "n3", "n4")
-		g.settle("s", "n1", "n2", "n3")
-		g.transfer("s", "n2")
-		g.ok(leave(g.get("s")))
-		if to := g.get("s").Target; to != "" {
-			t.Errorf("the leader is still wanted at %s, whose replica is on its way out", to)
-		}
-	}
-}
-
 func TestNextSteps_drain(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
@@ -293,24 +274,22 @@ func TestNextSteps_leavingNodeWithoutAReplacement(t *testing.T) {
 func TestNextSteps_fewLearnersAtATime(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	var all []chunk.Incarnation
-	for i := range 3 * learnersMax {
+	for i := range 3 * LearnersMax {
 		name := fmt.Sprintf("s%d", i)
 		g.settle(name, "n2", "n1", "n3")
 		all = append(all, g.get(name).Incarnation)
 	}
 	g.ok(&MarkNode{ID: "n1", Leaving: true})
 	steps := NextSteps(g.state, g.elections, all, g.tick)
-	if len(steps.Added) != learnersMax || len(steps.Waiting) != 2*learnersMax || len(steps.Retired) != 0 {
+	if len(steps.Added) != LearnersMax || len(steps.Waiting) != 2*LearnersMax || len(steps.Retired) != 0 {
 		t.Errorf("%d added, %d put off, %d retired", len(steps.Added), len(steps.Waiting), len(steps.Retired))
 	}
 	g.ok(&AddReplicas{Replicas: steps.Added})
 	steps = NextSteps(g.state, g.elections, steps.Waiting, g.tick)
-	if len(steps.Added) != 0 || len(steps.Waiting) != 2*learnersMax {
+	if len(steps.Added) != 0 || len(steps.Waiting) != 2*LearnersMax {
 		t.Errorf("%d added though all that may catch up do", len(steps.Added))
 	}
 }
-
-func everyone(protocol.NodeID) bool { return true }
 
 func TestNextChange(t *testing.T) {
 	for _, row := range []struct {

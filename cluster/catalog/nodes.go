@@ -201,3 +201,14 @@ func (s *State) Held(node protocol.NodeID) []chunk.Incarnation {
 	}
 	return held
 }
+
+// Departed returns the members that are to leave and hold nothing any more.
+func Departed(s *State) []protocol.NodeID {
+	var nodes []protocol.NodeID
+	for n := range s.Nodes() {
+		if n.Leaving && s.Load(n.ID).Replicas == 0 {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return nodes
+}

@@ -8,10 +8,6 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// replicasDefault is the number of voters of a stream whose creator asked for
-// none: with three, one node may fail.
-const replicasDefault = 3
-
 // Wanted holds the inputs for placing a new stream.
 type Wanted struct {
 	Arguments Arguments

@@ -65,7 +65,7 @@ func (w *Proposals) Changed(changes []Change) bool {
 		case x.Kind != StreamChanged:
 		case x.Stream == nil:
 			delete(w.settled, x.Before.Incarnation)
-		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r Replica) bool { return leavingVoter(r) || demoted(r) }):
+		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r Replica) bool { return r.LeavingVoter() || r.Demoted() }):
 			at := w.settled[x.Stream.Incarnation]
 			w.Add(x.Stream.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: w.node, Epoch: at.epoch, Config: at.version})
 			added = true
@@ -73,8 +73,6 @@ func (w *Proposals) Changed(changes []Change) bool {
 	}
 	return added
 }
-
-func leavingVoter(r Replica) bool { return r.Voter && r.Leaving }
 
 // Empty says whether nothing waits.
 func (w *Proposals) Empty() bool { return len(w.waiting) == 0 }
@@ -151,7 +149,7 @@ func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(pr
 		switch x.Kind {
 		case protocol.ProposePromote:
 			change = &VoterChange{Stream: x.Stream, Epoch: x.epoch, Version: x.version, Node: x.Node, Registration: x.Registration, Voter: true}
-			if !s.keepsMajority(change, Survey{Up: up}) {
+			if !s.KeepsMajority(change, Survey{Up: up}) {
 				continue // the leader proposes it again
 			}
 		case protocol.ProposeSettled:
@@ -170,4 +168,41 @@ func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(pr
 		body.Changes = append(body.Changes, *change)
 	}
 	return body, settled, later
+}
+
+// Removals builds the command that removes the demoted replicas of the streams that a node leads.
+// It needs a settled configuration, because only then a majority of the remaining voters holds all
+// that the demoted one has acknowledged (D3). The caller must queue the proposals in again once
+// more, because the command may fail or the replica may have to wait.
+func Removals(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup Lookup) (body *RemoveReplicas, again []Proposal) {
+	body = &RemoveReplicas{}
+	for _, x := range list {
+		s, ok := view.Incarnation(x.Stream)
+		if !ok || x.Kind != protocol.ProposeSettled || s.Leader.Node != node || x.epoch != s.Epoch || x.version != s.ConfigVersion {
+			continue
+		}
+		at := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Demoted() && r.Node != node })
+		if at < 0 {
+			continue
+		}
+		again = append(again, x)
+		if found, ok := lookup(s); ok && (Survey{up, found}).GoodMajority(s.Replicas) {
+			body.Replicas = append(body.Replicas, Removed{s.Incarnation, s.Replicas[at].Node, s.Replicas[at].Registration})
+		}
+	}
+	return body, again
+}
+
+// Settlements builds the command that records settled voters. A leader says only once that its
+// voters are settled, so the caller must queue the proposals in asked again if the command fails.
+func Settlements(view *State, list []Proposal) (body *SettleVoters, asked []Proposal) {
+	body = &SettleVoters{}
+	for _, p := range list {
+		x := Settlement{p.Stream, p.epoch, p.version}
+		if s, ok := view.Incarnation(p.Stream); ok && p.Kind == protocol.ProposeSettled && !s.Settled && s.Settles(x) {
+			body.Streams = append(body.Streams, x)
+			asked = append(asked, p)
+		}
+	}
+	return body, asked
 }

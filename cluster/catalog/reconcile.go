@@ -23,10 +23,10 @@ const (
 	NodeLost
 )
 
-// The pace of Reconcile, beside learnersMax.
+// The pace of Reconcile, beside LearnersMax.
 const (
 	// feedsMax replicas may be filled from the leaders of one node at the same time.
-	feedsMax = learnersMax
+	feedsMax = LearnersMax
 	// retirementsMax bounds the replicas that one call retires, because nodes delete their files.
 	retirementsMax = 64
 )
@@ -159,10 +159,10 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 			g.from = x.Node
 		}
 	}
-	switch voters, _ := count(s.Replicas); {
-	case !s.Led() || !r.up(s.Leader.Node) || 2*g.live <= voters:
+	switch {
+	case !s.Led() || !r.up(s.Leader.Node) || 2*g.live <= len(s.Voters()):
 		return g, false
-	case s.staying() > s.WantedCopies():
+	case s.Staying() > s.WantedCopies():
 		found, ok := r.lookup(s)
 		survey := Survey{r.up, found}
 		g.kind, g.from = surplus, r.missedLeast(s, survey)
@@ -172,9 +172,9 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 		return g, true
 	case joining:
 		return g, false
-	case g.from != "" || s.staying() < min(s.WantedCopies(), len(r.nodes)):
+	case g.from != "" || s.Staying() < min(s.WantedCopies(), len(r.nodes)):
 		return g, true
-	case s.Copies.Placed || g.live < len(s.Replicas) || !s.stable():
+	case s.Copies.Placed || g.live < len(s.Replicas) || !s.Stable():
 		return g, false
 	}
 	g.kind, g.from = crowding, r.mostCrowded(s)
@@ -251,7 +251,7 @@ func (r *reconciler) close(g gap) (started bool) {
 		}
 		return false
 	}
-	candidates = slices.DeleteFunc(candidates, func(n *Node) bool { return r.filling[n.ID] >= learnersMax })
+	candidates = slices.DeleteFunc(candidates, func(n *Node) bool { return r.filling[n.ID] >= LearnersMax })
 	if len(candidates) == 0 || r.feeding[s.Leader.Node] >= feedsMax {
 		return false
 	}
@@ -275,7 +275,7 @@ func (r *reconciler) candidates(g gap) (nodes []*Node) {
 		fewest = r.rackmates(g.stream, r.nodes[g.from], g.from) - 1
 	}
 	for _, n := range r.ready {
-		if g.stream.replica(n.ID) >= 0 || g.kind == crowding && n.Rack == "" {
+		if g.stream.HasReplica(n.ID) || g.kind == crowding && n.Rack == "" {
 			continue
 		}
 		switch mates := r.rackmates(g.stream, n, g.from); {
@@ -294,7 +294,7 @@ func (r *reconciler) candidates(g gap) (nodes []*Node) {
 func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
 	awaited := false
 	for _, x := range s.Replicas {
-		if !leavingVoter(x) || r.nodes[x.Node].Leaving {
+		if !x.LeavingVoter() || r.nodes[x.Node].Leaving {
 			continue
 		}
 		if r.up(x.Node) {
@@ -303,7 +303,7 @@ func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
 		}
 		awaited = true
 	}
-	if x, _ := s.Replica(lost); !x.Voter && !awaited && s.staying() > 1 {
+	if x, _ := s.Replica(lost); !x.Voter && !awaited && s.Staying() > 1 {
 		r.retire(s, lost)
 	}
 }
@@ -312,12 +312,12 @@ func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
 // A copy that empties a leaving node waits for another place, because that voter can't stay.
 func (r *reconciler) giveUp(s *Stream, full protocol.NodeID) {
 	for _, x := range s.Replicas {
-		if leavingVoter(x) && !r.nodes[x.Node].Leaving {
+		if x.LeavingVoter() && !r.nodes[x.Node].Leaving {
 			r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: x.Node, Instead: full, Automatic: true})
 			return
 		}
 	}
-	if !slices.ContainsFunc(s.Replicas, leavingVoter) && s.staying() > 1 {
+	if !slices.ContainsFunc(s.Replicas, Replica.LeavingVoter) && s.Staying() > 1 {
 		r.retire(s, full)
 	}
 }

@@ -238,8 +238,8 @@ func TestReconcile_boundsTheCopiesToOneNode(t *testing.T) {
 	}
 	lonely := e.led("lonely", "n1")
 	e.set(NodeUnfit, "n2")
-	if added := e.begin().Added; len(added) != learnersMax || added[0].Stream != lonely.Incarnation {
-		t.Errorf("want %d copies, and the stream with one replica first: %+v", learnersMax, added)
+	if added := e.begin().Added; len(added) != LearnersMax || added[0].Stream != lonely.Incarnation {
+		t.Errorf("want %d copies, and the stream with one replica first: %+v", LearnersMax, added)
 	}
 }
 

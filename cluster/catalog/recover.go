@@ -10,8 +10,8 @@ import (
 // A stream without a majority waits, because the missing replicas may hold confirmed messages.
 // An operator can give these up, and continue the stream from its best copy (A9).
 
-// selectLeader is protocol.SelectLeader with what the catalog knows about a sole voter.
-func (s *Stream) selectLeader(reports []protocol.Report, prefer ...protocol.NodeID) protocol.Decision {
+// SelectLeader is protocol.SelectLeader with what the catalog knows about a sole voter.
+func (s *Stream) SelectLeader(reports []protocol.Report, prefer ...protocol.NodeID) protocol.Decision {
 	reports = slices.Clone(reports)
 	for i := range reports {
 		r, _ := s.Replica(reports[i].Node)
@@ -36,7 +36,7 @@ func (s *Stream) NeedsRecovery(answers []protocol.Remains) bool {
 	if leads && voters >= s.Configuration().Quorum() {
 		return false // the leader fills those that are set aside (D2)
 	}
-	return s.selectLeader(reports).Kind != protocol.Elected
+	return s.SelectLeader(reports).Kind != protocol.Elected
 }
 
 // Stranded is NeedsRecovery as far as the catalog shows it. up tells which nodes answer.

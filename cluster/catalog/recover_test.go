@@ -8,19 +8,19 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// newStage04 is a stage on which all nodes know Release04.
-func newStage04(t *testing.T, nodes ...protocol.NodeID) *stage {
-	g := newStage(t)
+// newWorld04 is a world on which all nodes know Release04.
+func newWorld04(t *testing.T, nodes ...protocol.NodeID) *world {
+	w := newWorld(t)
 	for _, id := range nodes {
-		g.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: "0.4.0"})
+		w.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: "0.4.0"})
 	}
-	g.ok(g.state.Raise())
-	return g
+	w.ok(w.state.Raise())
+	return w
 }
 
-func (g *stage) replaceDisk(node protocol.NodeID) {
-	g.t.Helper()
-	g.ok(&PutNode{ID: node, Disk: "another", Version: "0.4.0", Replace: true})
+func (w *world) replaceDisk(node protocol.NodeID) {
+	w.t.Helper()
+	w.ok(&PutNode{ID: node, Disk: "another", Version: "0.4.0", Replace: true})
 }
 
 // remainsOf is the answer of a replica that agrees with the catalog.
@@ -48,122 +48,122 @@ func TestRecover_whichStreamsAreStranded(t *testing.T) {
 		{"one of two unsettled voters is empty", nodes{"n1", "n2"}, false, nodes{"n1"}, nil, true},
 		{"the only one is empty", nodes{"n1"}, false, nodes{"n1"}, nil, true},
 	} {
-		g := newStage04(t, "n1", "n2", "n3")
-		g.settle("s", row.voters...)
-		if s := g.get("s"); row.paired {
-			g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+		w := newWorld04(t, "n1", "n2", "n3")
+		w.led("s", row.voters...)
+		if s := w.get("s"); row.paired {
+			w.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
 		}
 		for _, node := range row.emptied {
-			g.replaceDisk(node)
+			w.replaceDisk(node)
 		}
-		if got := g.get("s").Stranded(func(n protocol.NodeID) bool { return !slices.Contains(row.down, n) }); got != row.needsAnOperator {
+		if got := w.get("s").Stranded(func(n protocol.NodeID) bool { return !slices.Contains(row.down, n) }); got != row.needsAnOperator {
 			t.Errorf("%s: stranded is %v", row.name, got)
 		}
 	}
 }
 
 func TestSettleVoters_pairsOnlyTwo(t *testing.T) {
-	g := newStage04(t, "n1", "n2", "n3", "n4")
-	s := g.led("s", "n1", "n2", "n3", "n4")
-	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
-	if g.get("s").Configuration().Paired {
+	w := newWorld04(t, "n1", "n2", "n3", "n4")
+	s := w.led("s", "n1", "n2", "n3", "n4")
+	w.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	if w.get("s").Configuration().Paired {
 		t.Error("one of four voters could lead alone")
 	}
 }
 
 func TestSettleVoters_endsWithAChangeOfTheVoters(t *testing.T) {
-	g := newStage04(t, "n1", "n2", "n3")
-	g.settle("s", "n1", "n2")
-	s := g.get("s")
+	w := newWorld04(t, "n1", "n2", "n3")
+	w.led("s", "n1", "n2")
+	s := w.get("s")
 	late := &SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
-	g.ok(late)
-	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: "n2"}}})
-	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion + 1, Node: "n2", Voter: true}}})
-	g.refused(late, ErrUnsettled)
-	if g.get("s").Settled {
+	w.ok(late)
+	w.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: "n2"}}})
+	w.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion + 1, Node: "n2", Voter: true}}})
+	w.refused(late, ErrUnsettled)
+	if w.get("s").Settled {
 		t.Error("the new voters pass for settled")
 	}
 }
 
 func TestSettleVoters_endsWithAnOutdatedVoter(t *testing.T) {
-	g := newStage04(t, "n1", "n2")
-	g.settle("s", "n1", "n2")
-	s := g.get("s")
-	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
-	g.replaceDisk("n1")
-	g.ok(&MarkOutdated{"n2"})
-	if !g.get("s").Stranded(everyone) {
+	w := newWorld04(t, "n1", "n2")
+	w.led("s", "n1", "n2")
+	s := w.get("s")
+	w.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	w.replaceDisk("n1")
+	w.ok(&MarkOutdated{"n2"})
+	if !w.get("s").Stranded(everyone) {
 		t.Error("an earlier copy of n2 would lead alone")
 	}
 }
 
 // A leader calls each configuration settled only once, so the mark must begin a new one.
 func TestSettleVoters_beginsAnewAfterAnOutdatedVoter(t *testing.T) {
-	g := newStage04(t, "n1", "n2")
-	g.settle("s", "n1", "n2")
-	s := g.get("s")
+	w := newWorld04(t, "n1", "n2")
+	w.led("s", "n1", "n2")
+	s := w.get("s")
 	late := &SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
-	g.ok(&MarkOutdated{"n2"})
-	g.refused(late, ErrUnsettled)
-	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion + 1}}})
+	w.ok(&MarkOutdated{"n2"})
+	w.refused(late, ErrUnsettled)
+	w.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion + 1}}})
 }
 
 func TestSettleVoters_endsWithAnOutdatedCopyOfADeletedStream(t *testing.T) {
-	g := newStage04(t, "n1", "n2")
-	g.settle("s", "n1", "n2")
-	s := g.get("s")
-	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
-	deletion := g.deleteKeeping(s)
-	g.ok(&MarkOutdated{"n2"})
-	g.ok(&UndeleteStreams{Streams: deletion})
-	g.replaceDisk("n1")
-	if !g.get("s").Stranded(everyone) {
+	w := newWorld04(t, "n1", "n2")
+	w.led("s", "n1", "n2")
+	s := w.get("s")
+	w.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	deletion := w.deleteKeeping(s)
+	w.ok(&MarkOutdated{"n2"})
+	w.ok(&UndeleteStreams{Streams: deletion})
+	w.replaceDisk("n1")
+	if !w.get("s").Stranded(everyone) {
 		t.Error("an earlier copy of n2 would lead alone")
 	}
 }
 
 // The highest tail wins although its replica is set aside. No command of the old leader counts afterwards.
 func TestRecover_continuesFromTheHighestTail(t *testing.T) {
-	g := newStage04(t, "n1", "n2", "n3", "n4", "n5")
-	g.settle("s", "n1", "n2", "n3", "n4", "n5")
-	g.replaceDisk("n4")
-	old := g.get("s")
+	w := newWorld04(t, "n1", "n2", "n3", "n4", "n5")
+	w.led("s", "n1", "n2", "n3", "n4", "n5")
+	w.replaceDisk("n4")
+	old := w.get("s")
 	plan := old.PlanRecovery([]protocol.Remains{remainsOf(old, "n3", chunk.Tail{Epoch: 1, LSN: 7}), remainsOf(old, "n4", chunk.Tail{Epoch: 1, LSN: 9})})
 	if plan.From != "n4" || plan.Complete || !slices.Equal(plan.GivenUp, []protocol.NodeID{"n1", "n2", "n5"}) {
 		t.Fatalf("the plan is %+v", plan)
 	}
 	command := &RecoverStreams{[]Recovery{plan.Recovery}}
-	g.ok(command)
-	g.refused(command, ErrStaleVersion)
-	s := g.get("s")
+	w.ok(command)
+	w.refused(command, ErrStaleVersion)
+	s := w.get("s")
 	if !slices.Equal(s.Voters(), []protocol.NodeID{"n4"}) || len(s.Replicas) != 2 || s.Led() || s.Recovered != old.Epoch+1 {
 		t.Fatalf("the stream is %+v", s)
 	}
-	g.refused(&ClearReplicas{[]Cleared{{s.Incarnation, "n3", 0, old.Epoch}}}, ErrStaleEpoch)
+	w.refused(&ClearReplicas{[]Cleared{{s.Incarnation, "n3", 0, old.Epoch}}}, ErrStaleEpoch)
 	empty := []protocol.Remains{remainsOf(s, "n4", chunk.Tail{})}
 	if s.NeedsRecovery(empty) {
 		t.Error("the chosen replica can't lead")
 	}
-	g.ok(&PutNode{ID: "n4", Disk: "a third", Version: "0.4.0", Replace: true})
-	if s = g.get("s"); !s.NeedsRecovery([]protocol.Remains{remainsOf(s, "n4", chunk.Tail{Epoch: 1, LSN: 3})}) {
+	w.ok(&PutNode{ID: "n4", Disk: "a third", Version: "0.4.0", Replace: true})
+	if s = w.get("s"); !s.NeedsRecovery([]protocol.Remains{remainsOf(s, "n4", chunk.Tail{Epoch: 1, LSN: 3})}) {
 		t.Error("the choice holds for another disk")
 	}
 }
 
 func TestRecover_givingUpNodesChoosesEveryReplica(t *testing.T) {
-	g := newStage04(t, "n1")
-	g.settle("s", "n1")
-	g.ok(&GiveUpNodes{Keep: "n1"})
-	if s := g.get("s"); !s.Replicas[0].Chosen || s.Led() {
+	w := newWorld04(t, "n1")
+	w.led("s", "n1")
+	w.ok(&GiveUpNodes{Keep: "n1"})
+	if s := w.get("s"); !s.Replicas[0].Chosen || s.Led() {
 		t.Errorf("the stream is %+v", s)
 	}
 }
 
 func TestCanReplaceDisk_keepsASoleVoterBeforeRelease04(t *testing.T) {
-	g := newStage(t, "n1", "n2")
-	g.settle("both", "n1", "n2")
-	g.settle("sole", "n1")
-	if sole, other := g.state.CanReplaceDisk("n1"), g.state.CanReplaceDisk("n2"); sole == nil || other != nil {
+	w := newWorld(t, "n1", "n2")
+	w.led("both", "n1", "n2")
+	w.led("sole", "n1")
+	if sole, other := w.state.CanReplaceDisk("n1"), w.state.CanReplaceDisk("n2"); sole == nil || other != nil {
 		t.Errorf("for the sole voter: %v; for the other node: %v", sole, other)
 	}
 }

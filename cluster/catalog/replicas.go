@@ -139,9 +139,9 @@ func (c *AddReplicas) apply(e *edit) []Outcome {
 }
 
 func (e *edit) add(s *Stream, a Added) *Refusal {
-	before, at := s.staying(), s.replica(a.Node)
+	before, at := s.Staying(), s.replica(a.Node)
 	// A voter that was about to leave can take the place of another replica without a copy.
-	stays := at >= 0 && a.Automatic && a.Instead != "" && leavingVoter(s.Replicas[at])
+	stays := at >= 0 && a.Automatic && a.Instead != "" && s.Replicas[at].LeavingVoter()
 	switch {
 	case at >= 0 && !stays:
 		return refuse(ErrReplicaExists, "stream %q on %q", s.Name, a.Node)
@@ -161,7 +161,7 @@ func (e *edit) add(s *Stream, a Added) *Refusal {
 	s.ConfigVersion++
 	s.Replicas = append(s.Replicas, Replica{Node: a.Node, Aside: true, Registration: protocol.Registration(s.ConfigVersion)})
 	sortReplicas(s.Replicas)
-	if !a.Automatic && !e.leaving(a.Instead) {
+	if !a.Automatic && !e.Leaving(a.Instead) {
 		e.placedByHand(s, before)
 	}
 	return nil
@@ -192,8 +192,8 @@ func (s *Stream) leave(at int) {
 	}
 }
 
-// leaving tells whether a member is being removed.
-func (s *State) leaving(id protocol.NodeID) bool {
+// Leaving tells whether a member is being removed.
+func (s *State) Leaving(id protocol.NodeID) bool {
 	n, ok := s.Node(id)
 	return ok && n.Leaving
 }
@@ -250,6 +250,9 @@ func (e *edit) changeVoter(c *VoterChange) *Refusal {
 	e.putStream(s)
 	return nil
 }
+
+// Allows tells whether ChangeVoters would accept a change of one of the stream's replicas.
+func (s *Stream) Allows(c *VoterChange) bool { return s.voterChangeable(c, s.replica(c.Node)) == nil }
 
 // voterChangeable says why the voters can't be changed so, or nil.
 func (s *Stream) voterChangeable(c *VoterChange, at int) *Refusal {
@@ -324,17 +327,17 @@ func (c *RetireReplicas) apply(e *edit) []Outcome {
 }
 
 func (e *edit) retire(s *Stream, at int, x Retired) *Refusal {
-	before := s.staying()
+	before := s.Staying()
 	if s.Replicas[at].Leaving = false; !x.Stay {
 		s.leave(at)
 	}
 	switch {
-	case s.staying() == 0:
+	case s.Staying() == 0:
 		return refuse(ErrUnsafe, "stream %q would be left without a replica; add one on another node first", s.Name)
-	case e.leaving(x.Node):
+	case e.Leaving(x.Node):
 	case !x.Automatic:
 		e.placedByHand(s, before)
-	case s.Replicas[at].Voter && s.staying() < s.Copies.Wanted:
+	case s.Replicas[at].Voter && s.Staying() < s.Copies.Wanted:
 		return refuse(ErrUnsafe, "stream %q wants its %d replicas", s.Name, s.Copies.Wanted)
 	}
 	e.putStream(s)

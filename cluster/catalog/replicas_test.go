@@ -283,3 +283,22 @@ func TestNodes(t *testing.T) {
 		t.Errorf("%d nodes", w.state.NodeCount())
 	}
 }
+
+func TestTransferLeaders_endsWithTheReplica(t *testing.T) {
+	for _, leave := range []func(*Stream) Body{
+		func(s *Stream) Body {
+			return &RetireReplicas{Replicas: []Retired{{Stream: s.Incarnation, Node: "n2"}}}
+		},
+		func(s *Stream) Body {
+			return &AddReplicas{Replicas: []Added{{Stream: s.Incarnation, Node: "n4", Instead: "n2"}}}
+		},
+	} {
+		w := newWorld(t, "n1", "n2", "n3", "n4")
+		s := w.led("s", "n1", "n2", "n3")
+		w.ok(&TransferLeaders{[]Transfer{{s.Incarnation, "n2"}}})
+		w.ok(leave(w.get("s")))
+		if to := w.get("s").Target; to != "" {
+			t.Errorf("the leader is still wanted at %s, whose replica is on its way out", to)
+		}
+	}
+}

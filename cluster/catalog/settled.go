@@ -31,7 +31,7 @@ func (c *SettleVoters) apply(e *edit) []Outcome {
 		switch {
 		case r != nil:
 			out[i].Refusal = r
-		case !s.settles(x):
+		case !s.Settles(x):
 			out[i].Refusal = refuse(ErrUnsettled, "stream %q is not led with an even number of voters at version %d in epoch %d", s.Name, x.Version, x.Epoch)
 		case !s.Settled:
 			s.Settled = true
@@ -41,7 +41,8 @@ func (c *SettleVoters) apply(e *edit) []Outcome {
 	return out
 }
 
-func (s *Stream) settles(x Settlement) bool {
+// Settles tells whether SettleVoters would accept x.
+func (s *Stream) Settles(x Settlement) bool {
 	voters, _ := count(s.Replicas)
 	return voters%2 == 0 && s.Led() && x.Epoch == s.Epoch && x.Version == s.ConfigVersion
 }
@@ -57,18 +58,4 @@ func (s *Stream) paired() bool {
 func (s *Stream) unsettle() {
 	s.Settled = false
 	s.ConfigVersion++
-}
-
-// Settlements builds the command that records settled voters. A leader says only once that its
-// voters are settled, so the caller must queue the proposals in asked again if the command fails.
-func Settlements(view *State, list []Proposal) (body *SettleVoters, asked []Proposal) {
-	body = &SettleVoters{}
-	for _, p := range list {
-		x := Settlement{p.Stream, p.epoch, p.version}
-		if s, ok := view.Incarnation(p.Stream); ok && p.Kind == protocol.ProposeSettled && !s.Settled && s.settles(x) {
-			body.Streams = append(body.Streams, x)
-			asked = append(asked, p)
-		}
-	}
-	return body, asked
 }

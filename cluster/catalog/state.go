@@ -220,6 +220,12 @@ type Replica struct {
 	Replaced bool `json:"replaced,omitempty" since:"5"`
 }
 
+// LeavingVoter tells whether the replica is to go, and still votes.
+func (r Replica) LeavingVoter() bool { return r.Voter && r.Leaving }
+
+// Demoted tells whether the replica has lost its vote, and may hold chunks that few others have.
+func (r Replica) Demoted() bool { return r.Leaving && !r.Voter && !r.Aside }
+
 // Led says whether the newest epoch has a leader.
 func (s *Stream) Led() bool { return s.Leader.Node != "" }
 
@@ -235,6 +241,14 @@ func (s *Stream) Replica(node protocol.NodeID) (Replica, bool) {
 		}
 	}
 	return Replica{}, false
+}
+
+// HasReplica tells whether the stream has a replica on a node.
+func (s *Stream) HasReplica(node protocol.NodeID) bool { return s.replica(node) >= 0 }
+
+// Stable tells whether no replica of the stream is joining, leaving or set aside.
+func (s *Stream) Stable() bool {
+	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.Aside })
 }
 
 // Configuration returns the replicas as the protocol sees them.

@@ -163,7 +163,7 @@ func (d *decider) clearLeader(s *Stream) {
 // heir returns the node that the election after h should prefer, or "". The election ends a transfer,
 // so its target counts even if this coordinator has seen no handover.
 func (h succession) heir(s *Stream) protocol.NodeID {
-	if h.to == "" && s.transferable(s.Target) == nil {
+	if h.to == "" && s.MayLead(s.Target) {
 		return s.Target
 	}
 	return h.to
@@ -175,7 +175,7 @@ func (d *decider) elect(s *Stream) {
 	if p.retry <= d.now {
 		d.fence(s, p)
 	}
-	decision := s.selectLeader(p.reports, d.preference(s)...)
+	decision := s.SelectLeader(p.reports, d.preference(s)...)
 	enough := decision.Kind == protocol.Elected
 	switch {
 	case enough && (p.decided(decision.Node) || d.now >= p.deadline(s)):

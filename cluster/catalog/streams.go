@@ -10,7 +10,7 @@ import (
 
 // Bounds of what a catalog holds.
 const (
-	streamsMax    = 100_000
+	StreamsMax    = 100_000
 	PartitionsMax = 1_000 // of one super stream
 )
 
@@ -126,7 +126,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if _, taken := e.streams.get(n.Incarnation); taken || kept || n.Incarnation == 0 {
 		return nil, refuse(ErrBadArgument, "incarnation %s is taken", n.Incarnation)
 	}
-	if e.streams.len() >= streamsMax {
+	if e.streams.len() >= StreamsMax {
 		return nil, refuse(ErrLimit, "the cluster has %d streams, which is the most; delete some", e.streams.len())
 	}
 	if r := e.roomIn(vhost); r != nil {

@@ -145,3 +145,5 @@ func names(streams []*Stream) []string {
 func (w *world) streamsOf(vhost string) []string {
 	return names(slices.Collect(w.state.StreamsOf(vhost)))
 }
+
+func everyone(protocol.NodeID) bool { return true }

@@ -50,8 +50,8 @@ func TestGossip_isAHint(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Put("n2", identity.Peer{Address: "old:1", Disk: "d"})
-	gone := map[protocol.NodeID]catalog.Presence{}
-	links := identity.NewPresence(func(n protocol.NodeID, p catalog.Presence) { gone[n] = p })
+	gone := map[protocol.NodeID]bool{}
+	links := identity.NewPresence(func(n protocol.NodeID, up bool) { gone[n] = !up })
 	g := New(Config{}, Local{Addresses: b, Presence: links})
 	now := time.Now()
 	for _, n := range []protocol.NodeID{"n2", "n3"} {
@@ -75,7 +75,7 @@ func TestGossip_isAHint(t *testing.T) {
 		g.observe(&memberlist.Node{Name: n, State: memberlist.StateDead})
 	}
 	links.Check(now)
-	if want := map[protocol.NodeID]catalog.Presence{"n2": catalog.Gone}; fmt.Sprint(gone) != fmt.Sprint(want) {
+	if want := map[protocol.NodeID]bool{"n2": true}; fmt.Sprint(gone) != fmt.Sprint(want) {
 		t.Errorf("told %v, want %v: a link outweighs gossip", gone, want)
 	}
 }

@@ -28,7 +28,7 @@ const (
 
 // Presence follows the links to the other nodes. It is safe for concurrent use.
 type Presence struct {
-	changed func(protocol.NodeID, catalog.Presence)
+	changed func(node protocol.NodeID, up bool)
 
 	mu    sync.Mutex // guards links
 	links map[protocol.NodeID]*linkState
@@ -43,7 +43,7 @@ type linkState struct {
 }
 
 // NewPresence makes a Presence. It calls changed, without holding a lock, when a node goes or returns.
-func NewPresence(changed func(protocol.NodeID, catalog.Presence)) *Presence {
+func NewPresence(changed func(node protocol.NodeID, up bool)) *Presence {
 	return &Presence{links: make(map[protocol.NodeID]*linkState), changed: changed}
 }
 
@@ -126,7 +126,7 @@ func (t *Presence) AwaitLink(node protocol.NodeID, timeout time.Duration, quit <
 
 // Check decides which nodes have gone or returned, and reports them.
 func (t *Presence) Check(now time.Time) {
-	news := map[protocol.NodeID]catalog.Presence{}
+	news := map[protocol.NodeID]bool{}
 	t.mu.Lock()
 	for node, l := range t.links {
 		allowed := firstGrace
@@ -135,14 +135,14 @@ func (t *Presence) Check(now time.Time) {
 		}
 		switch {
 		case l.up && l.gone:
-			l.gone, news[node] = false, catalog.Up
+			l.gone, news[node] = false, true
 		case !l.up && !l.gone && now.Sub(l.since) >= allowed:
-			l.gone, news[node] = true, catalog.Gone
+			l.gone, news[node] = true, false
 		}
 	}
 	t.mu.Unlock()
-	for node, p := range news {
-		t.changed(node, p)
+	for node, up := range news {
+		t.changed(node, up)
 	}
 }
 

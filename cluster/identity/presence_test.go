@@ -14,7 +14,7 @@ import (
 func TestPresence_await(t *testing.T) {
 	const patience = time.Minute
 	synctest.Test(t, func(t *testing.T) {
-		p := NewPresence(func(protocol.NodeID, catalog.Presence) {})
+		p := NewPresence(func(protocol.NodeID, bool) {})
 		quit := make(chan struct{})
 		took := func(during func()) time.Duration {
 			begin := time.Now()
@@ -59,7 +59,7 @@ func TestPresence_await(t *testing.T) {
 // A process that has just begun does not take a node that it has not seen for one
 // that is there: the node's members may be presumed down.
 func TestAway_unseen(t *testing.T) {
-	p := NewPresence(func(protocol.NodeID, catalog.Presence) {})
+	p := NewPresence(func(protocol.NodeID, bool) {})
 	p.Expect("n2")
 	since, now := map[protocol.NodeID]time.Time{}, time.Now()
 	want := func(when string, want catalog.Away) {
@@ -83,7 +83,7 @@ func TestAway_unseen(t *testing.T) {
 
 // A removal may rely only on nodes that are linked now.
 func TestReachable(t *testing.T) {
-	p := NewPresence(func(protocol.NodeID, catalog.Presence) {})
+	p := NewPresence(func(protocol.NodeID, bool) {})
 	for _, row := range []struct {
 		name string
 		do   func()
