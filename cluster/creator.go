@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -220,19 +221,19 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 }
 
 // placer knows the nodes and their disks as they are now.
-func (c *creator) placer() *catalog.Placer {
-	p := catalog.NewPlacer(c.raft.View(), c.up)
+func (c *creator) placer() *planner.Placer {
+	p := planner.NewPlacer(c.raft.View(), c.up)
 	p.SeeDisks(c.coordinator.Disks())
 	return p
 }
 
 // place chooses a stream's nodes. If the name is taken it ignores placement errors, so that the
 // caller gets the command's more useful refusal.
-func (c *creator) place(placer *catalog.Placer, request CreateStream) (catalog.NewStream, error) {
+func (c *creator) place(placer *planner.Placer, request CreateStream) (catalog.NewStream, error) {
 	if view := c.raft.View(); request.Origin.ID == "" { // a restored stream keeps the segment size that it had
 		request.Arguments = view.Keepable(view.PoliciesOf(request.VHost).Preset(request.Name, request.Arguments))
 	}
-	place, err := placer.Place(catalog.Wanted{
+	place, err := placer.Place(planner.Wanted{
 		Arguments: request.Arguments, Copies: request.Copies, Local: request.Local, Salt: uint64(request.Incarnation),
 	})
 	if _, taken := c.raft.View().Stream(request.VHost, request.Name); err != nil && !taken {

@@ -4,8 +4,8 @@
 // passes through it. Cluster starts the parts below, and turns calls into catalog commands. Each
 // part imports only those above it in this list:
 //
-//	catalog     the state, its commands and the election rules (pure)
-//	planner     the coordinator's decisions, and its messages to replicas (pure)
+//	catalog     the state and its commands (pure)
+//	planner     placement, the coordinator's decisions, and its messages to replicas (pure)
 //	raftstore   raft's files
 //	password    password hashes
 //	identity    this node's identity, the addresses of the others, and which are up

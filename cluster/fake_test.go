@@ -45,7 +45,7 @@ func newReplicas(d *disk, run protocol.RunID) *replicas {
 	return &replicas{disk: d, run: run, leads: map[chunk.Incarnation]chunk.Epoch{}, refuse: map[string]error{}, installed: map[string]int{}}
 }
 
-func (r *replicas) Fence(_ context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
+func (r *replicas) Fence(_ context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fences++
@@ -69,7 +69,7 @@ func (r *replicas) Fence(_ context.Context, node protocol.NodeID, requests []cat
 	return answers, nil
 }
 
-func (r *replicas) Install(_ context.Context, node protocol.NodeID, installations []catalog.Installation) ([]error, error) {
+func (r *replicas) Install(_ context.Context, node protocol.NodeID, installations []planner.Installation) ([]error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.installs++
@@ -87,7 +87,7 @@ func (r *replicas) Install(_ context.Context, node protocol.NodeID, installation
 	return answers, nil
 }
 
-func (r *replicas) HandOver(_ context.Context, h catalog.Handover) error {
+func (r *replicas) HandOver(_ context.Context, h planner.Handover) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leads[h.Stream] != h.Epoch {

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -176,7 +177,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	}
 	c.proposer = &proposer{
 		node: c.node, raft: c.raft, reachable: c.presence.Reachable, lookup: c.surveyor.lookup,
-		wake: metaraft.NewSignal(), queue: catalog.NewProposals(c.node),
+		wake: metaraft.NewSignal(), queue: planner.NewProposals(c.node),
 	}
 	c.raft.Subscribe(c.proposer.catalogChanged)
 	c.raft.Subscribe(c.deletions.changed)

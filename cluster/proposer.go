@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -28,8 +29,8 @@ type proposer struct {
 	wake      metaraft.Signal
 
 	mu    sync.Mutex // guards queue and later
-	queue *catalog.Proposals
-	later []catalog.Proposal // these wait for a retry
+	queue *planner.Proposals
+	later []planner.Proposal // these wait for a retry
 }
 
 func (p *proposer) add(stream chunk.Incarnation, proposal protocol.Proposal) {
@@ -54,7 +55,7 @@ func (p *proposer) run(ctx context.Context) {
 		list := p.queue.Take()
 		p.mu.Unlock()
 		p.register(ctx, list)
-		if body := catalog.Clearings(list); len(body.Replicas) > 0 {
+		if body := planner.Clearings(list); len(body.Replicas) > 0 {
 			_, _ = p.propose(ctx, body) // the replicas repeat these (D2)
 		}
 		p.changeVoters(ctx, list)
@@ -64,8 +65,8 @@ func (p *proposer) run(ctx context.Context) {
 }
 
 // register registers local replicas again (D1). They learn the outcome from the catalog.
-func (p *proposer) register(ctx context.Context, list []catalog.Proposal) {
-	body, asked := catalog.Registrations(p.raft.View(), p.node, list)
+func (p *proposer) register(ctx context.Context, list []planner.Proposal) {
+	body, asked := planner.Registrations(p.raft.View(), p.node, list)
 	if len(asked) == 0 {
 		return
 	}
@@ -75,8 +76,8 @@ func (p *proposer) register(ctx context.Context, list []catalog.Proposal) {
 }
 
 // changeVoters changes the voters of streams that this node leads (D3).
-func (p *proposer) changeVoters(ctx context.Context, list []catalog.Proposal) {
-	body, settled, later := catalog.VoterChanges(p.raft.View(), p.node, list, p.reachable, p.lookup)
+func (p *proposer) changeVoters(ctx context.Context, list []planner.Proposal) {
+	body, settled, later := planner.VoterChanges(p.raft.View(), p.node, list, p.reachable, p.lookup)
 	if len(body.Changes) > 0 {
 		if _, err := p.propose(ctx, body); err != nil {
 			later = append(later, settled...)
@@ -88,8 +89,8 @@ func (p *proposer) changeVoters(ctx context.Context, list []catalog.Proposal) {
 }
 
 // removeDemoted removes the former voters of streams that this node leads (D5).
-func (p *proposer) removeDemoted(ctx context.Context, list []catalog.Proposal) {
-	body, again := catalog.Removals(p.raft.View(), p.node, list, p.reachable, p.lookup)
+func (p *proposer) removeDemoted(ctx context.Context, list []planner.Proposal) {
+	body, again := planner.Removals(p.raft.View(), p.node, list, p.reachable, p.lookup)
 	if len(body.Replicas) > 0 {
 		_, _ = p.propose(ctx, body) // the retry finds what is left
 	}
@@ -100,9 +101,9 @@ func (p *proposer) removeDemoted(ctx context.Context, list []catalog.Proposal) {
 
 // settle records that the voters of streams are settled (A8). It waits until all nodes know the
 // command, because each refusal would cost a request to the metadata's leader.
-func (p *proposer) settle(ctx context.Context, list []catalog.Proposal) {
+func (p *proposer) settle(ctx context.Context, list []planner.Proposal) {
 	view := p.raft.View()
-	body, asked := catalog.Settlements(view, list)
+	body, asked := planner.Settlements(view, list)
 	if len(asked) == 0 {
 		return
 	}
@@ -115,7 +116,7 @@ func (p *proposer) settle(ctx context.Context, list []catalog.Proposal) {
 
 // retry queues proposals again after a pause. They share one timer, so that a proposal that several
 // steps retry returns only once.
-func (p *proposer) retry(list ...catalog.Proposal) {
+func (p *proposer) retry(list ...planner.Proposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.later) == 0 {

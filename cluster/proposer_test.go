@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -63,7 +64,7 @@ func TestProposed_replacesAReplica(t *testing.T) {
 		}
 		learner, _ := stream(c).Replica("n2")
 		before := c.View().Version()
-		unsettled := catalog.NewProposals("n1")
+		unsettled := planner.NewProposals("n1")
 		unsettled.Add(i, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n2", Registration: learner.Registration})
 		c.proposer.changeVoters(ctx, unsettled.Take())
 		if c.View().Version() != before {
@@ -109,7 +110,7 @@ func TestProposed_settledUnheard(t *testing.T) {
 		if err := c.raft.Reopen(); err != nil {
 			t.Fatal(err)
 		}
-		once := catalog.NewProposals("n1")
+		once := planner.NewProposals("n1")
 		once.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: stream(c).Epoch, Config: stream(c).ConfigVersion})
 		c.proposer.changeVoters(over, once.Take())
 		eventually(t, c, "n1 is no voter", func(*catalog.State) bool { return !voter(c, "n1")(nil) })
@@ -144,7 +145,7 @@ func TestProposed_staysForTheMajority(t *testing.T) {
 				if err := c.raft.Do(ctx, &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: i, Node: "n2"}}}); err != nil {
 					t.Fatal(err)
 				}
-				once := catalog.NewProposals("n1")
+				once := planner.NewProposals("n1")
 				once.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: stream(c).Epoch, Config: stream(c).ConfigVersion})
 				c.proposer.changeVoters(ctx, once.Take())
 				if !voter(c, "n2")(nil) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -166,14 +167,14 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	states := c.Disks()
 	mayLead := func(n protocol.NodeID) bool { return c.Up(n) && !states[n].Shunned() }
 	mayReceive := func(n protocol.NodeID) bool { return mayLead(n) && states[n].HasRoom() }
-	leaders := catalog.BalanceLeaders(view, mayLead)
+	leaders := planner.BalanceLeaders(view, mayLead)
 	for _, t := range leaders {
 		s, _ := view.Incarnation(t.Stream)
 		b.Leaders = append(b.Leaders, catalog.Move{Stream: t.Stream, From: s.Leader.Node, To: t.To})
 	}
 	if all {
 		var later []catalog.Move
-		moves := catalog.BalanceReplicas(view, mayReceive)
+		moves := planner.BalanceReplicas(view, mayReceive)
 		refused := map[chunk.Incarnation]bool{}
 		for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
 			refused[r.stream] = true

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 )
 
 // Ten thousand streams after a restart: every one has a new leader, by a few
@@ -23,7 +24,7 @@ func TestOpen_tenThousandStreams(t *testing.T) {
 		c := open(t, dir, r)
 		for first := 0; first < streams; first += batch {
 			command := &catalog.CreateStreams{}
-			placer := catalog.NewPlacer(c.View(), c.Up)
+			placer := planner.NewPlacer(c.View(), c.Up)
 			for i := range batch {
 				s, err := c.creator.place(placer, CreateStream{Incarnation: newIncarnation(), VHost: "/", Name: fmt.Sprintf("s%d", first+i)})
 				if err != nil {

@@ -247,7 +247,7 @@ func (f testbedFencer) of(node protocol.NodeID) (*replicas, error) {
 	return s.replicas, nil
 }
 
-func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
+func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error) {
 	r, err := f.of(node)
 	if err != nil {
 		return nil, err
@@ -255,7 +255,7 @@ func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests
 	return r.Fence(ctx, node, requests)
 }
 
-func (f testbedFencer) Install(ctx context.Context, node protocol.NodeID, list []catalog.Installation) ([]error, error) {
+func (f testbedFencer) Install(ctx context.Context, node protocol.NodeID, list []planner.Installation) ([]error, error) {
 	r, err := f.of(node)
 	if err != nil {
 		return nil, err
@@ -263,7 +263,7 @@ func (f testbedFencer) Install(ctx context.Context, node protocol.NodeID, list [
 	return r.Install(ctx, node, list)
 }
 
-func (f testbedFencer) HandOver(ctx context.Context, h catalog.Handover) error {
+func (f testbedFencer) HandOver(ctx context.Context, h planner.Handover) error {
 	r, err := f.of(h.From)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/hosting"
 )
 
@@ -20,7 +21,7 @@ func TestResidents_heardOfAndGone(t *testing.T) {
 		Replicas: []catalog.Replica{{Node: "n1", Voter: true}},
 	}
 	fence := func() error {
-		answers, err := hosting.Fencer{Host: n.storage.hosting}.Fence(t.Context(), "n1", []catalog.FenceRequest{{Stream: s}})
+		answers, err := hosting.Fencer{Host: n.storage.hosting}.Fence(t.Context(), "n1", []planner.FenceRequest{{Stream: s}})
 		return errors.Join(err, answers[0].Err)
 	}
 	if err := fence(); err != nil {

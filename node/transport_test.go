@@ -121,7 +121,7 @@ func (c *linkedNodes) context() context.Context {
 }
 
 // elect has the coordinator on n1 elect a leader among some nodes, as
-// catalog.NextSteps would, and waits for its barrier.
+// planner.NextSteps would, and waits for its barrier.
 func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protocol.NodeID) *replication.Replica {
 	c.t.Helper()
 	s := c.stream
@@ -132,7 +132,7 @@ func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...pro
 		var answers []planner.FenceAnswer
 		until(c.t, "node "+string(id)+" is reached", func() bool { // the links are only coming up
 			var err error
-			answers, err = c.nodes["n1"].fencer.Fence(c.context(), id, []catalog.FenceRequest{{Stream: &asked}})
+			answers, err = c.nodes["n1"].fencer.Fence(c.context(), id, []planner.FenceRequest{{Stream: &asked}})
 			return err == nil
 		})
 		c.must(answers[0].Err)
@@ -144,7 +144,7 @@ func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...pro
 	}
 	s.Leader = catalog.Leader{Node: d.Node, Run: d.Run, ConfigVersion: 1}
 	a, _ := s.Assignment()
-	outcomes, err := c.nodes["n1"].fencer.Install(c.context(), d.Node, []catalog.Installation{{Assignment: a, Inheritance: d.Inheritance}})
+	outcomes, err := c.nodes["n1"].fencer.Install(c.context(), d.Node, []planner.Installation{{Assignment: a, Inheritance: d.Inheritance}})
 	c.must(errors.Join(append(outcomes, err)...))
 	r, _ := c.nodes[d.Node].storage.replicas.Replica(s.Incarnation)
 	until(c.t, "the barrier is committed", func() bool { return r.Stats().Role == replication.RoleLeading })
@@ -207,7 +207,7 @@ func TestTransport_threeNodes(t *testing.T) {
 	l := c.elect(1, "n2", "n1", "n2", "n3")
 	c.must(c.publish(l, 300))
 	c.agree(l)
-	c.must(c.nodes["n1"].fencer.HandOver(c.context(), catalog.Handover{Stream: c.stream.Incarnation, Epoch: 1, From: "n2", To: "n3"}))
+	c.must(c.nodes["n1"].fencer.HandOver(c.context(), planner.Handover{Stream: c.stream.Incarnation, Epoch: 1, From: "n2", To: "n3"}))
 	next := c.elect(2, "n3", "n1", "n2", "n3")
 	if at := next.ElectionState(); at.Leads != 2 || c.nodes["n3"].config.NodeName != "n3" {
 		t.Fatalf("after the handover: %+v", at)
@@ -262,13 +262,13 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 
 	s := c.stream
 	s.Epoch = 2
-	answers, err := c.nodes["n2"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
+	answers, err := c.nodes["n2"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(errors.Join(err, answers[0].Err))
 	push("n1", 1) // deposed here, and does not know it
 
 	s.Leader = catalog.Leader{Node: "n1", Run: 1}
 	s.Epoch = 3
-	_, err = c.nodes["n2"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
+	_, err = c.nodes["n2"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(err)
 	push("n2", 3) // n1 leads
 	if after := n3.Stats().Log.Tail; after != before {
@@ -287,7 +287,7 @@ func TestTransport_notEntered(t *testing.T) {
 	n3.network.requests.handleCalls(groupReplica, hosting.Fencer{Host: starting}.Serve)
 	s := c.stream
 	s.Epoch = 2
-	_, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
+	_, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	if err == nil {
 		t.Error("it answered")
 	}
@@ -305,7 +305,7 @@ func TestResidents_lostFiles(t *testing.T) {
 	c.must(n3.storage.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) { s.Promise, s.Mark = 1, 5 }))
 	s := c.stream
 	s.Epoch = 2
-	answers, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
+	answers, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(err)
 	if answers[0].Err == nil {
 		t.Fatalf("an emptied replica reports %+v", answers[0].Report)
@@ -314,7 +314,7 @@ func TestResidents_lostFiles(t *testing.T) {
 	s.Replicas = append([]catalog.Replica(nil), s.Replicas...)
 	s.Replicas[2].Aside, s.Replicas[2].Registration = true, 2
 	s.ConfigVersion, c.stream = 2, s
-	answers, err = c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
+	answers, err = c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(errors.Join(err, answers[0].Err))
 	if p := answers[0].Report; !p.Aside || p.Registration != 2 || p.Damaged || p.Tail.LSN != 0 {
 		t.Errorf("joined anew it reports %+v", p)

@@ -1,16 +1,16 @@
-// Package catalog holds the streams, replicas, exchanges and users of a cluster, and decides the next
-// step for each stream.
+// Package catalog holds the streams, replicas, exchanges and users of a cluster, and the commands
+// that change them.
 //
 // It is the state machine behind the metadata raft. A Command is a value with
 // a versioned JSON form and a request id; State.Apply turns one State into the
 // next. A State is immutable: once made it is read by any number of goroutines
 // without a lock, and a change shares all that it does not touch (tree.go).
 //
-// The package also makes decisions that others carry out. Placer chooses the nodes of a
-// new stream. NextSteps says which streams need a new epoch, a fence or a leader; package
-// planner calls it. Router finds the streams to which an exchange routes a message.
+// The package says whether a change is allowed (allow.go, good.go), and Router finds the streams
+// to which an exchange routes a message. Package planner decides which changes of replicas and
+// leaders to propose.
 //
-// Read first: State, Stream, Command (command.go), NextSteps (steps.go).
+// Read first: State, Stream, Command (command.go).
 //
 // # Changes and rolling upgrades
 //

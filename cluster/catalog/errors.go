@@ -196,3 +196,6 @@ func refuse(err error, format string, args ...any) *Refusal {
 	}
 	panic("catalog: refusal without a code: " + err.Error())
 }
+
+// Refuse returns a Refusal, which keeps its code on the way to another node. err must be one of this package.
+func Refuse(err error, format string, args ...any) error { return refuse(err, format, args...) }

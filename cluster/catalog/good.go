@@ -10,7 +10,7 @@ import (
 // This file says which copies of a stream are good, and when one may go (D5).
 //
 // The catalog alone can't say that: a voter may be far behind, or damaged. So each decision
-// takes a Survey. Commands and Reconcile ask CanShrink before they mark a replica as leaving.
+// takes a Survey. Commands and planner.Reconcile ask CanShrink before they mark a replica as leaving.
 // That only explains in advance, because a copy can go bad afterwards. The stream's leader
 // therefore applies the rule again, before the replica loses its vote and before it loses its files.
 

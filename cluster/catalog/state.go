@@ -171,7 +171,7 @@ type Stream struct {
 	Leader Leader `json:"leader,omitzero"`
 	// Replicas in order of their node. Invariant: at least one is a voter.
 	Replicas []Replica `json:"replicas"`
-	// Copies says which replicas the stream should have. Reconcile closes the gap.
+	// Copies says which replicas the stream should have. planner.Reconcile closes the gap.
 	Copies Copies `json:"copies,omitzero" since:"4"`
 	// ConfigVersion counts the changes of Replicas; the first is 1.
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`

@@ -22,14 +22,14 @@ import (
 type Fencer interface {
 	// Fence makes replicas promise their streams' newest epochs and report (A2, A3). The node
 	// creates replicas that it does not have yet.
-	Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error)
+	Fence(ctx context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error)
 	// Install tells replicas that they lead (A5). An answer is nil if the replica leads the
 	// epoch, and planner.ErrVoid if it never will. Any other error allows a retry.
-	Install(ctx context.Context, node protocol.NodeID, installations []catalog.Installation) ([]error, error)
+	Install(ctx context.Context, node protocol.NodeID, installations []planner.Installation) ([]error, error)
 	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns
 	// nil once the heir holds everything durably. The leader then accepts nothing until it learns
 	// of the next epoch or times out. After an error it continues to lead.
-	HandOver(ctx context.Context, handover catalog.Handover) error
+	HandOver(ctx context.Context, handover planner.Handover) error
 }
 
 // Coordinator exists on every node, and is active during Run. It is safe for concurrent use.
@@ -147,9 +147,9 @@ func (c *Coordinator) touch(streams []chunk.Incarnation) {
 // the order of concurrent reports does not matter.
 func (c *Coordinator) PresenceChanged(node protocol.NodeID) {
 	c.post(func(p *planner.Planner, view *catalog.State) {
-		is := catalog.Gone
+		is := planner.Gone
 		if c.presence.Up(node) {
-			is = catalog.Up
+			is = planner.Up
 		}
 		p.SetPresence(view, node, is)
 	})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -38,7 +39,7 @@ func (m *move) finish(stage int) bool {
 }
 
 // timeMove records the progress of a stream's move, if it has one, and logs a complete move.
-func (t *term) timeMove(view *catalog.State, i chunk.Incarnation, steps *catalog.Steps) {
+func (t *term) timeMove(view *catalog.State, i chunk.Incarnation, steps *planner.Steps) {
 	m := t.moves[i]
 	if m == nil {
 		return

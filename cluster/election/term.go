@@ -92,7 +92,7 @@ func (t *term) balance(p *planner.Planner, view *catalog.State) {
 	}
 }
 
-func (t *term) startHandovers(list []catalog.Handover) {
+func (t *term) startHandovers(list []planner.Handover) {
 	for _, h := range list { // not batched: a slow one must not block the other streams
 		t.moves[h.Stream] = &move{from: h.From, epoch: h.Epoch + 1, times: []time.Time{time.Now()}}
 		t.calls.Go(func() { t.handOver(h) })
@@ -101,7 +101,7 @@ func (t *term) startHandovers(list []catalog.Handover) {
 
 // reportStuck tells waiters that a stream can't get a leader. If that lasts, it logs each reason
 // once.
-func (t *term) reportStuck(stuck catalog.Stuck) {
+func (t *term) reportStuck(stuck planner.Stuck) {
 	s := stuck.Stream
 	if o := t.leaderless[s.Incarnation]; o == nil {
 		t.leaderless[s.Incarnation] = &outage{since: time.Now()}
@@ -128,7 +128,7 @@ func (t *term) reportLeader(view *catalog.State, i chunk.Incarnation) {
 	t.c.release(i, err, nil)
 }
 
-func (t *term) fence(f catalog.NodeFences) {
+func (t *term) fence(f planner.NodeFences) {
 	ctx, cancel := context.WithTimeout(t.ctx, batchTimeout)
 	defer cancel()
 	answers, err := t.c.fencer.Fence(ctx, f.Node, f.Requests)
@@ -145,7 +145,7 @@ func (t *term) fence(f catalog.NodeFences) {
 	})
 }
 
-func (t *term) install(n catalog.NodeInstalls) {
+func (t *term) install(n planner.NodeInstalls) {
 	ctx, cancel := context.WithTimeout(t.ctx, batchTimeout)
 	defer cancel()
 	answers, err := t.c.fencer.Install(ctx, n.Node, n.Assignments)
@@ -162,7 +162,7 @@ func (t *term) install(n catalog.NodeInstalls) {
 	})
 }
 
-func (t *term) handOver(h catalog.Handover) {
+func (t *term) handOver(h planner.Handover) {
 	ctx, cancel := context.WithTimeout(t.ctx, handoverTimeout)
 	defer cancel()
 	err := t.c.fencer.HandOver(ctx, h)

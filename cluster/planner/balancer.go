@@ -33,7 +33,7 @@ type balancer struct {
 	calmAt    protocol.Tick            // nothing moves before this time
 	nextAt    protocol.Tick            // the streams are not examined before this time
 	streams   map[chunk.Incarnation]history
-	batch     []catalog.Handover // the moves under way
+	batch     []Handover // the moves under way
 	batchAt   protocol.Tick
 }
 
@@ -47,11 +47,11 @@ type history struct {
 // Balance returns the handovers that spread the leaders further. The caller treats them like
 // those of a Round. delay is how long the nodes, and a stream that moves, must have been
 // unchanged. low holds the nodes that are short of disk space.
-func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, delay, now protocol.Tick) []catalog.Handover {
+func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, delay, now protocol.Tick) []Handover {
 	b := &p.balancer
 	fit := map[protocol.NodeID]bool{}
 	for n := range view.Nodes() {
-		fit[n.ID] = p.elections.Present(n.ID) == catalog.Up && !n.Draining && !low[n.ID] && !p.elections.Disk(n.ID).Shunned()
+		fit[n.ID] = p.elections.Present(n.ID) == Up && !n.Draining && !low[n.ID] && !p.elections.Disk(n.ID).Shunned()
 	}
 	// A cluster with an older node can't record which leaders an operator has placed.
 	if b.disturbed || !maps.Equal(fit, b.fit) || view.Agreed() < catalog.Release02 {
@@ -84,7 +84,7 @@ func (p *Planner) busy(s *catalog.Stream) bool { return !p.Leads(s) || p.electio
 // starts the delay again.
 func (b *balancer) finishBatch(view *catalog.State, busy func(*catalog.Stream) bool, delay, now protocol.Tick) bool {
 	underWay := false
-	b.batch = slices.DeleteFunc(b.batch, func(h catalog.Handover) bool {
+	b.batch = slices.DeleteFunc(b.batch, func(h Handover) bool {
 		s, ok := view.Incarnation(h.Stream)
 		done := !ok || s.Leader.Node == h.To || s.Epoch > h.Epoch+1 // it may have moved again since
 		underWay = underWay || !done && busy(s)

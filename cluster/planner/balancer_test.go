@@ -72,7 +72,7 @@ func (c *trio) rounds() {
 	}
 }
 
-func (c *trio) handOver(list []catalog.Handover) {
+func (c *trio) handOver(list []Handover) {
 	for _, h := range list {
 		var err error
 		if h.To == c.lagging {
@@ -125,8 +125,8 @@ func TestBalance_afterAChangeOfNodes(t *testing.T) {
 		moves   int
 	}{
 		"restart":     {func(c *trio) { c.Restarted(c.view, "n3") }, "4 4 4", 8},
-		"down":        {func(c *trio) { c.SetPresence(c.view, "n3", catalog.Gone) }, "6 6 0", 6},
-		"down and up": {func(c *trio) { c.SetPresence(c.view, "n3", catalog.Gone); c.SetPresence(c.view, "n3", catalog.Up) }, "4 4 4", 8},
+		"down":        {func(c *trio) { c.SetPresence(c.view, "n3", Gone) }, "6 6 0", 6},
+		"down and up": {func(c *trio) { c.SetPresence(c.view, "n3", Gone); c.SetPresence(c.view, "n3", Up) }, "4 4 4", 8},
 		"drain":       {func(c *trio) { c.must(&catalog.MarkNode{ID: "n3", Draining: true}) }, "6 6 0", 6},
 		"low disk":    {func(c *trio) { c.low["n3"] = true }, "6 6 0", 6},
 		"no majority": {func(c *trio) { c.low["n1"], c.low["n3"] = true, true }, "12 0 0", 0},

@@ -18,7 +18,7 @@ type Command struct {
 
 // Commands returns the commands of a round. The caller proposes them one after the other, and
 // starts no Round meanwhile.
-func Commands(steps *catalog.Steps) []Command {
+func Commands(steps *Steps) []Command {
 	return slices.Concat(
 		split(steps.Grants, func(x catalog.Grant) chunk.Incarnation { return x.Stream },
 			func(part []catalog.Grant) catalog.Body { return &catalog.GrantEpochs{Streams: part} }),

@@ -1,15 +1,24 @@
-// Package planner decides what an event or an answer means for the coordinator's next round.
+// Package planner decides where replicas and leaders go, and what each stream needs next.
 //
-// A Planner knows which streams need attention. It asks catalog.NextSteps what they need, and
-// interprets the answers to those steps. It is pure: package election and the simulator both
-// drive it, and differ only in how they wait and deliver.
+// It is pure: it reads the catalog, and returns steps and commands as values. Package election and
+// the simulator both carry them out, and differ only in how they wait and deliver.
 //
 //	events, answers ──► Planner ──► Round ──► fences, installations, handovers ──► replicas
 //	                                  └─────► Commands ──► raft
 //
-// Balance adds the handovers that spread leaders evenly over the nodes. A Reconciler adds the
-// commands that give each stream its wanted replicas.
+// On the leader of the metadata:
 //
-// fence.go encodes the requests to replicas and their answers. On the receiving node, a Roster
-// decides which replicas should run.
+//   - Placer chooses the nodes of a new stream (place.go).
+//   - Planner knows which streams need attention. NextSteps says what they need (steps.go,
+//     moves.go, disks.go), and Elections remembers the answers to those steps.
+//   - Planner.Balance adds the handovers that spread leaders evenly (balancer.go).
+//   - Reconcile gives each stream its wanted replicas, and Reconciler times the nodes for it.
+//
+// On every node:
+//
+//   - Proposals turns what the replicas ask for into commands.
+//   - Roster decides which replicas should run, and fence.go encodes the requests to them.
+//   - BalanceLeaders and BalanceReplicas plan the moves that an operator asks for (balance.go).
+//
+// Read first: NextSteps (steps.go), then Planner (planner.go).
 package planner

@@ -54,7 +54,7 @@ const (
 var errFrameFull = errors.New("the answer is full; ask again")
 
 // EncodeFences encodes requests to one node; at most FrameStreams.
-func EncodeFences(requests []catalog.FenceRequest) ([]byte, error) {
+func EncodeFences(requests []FenceRequest) ([]byte, error) {
 	w := fieldWriter{}
 	w.u32(uint32(len(requests)))
 	for _, q := range requests {
@@ -68,9 +68,9 @@ func EncodeFences(requests []catalog.FenceRequest) ([]byte, error) {
 }
 
 // DecodeFences reverses EncodeFences.
-func DecodeFences(b []byte) ([]catalog.FenceRequest, error) {
+func DecodeFences(b []byte) ([]FenceRequest, error) {
 	r := fieldReader{fields.NewReader(b)}
-	list := make([]catalog.FenceRequest, r.count(4))
+	list := make([]FenceRequest, r.count(4))
 	for i := range list {
 		s := &catalog.Stream{}
 		if text := r.bytes(); !r.Failed() && json.Unmarshal(text, s) != nil {
@@ -144,7 +144,7 @@ func (r *fieldReader) report(p *protocol.Report) {
 }
 
 // EncodeInstalls encodes installations on one node; at most FrameStreams.
-func EncodeInstalls(list []catalog.Installation) []byte {
+func EncodeInstalls(list []Installation) []byte {
 	w := fieldWriter{}
 	w.u32(uint32(len(list)))
 	for i := range list {
@@ -170,7 +170,7 @@ func EncodeInstalls(list []catalog.Installation) []byte {
 }
 
 // InstallBytes estimates the encoded size of an installation.
-func InstallBytes(i *catalog.Installation) int {
+func InstallBytes(i *Installation) int {
 	n := 64 + 300*len(i.Replicas.Members)
 	for _, p := range i.Inheritance.Pending {
 		n += 4 + len(p)
@@ -179,9 +179,9 @@ func InstallBytes(i *catalog.Installation) int {
 }
 
 // DecodeInstalls reverses EncodeInstalls.
-func DecodeInstalls(b []byte) ([]catalog.Installation, error) {
+func DecodeInstalls(b []byte) ([]Installation, error) {
 	r := fieldReader{fields.NewReader(b)}
-	list := make([]catalog.Installation, r.count(53))
+	list := make([]Installation, r.count(53))
 	for i := range list {
 		a := &list[i]
 		a.Stream, a.Epoch, a.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
@@ -232,7 +232,7 @@ func DecodeOutcomes(b []byte) ([]error, error) {
 }
 
 // EncodeHandover encodes one handover.
-func EncodeHandover(h catalog.Handover) []byte {
+func EncodeHandover(h Handover) []byte {
 	w := fieldWriter{}
 	w.u64(uint64(h.Stream))
 	w.u64(uint64(h.Epoch))
@@ -242,7 +242,7 @@ func EncodeHandover(h catalog.Handover) []byte {
 }
 
 // DecodeHandover reverses EncodeHandover.
-func DecodeHandover(b []byte) (h catalog.Handover, err error) {
+func DecodeHandover(b []byte) (h Handover, err error) {
 	r := fieldReader{fields.NewReader(b)}
 	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name(), r.name()
 	return h, r.end()

@@ -29,12 +29,12 @@ type layout struct {
 
 var layouts = []layout{
 	{
-		"fences", []catalog.FenceRequest{{Stream: &catalog.Stream{
+		"fences", []FenceRequest{{Stream: &catalog.Stream{
 			VHost: "/", Name: "orders", Incarnation: 0x1111, Epoch: 3, ConfigVersion: 2, Preferred: "n1",
 			Replicas: []catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true, Aside: true, Registration: 2}},
 		}}},
 		func(v any) []byte {
-			b, err := EncodeFences(v.([]catalog.FenceRequest))
+			b, err := EncodeFences(v.([]FenceRequest))
 			if err != nil {
 				panic(err)
 			}
@@ -54,13 +54,13 @@ var layouts = []layout{
 		func(b []byte) (any, error) { return DecodeFenceAnswers(b) },
 	},
 	{
-		"installs", []catalog.Installation{{
+		"installs", []Installation{{
 			Assignment: protocol.Assignment{Stream: 0x1111, Epoch: 3, Node: "n1", Run: 0x2222, Replicas: protocol.Configuration{
 				Version: 2, Members: []protocol.Member{{Node: "n1"}, {Node: "n2", Learner: true, Aside: true, Registration: 2}},
 			}},
 			Inheritance: protocol.Inheritance{LogStart: 5, Pending: [][]byte{[]byte("one"), []byte("two")}},
 		}},
-		func(v any) []byte { return EncodeInstalls(v.([]catalog.Installation)) },
+		func(v any) []byte { return EncodeInstalls(v.([]Installation)) },
 		func(b []byte) (any, error) { return DecodeInstalls(b) },
 	},
 	{
@@ -69,8 +69,8 @@ var layouts = []layout{
 		func(b []byte) (any, error) { return DecodeOutcomes(b) },
 	},
 	{
-		"handover", catalog.Handover{Stream: 0x1111, Epoch: 3, From: "n1", To: "n2"},
-		func(v any) []byte { return EncodeHandover(v.(catalog.Handover)) },
+		"handover", Handover{Stream: 0x1111, Epoch: 3, From: "n1", To: "n2"},
+		func(v any) []byte { return EncodeHandover(v.(Handover)) },
 		func(b []byte) (any, error) { return DecodeHandover(b) },
 	},
 }

@@ -18,7 +18,7 @@ const SweepEvery protocol.Tick = 10_000
 // Planner is the coordinator's state during one raft term. The next leader starts with a new one.
 // After each event the caller must run a Round.
 type Planner struct {
-	elections *catalog.Elections
+	elections *Elections
 	due       map[chunk.Incarnation]bool // for the next round
 	waiting   map[chunk.Incarnation]bool // for the first round from wakeAt on
 	wakeAt    protocol.Tick
@@ -27,12 +27,12 @@ type Planner struct {
 
 // New makes a Planner that takes all nodes for up.
 func New() *Planner {
-	return &Planner{elections: catalog.NewElections(), due: map[chunk.Incarnation]bool{}, waiting: map[chunk.Incarnation]bool{}}
+	return &Planner{elections: NewElections(), due: map[chunk.Incarnation]bool{}, waiting: map[chunk.Incarnation]bool{}}
 }
 
 // Round decides the next steps for the streams that are due, and returns those streams in order.
 // view must be at least as new as all events so far.
-func (p *Planner) Round(view *catalog.State, now protocol.Tick) (catalog.Steps, []chunk.Incarnation) {
+func (p *Planner) Round(view *catalog.State, now protocol.Tick) (Steps, []chunk.Incarnation) {
 	if p.wakeAt != 0 && p.wakeAt <= now {
 		maps.Copy(p.due, p.waiting)
 		clear(p.waiting)
@@ -40,7 +40,7 @@ func (p *Planner) Round(view *catalog.State, now protocol.Tick) (catalog.Steps, 
 	}
 	streams := slices.Sorted(maps.Keys(p.due))
 	clear(p.due)
-	steps := catalog.NextSteps(view, p.elections, streams, now)
+	steps := NextSteps(view, p.elections, streams, now)
 	for _, i := range steps.Waiting {
 		p.waiting[i] = true
 	}
@@ -86,7 +86,7 @@ func Affected(view *catalog.State, changes []catalog.Change) (streams []chunk.In
 }
 
 // SetPresence records that a node has gone or returned.
-func (p *Planner) SetPresence(view *catalog.State, node protocol.NodeID, is catalog.Presence) {
+func (p *Planner) SetPresence(view *catalog.State, node protocol.NodeID, is Presence) {
 	if p.elections.See(node, is) {
 		p.balancer.disturbed = true
 	}
@@ -123,7 +123,7 @@ func (p *Planner) Resigned(view *catalog.State, stream chunk.Incarnation, epoch 
 }
 
 // FenceAnswered records a node's report. After an error the node is asked again later.
-func (p *Planner) FenceAnswered(node protocol.NodeID, q catalog.FenceRequest, a FenceAnswer, now protocol.Tick) {
+func (p *Planner) FenceAnswered(node protocol.NodeID, q FenceRequest, a FenceAnswer, now protocol.Tick) {
 	if a.Err == nil {
 		p.elections.Reported(a.Report)
 	} else {
@@ -148,7 +148,7 @@ func (p *Planner) InstallAnswered(view *catalog.State, a protocol.Assignment, er
 
 // HandoverAnswered records a leader's answer, and tells whether the handover has succeeded. After
 // an error the leader stays, and is asked again later.
-func (p *Planner) HandoverAnswered(view *catalog.State, h catalog.Handover, err error, now protocol.Tick) bool {
+func (p *Planner) HandoverAnswered(view *catalog.State, h Handover, err error, now protocol.Tick) bool {
 	p.Touch(h.Stream)
 	if s, ok := view.Incarnation(h.Stream); ok && err == nil {
 		p.elections.HandedOver(s, h.Epoch, h.To)

@@ -74,7 +74,7 @@ func TestCommandAnswered_looksAgainAfterARefusal(t *testing.T) {
 }
 
 func TestCommands_areBounded(t *testing.T) {
-	steps := catalog.Steps{Grants: append(make([]catalog.Grant, commandStreamsMax), catalog.Grant{Stream: 7})}
+	steps := Steps{Grants: append(make([]catalog.Grant, commandStreamsMax), catalog.Grant{Stream: 7})}
 	if got := Commands(&steps); len(got) != 2 || !slices.Equal(got[1].Streams, []chunk.Incarnation{7}) {
 		t.Errorf("the last stream has no command of its own among %d", len(got))
 	}

@@ -23,7 +23,7 @@ const (
 	restMost                 = 1024 * restFirst
 )
 
-// Reconciler times the nodes for catalog.Reconcile during one raft term. A new term starts all
+// Reconciler times the nodes for Reconcile during one raft term. A new term starts all
 // times again: its leader may itself have been cut off, and have taken healthy nodes for gone.
 type Reconciler struct {
 	// ReplaceAfter is how long a node must be down before its replicas are replaced. 0 is never.
@@ -37,7 +37,7 @@ type Reconciler struct {
 	disks map[protocol.NodeID]disks.State
 	// idle and standing are the inputs of the last call, if it found nothing to do.
 	idle     *catalog.State
-	standing map[protocol.NodeID]catalog.Standing
+	standing map[protocol.NodeID]Standing
 }
 
 // spell is a time in which a node has been up, or down, without a break.
@@ -86,8 +86,8 @@ func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick
 }
 
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
-func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) catalog.Steps {
-	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]catalog.Standing{}
+func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) Steps {
+	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]Standing{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
 		if is := up(n.ID); !known || s.up != is {
@@ -99,10 +99,10 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 	}
 	r.nodes = nodes
 	if view == r.idle && maps.Equal(standing, r.standing) {
-		return catalog.Steps{}
+		return Steps{}
 	}
 	surveyed := false // findings change although the catalog does not
-	steps := catalog.Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
+	steps := Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
 		surveyed = true
 		if r.Lookup == nil {
 			return nil, true
@@ -117,16 +117,16 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 	return steps
 }
 
-func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) catalog.Standing {
+func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) Standing {
 	switch {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
-		return catalog.NodeLost
+		return NodeLost
 	case !s.up:
-		return catalog.NodeDown
+		return NodeDown
 	case !disk.HasRoom():
-		return catalog.NodeFull
+		return NodeFull
 	case disk.Shunned() || now < s.rest.until || now < s.since+r.SteadyAfter:
-		return catalog.NodeUnfit
+		return NodeUnfit
 	}
-	return catalog.NodeReady
+	return NodeReady
 }

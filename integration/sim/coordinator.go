@@ -38,7 +38,7 @@ func (m *metadata) begin(n *node) {
 	m.reign = r
 	for _, other := range m.w.nodes {
 		if n.gone[other.id] {
-			r.plan.SetPresence(n.view, other.id, catalog.Gone)
+			r.plan.SetPresence(n.view, other.id, planner.Gone)
 		}
 	}
 	r.sweep()
@@ -182,7 +182,7 @@ func (r *metaReign) ask(n *node, question func(answer func(planner.FenceAnswer))
 	}
 }
 
-func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
+func (r *metaReign) fence(n *node, q planner.FenceRequest) {
 	s := r.m.w.streamOf(q.Stream.Incarnation)
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if err := n.host.startFenced(q.Stream); err != nil {
@@ -202,7 +202,7 @@ func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 	}, func(a planner.FenceAnswer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
 }
 
-func (r *metaReign) install(n *node, i *catalog.Installation) {
+func (r *metaReign) install(n *node, i *planner.Installation) {
 	s := r.m.w.streamOf(i.Stream)
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		local, inheritance := &n.host.local, i.Inheritance
@@ -225,7 +225,7 @@ func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 	return ok && replica.ElectionState().Leads == e
 }
 
-func (r *metaReign) handover(n *node, h catalog.Handover) {
+func (r *metaReign) handover(n *node, h planner.Handover) {
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if !n.leadsEpoch(h.Stream, h.Epoch) {
 			answer(planner.FenceAnswer{Err: replication.ErrNotLeader})
@@ -261,14 +261,14 @@ func (r *metaReign) departed() {
 }
 
 // see notes whether a node is there, as far as another one can tell. It is a hint.
-func (n *node) see(node protocol.NodeID, p catalog.Presence) {
-	if node == n.id || n.gone[node] == (p == catalog.Gone) {
+func (n *node) see(node protocol.NodeID, p planner.Presence) {
+	if node == n.id || n.gone[node] == (p == planner.Gone) {
 		return
 	}
-	n.gone[node] = p == catalog.Gone
+	n.gone[node] = p == planner.Gone
 	n.w.log("sees", "%s: %s is %s", n.id, node, p)
 	if r := n.w.meta.reign; r != nil && r.n == n && r.lives() {
-		if p == catalog.Gone && n.w.reaches(n, n.w.node(node)) {
+		if p == planner.Gone && n.w.reaches(n, n.w.node(node)) {
 			n.w.reach(markSeenWrongly)
 		}
 		r.plan.SetPresence(n.view, node, p)
@@ -295,7 +295,7 @@ func (n *node) unlinked(l *link, peer *node, patience int64) {
 	life, number := n.life, l.number
 	n.w.after(patience+n.w.between(0, 200*millisecond), func() {
 		if n.lives(life) && !l.up && l.number == number {
-			n.see(peer.id, catalog.Gone)
+			n.see(peer.id, planner.Gone)
 		}
 	})
 }

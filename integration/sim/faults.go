@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 )
 
 // faults injects failures of nodes, links, disks and clocks.
@@ -146,7 +146,7 @@ func (fl *faults) strandOne() {
 	w.after(d-w.between(0, 60*millisecond), func() {
 		if c, ok := w.raft.truth.Incarnation(s.inc); ok && c.Led() && c.Leader.Node != n.id && !w.calm {
 			if l := w.raft.leader; l != nil && l.server != nil {
-				l.see(n.id, catalog.Up)
+				l.see(n.id, planner.Up)
 				if !w.reaches(l, n) && l != n {
 					l.unlinked(w.link(l, n), n, gonePatience) // the hint is wrong if n never returns
 				}
@@ -191,10 +191,10 @@ func (fl *faults) doubt(n *node, d int64) {
 	}
 	w.log("doubt", "%s", n.id)
 	life := l.life
-	l.see(n.id, catalog.Gone)
+	l.see(n.id, planner.Gone)
 	w.after(d, func() {
 		if l.lives(life) && w.reaches(l, n) {
-			l.see(n.id, catalog.Up)
+			l.see(n.id, planner.Up)
 		}
 	})
 }

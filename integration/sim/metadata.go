@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -203,14 +204,14 @@ const wishPause = 100 * millisecond
 // clearings, then changes of voters.
 func (n *node) carryWishes(life int) {
 	list := n.wishes.Take()
-	again := func(x catalog.Proposal) {
+	again := func(x planner.Proposal) {
 		n.w.after(wishPause, func() {
 			if n.lives(life) {
 				n.wishFor(x.Stream, x.Proposal)
 			}
 		})
 	}
-	registrations, asked := catalog.Registrations(n.view, n.id, list)
+	registrations, asked := planner.Registrations(n.view, n.id, list)
 	n.wish(registrations, len(asked), func(result catalog.Result) {
 		for _, o := range result.Outcomes {
 			if o.Refusal == nil {
@@ -218,16 +219,16 @@ func (n *node) carryWishes(life int) {
 			}
 		}
 	}, func() {
-		clearings := catalog.Clearings(list)
+		clearings := planner.Clearings(list)
 		n.wish(clearings, len(clearings.Replicas), nil, func() {
-			changes, _, later := catalog.VoterChanges(n.view, n.id, list, n.reached, catalog.NoFindings)
+			changes, _, later := planner.VoterChanges(n.view, n.id, list, n.reached, catalog.NoFindings)
 			n.wish(changes, len(changes.Changes), nil, func() {
-				removals, pending := catalog.Removals(n.view, n.id, list, n.reached, catalog.NoFindings)
+				removals, pending := planner.Removals(n.view, n.id, list, n.reached, catalog.NoFindings)
 				n.wish(removals, len(removals.Replicas), nil, func() {
 					for _, x := range append(later, pending...) {
 						again(x)
 					}
-					settlements, _ := catalog.Settlements(n.view, list)
+					settlements, _ := planner.Settlements(n.view, list)
 					n.wish(settlements, len(settlements.Streams), nil, n.carried)
 				})
 			})

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -201,7 +201,7 @@ func (l *link) connect(number int) {
 		w.after(max(l.heard[i]+1-w.now, 0)+w.between(0, 2*millisecond), func() {
 			if n.lives(life) && l.number == number {
 				w.log("link", "%s has %s", n.id, peer.id)
-				n.see(peer.id, catalog.Up)
+				n.see(peer.id, planner.Up)
 				n.linked[peer.id] = true
 				n.repl.LinkUp(peer.id)
 			}

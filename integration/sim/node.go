@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -51,7 +52,7 @@ type node struct {
 	joined   bool                     // it has caught up with the metadata; it may still wait for clocks
 	gone     map[protocol.NodeID]bool // whom this node sees as gone
 	linked   map[protocol.NodeID]bool // to whom it has a link now
-	wishes   *catalog.Proposals
+	wishes   *planner.Proposals
 	carrying bool // wishes are on their way
 	host     *host
 	courier  *courier
@@ -127,7 +128,7 @@ func (n *node) start() {
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
-	n.wishes = catalog.NewProposals(n.id)
+	n.wishes = planner.NewProposals(n.id)
 	life := n.life
 	w.log("start", "%s life %d", n.id, n.life)
 	w.stats.Starts++

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -129,12 +130,12 @@ func (op *operators) drainOne() {
 // balanceOne evens out leaders and replicas over the nodes.
 func (op *operators) balanceOne() {
 	op.operate(func(n *node) catalog.Body {
-		moves, _ := n.view.Room(catalog.BalanceReplicas(n.view, n.seesUp))
+		moves, _ := n.view.Room(planner.BalanceReplicas(n.view, n.seesUp))
 		if len(moves) > 0 {
 			op.w.reach(markBalanced)
 			return n.view.MoveReplicas(moves)
 		}
-		if transfers := catalog.BalanceLeaders(n.view, n.seesUp); len(transfers) > 0 {
+		if transfers := planner.BalanceLeaders(n.view, n.seesUp); len(transfers) > 0 {
 			op.w.reach(markBalanced)
 			return &catalog.TransferLeaders{Transfers: transfers}
 		}
@@ -233,7 +234,7 @@ func (op *operators) make(s *stream) {
 		again()
 		return
 	}
-	placer := catalog.NewPlacer(n.view, n.seesUp)
+	placer := planner.NewPlacer(n.view, n.seesUp)
 	body, ok := op.place(placer, s, n.id)
 	if !ok {
 		again()
@@ -259,9 +260,9 @@ func (op *operators) make(s *stream) {
 }
 
 // place chooses the nodes of a new stream.
-func (op *operators) place(placer *catalog.Placer, s *stream, local protocol.NodeID) (catalog.NewStream, bool) {
+func (op *operators) place(placer *planner.Placer, s *stream, local protocol.NodeID) (catalog.NewStream, bool) {
 	arguments := catalog.Arguments{InitialClusterSize: catalog.Number{Value: int64(op.w.opts.replicas), Given: true}}
-	p, err := placer.Place(catalog.Wanted{Arguments: arguments, Local: local, Salt: uint64(s.inc)})
+	p, err := placer.Place(planner.Wanted{Arguments: arguments, Local: local, Salt: uint64(s.inc)})
 	return catalog.NewStream{
 		VHost: "/", Name: s.name, Arguments: arguments, Incarnation: s.inc, Replicas: p.Replicas, Preferred: p.Leader,
 	}, err == nil

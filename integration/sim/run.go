@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -87,7 +88,7 @@ func (w *World) build() {
 			w.links = append(w.links, &link{w: w, ends: [2]*node{other, n}, commitSent: map[chunk.Incarnation]chunk.LSN{}})
 		}
 	}
-	placer := catalog.NewPlacer(w.raft.truth, func(protocol.NodeID) bool { return true })
+	placer := planner.NewPlacer(w.raft.truth, func(protocol.NodeID) bool { return true })
 	body := &catalog.CreateStreams{}
 	for i := range o.streams {
 		x, _ := w.operators.place(placer, w.operators.drawStream(fmt.Sprint("stream-", i)), nodeID(w.rng.IntN(o.nodes)))

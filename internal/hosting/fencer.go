@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -32,7 +31,7 @@ type Fencer struct {
 
 // Fence asks a node's replicas to promise an epoch and report. One frame carries many
 // streams.
-func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
+func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error) {
 	if node == f.Host.local.Node {
 		return f.fence(ctx, requests), nil
 	}
@@ -57,7 +56,7 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []cata
 }
 
 // fence starts this node's replicas where necessary, and fences them.
-func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []planner.FenceAnswer {
+func (f Fencer) fence(ctx context.Context, requests []planner.FenceRequest) []planner.FenceAnswer {
 	answers := make([]planner.FenceAnswer, len(requests))
 	var work sync.WaitGroup
 	slots := make(chan struct{}, opensMax)
@@ -85,7 +84,7 @@ func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []pl
 
 // Install tells a node's replicas that they lead. It limits each frame's bytes too,
 // because a new leader inherits the pending updates of all replicas that reported.
-func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []catalog.Installation) ([]error, error) {
+func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []planner.Installation) ([]error, error) {
 	if node == f.Host.local.Node {
 		return f.installAll(ctx, list), nil
 	}
@@ -109,7 +108,7 @@ func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []catalo
 	return all, nil
 }
 
-func (f Fencer) installAll(ctx context.Context, list []catalog.Installation) []error {
+func (f Fencer) installAll(ctx context.Context, list []planner.Installation) []error {
 	answers := make([]error, len(list))
 	var work sync.WaitGroup
 	for i := range list {
@@ -123,7 +122,7 @@ func (f Fencer) installAll(ctx context.Context, list []catalog.Installation) []e
 }
 
 // HandOver asks a leader to stop accepting messages and to commit those that it has.
-func (f Fencer) HandOver(ctx context.Context, h catalog.Handover) error {
+func (f Fencer) HandOver(ctx context.Context, h planner.Handover) error {
 	if h.From == f.Host.local.Node {
 		return f.handOver(ctx, h)
 	}
@@ -138,7 +137,7 @@ func (f Fencer) HandOver(ctx context.Context, h catalog.Handover) error {
 	return outcomes[0]
 }
 
-func (f Fencer) handOver(ctx context.Context, h catalog.Handover) error {
+func (f Fencer) handOver(ctx context.Context, h planner.Handover) error {
 	if !f.Host.local.leads(h.Stream, h.Epoch) {
 		return fmt.Errorf("stream %s: epoch %d is not led here: %w", h.Stream, h.Epoch, replication.ErrNotLeader)
 	}
@@ -162,12 +161,12 @@ func (f Fencer) Serve(ctx context.Context, method uint16, body []byte) ([]byte, 
 	case methodFence:
 		answer, err = f.serveFence(ctx, body)
 	case methodInstall:
-		var list []catalog.Installation
+		var list []planner.Installation
 		if list, err = planner.DecodeInstalls(body); err == nil {
 			answer = planner.EncodeOutcomes(f.installAll(ctx, list))
 		}
 	case methodHandOver:
-		var h catalog.Handover
+		var h planner.Handover
 		if h, err = planner.DecodeHandover(body); err == nil {
 			answer = planner.EncodeOutcomes([]error{f.handOver(ctx, h)})
 		}

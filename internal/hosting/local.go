@@ -83,14 +83,14 @@ func (l *Local) Configure(s *catalog.Stream) {
 }
 
 // Fence turns the coordinator's fence into the replica's.
-func (l *Local) Fence(q catalog.FenceRequest) replication.FenceRequest {
+func (l *Local) Fence(q planner.FenceRequest) replication.FenceRequest {
 	entry, _ := q.Stream.Replica(l.Node)
 	return replication.FenceRequest{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch, Salvage: entry.Chosen}
 }
 
 // InstallOutcome turns a replica's answer to an installation into the coordinator's. An
 // installation may arrive twice. Any other refusal ends the epoch (A5).
-func (l *Local) InstallOutcome(i *catalog.Installation, err error) error {
+func (l *Local) InstallOutcome(i *planner.Installation, err error) error {
 	var refused *replication.RefusedError
 	switch {
 	case errors.As(err, &refused) && refused.Reason == protocol.ReasonLeads && l.leads(i.Stream, i.Epoch):

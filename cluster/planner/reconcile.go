@@ -1,9 +1,10 @@
-package catalog
+package planner
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -26,7 +27,7 @@ const (
 // The pace of Reconcile, beside LearnersMax.
 const (
 	// feedsMax replicas may be filled from the leaders of one node at the same time.
-	feedsMax = LearnersMax
+	feedsMax = catalog.LearnersMax
 	// retirementsMax bounds the replicas that one call retires, because nodes delete their files.
 	retirementsMax = 64
 )
@@ -42,12 +43,12 @@ const (
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
-func Reconcile(s *State, standing map[protocol.NodeID]Standing, lookup Lookup) Steps {
-	if s.Agreed() < Release03 {
+func Reconcile(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup) Steps {
+	if s.Agreed() < catalog.Release03 {
 		return Steps{}
 	}
 	r := reconciler{
-		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*Node{},
+		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
 		filling: map[protocol.NodeID]int{}, feeding: map[protocol.NodeID]int{}, added: map[protocol.NodeID]int{},
 	}
 	for n := range s.Nodes() {
@@ -79,7 +80,7 @@ func Reconcile(s *State, standing map[protocol.NodeID]Standing, lookup Lookup) S
 
 // gap is one difference between the replicas that a stream has and those that it should have.
 type gap struct {
-	stream *Stream
+	stream *catalog.Stream
 	kind   gapKind
 	from   protocol.NodeID // the node whose replica should go, if any
 	live   int             // voters that count and are up
@@ -97,11 +98,11 @@ const (
 
 // reconciler collects the steps of one call.
 type reconciler struct {
-	state    *State
+	state    *catalog.State
 	standing map[protocol.NodeID]Standing
-	lookup   Lookup
-	nodes    map[protocol.NodeID]*Node
-	ready    []*Node // the nodes that may get a replica, in order
+	lookup   catalog.Lookup
+	nodes    map[protocol.NodeID]*catalog.Node
+	ready    []*catalog.Node // the nodes that may get a replica, in order
 	steps    Steps
 
 	copying          int                     // learners that are being filled
@@ -112,7 +113,7 @@ type reconciler struct {
 func (r *reconciler) up(id protocol.NodeID) bool { return r.standing[id] < NodeDown }
 
 // countLearners skips the copies that can't make progress, so that they hold up no other stream.
-func (r *reconciler) countLearners(s *Stream) {
+func (r *reconciler) countLearners(s *catalog.Stream) {
 	for _, x := range s.Replicas {
 		if !x.Voter && !x.Leaving && r.standing[x.Node] == NodeReady && s.Led() && r.up(s.Leader.Node) {
 			r.countLearner(s, x.Node)
@@ -120,7 +121,7 @@ func (r *reconciler) countLearners(s *Stream) {
 	}
 }
 
-func (r *reconciler) countLearner(s *Stream, node protocol.NodeID) {
+func (r *reconciler) countLearner(s *catalog.Stream, node protocol.NodeID) {
 	r.copying++
 	r.filling[node]++
 	r.feeding[s.Leader.Node]++
@@ -140,7 +141,7 @@ func (r *reconciler) looksPartitioned() bool {
 }
 
 // examine returns a stream's most urgent gap, if it has one that can be worked on.
-func (r *reconciler) examine(s *Stream) (gap, bool) {
+func (r *reconciler) examine(s *catalog.Stream) (gap, bool) {
 	g := gap{stream: s, kind: shortage}
 	joining, cramped := false, protocol.NodeID("")
 	for _, x := range s.Replicas {
@@ -164,7 +165,7 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 		return g, false
 	case s.Staying() > s.WantedCopies():
 		found, ok := r.lookup(s)
-		survey := Survey{r.up, found}
+		survey := catalog.Survey{Up: r.up, Findings: found}
 		g.kind, g.from = surplus, r.missedLeast(s, survey)
 		return g, ok && r.state.CanShrink(s, survey) == nil
 	case cramped != "":
@@ -182,7 +183,7 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 }
 
 // rackmates counts a stream's staying replicas in a node's rack, apart from that on node but.
-func (r *reconciler) rackmates(s *Stream, n *Node, but protocol.NodeID) (mates int) {
+func (r *reconciler) rackmates(s *catalog.Stream, n *catalog.Node, but protocol.NodeID) (mates int) {
 	if n.Rack == "" {
 		return 0
 	}
@@ -195,9 +196,9 @@ func (r *reconciler) rackmates(s *Stream, n *Node, but protocol.NodeID) (mates i
 }
 
 // missedLeast returns the node of the staying replica that a stream can best do without.
-func (r *reconciler) missedLeast(s *Stream, v Survey) protocol.NodeID {
-	staying := slices.DeleteFunc(slices.Clone(s.Replicas), func(x Replica) bool { return x.Leaving })
-	return slices.MaxFunc(staying, func(a, b Replica) int {
+func (r *reconciler) missedLeast(s *catalog.Stream, v catalog.Survey) protocol.NodeID {
+	staying := slices.DeleteFunc(slices.Clone(s.Replicas), func(x catalog.Replica) bool { return x.Leaving })
+	return slices.MaxFunc(staying, func(a, b catalog.Replica) int {
 		return cmp.Or(
 			cmp.Compare(r.uselessness(a, v), r.uselessness(b, v)),
 			cmp.Compare(r.rackmates(s, r.nodes[a.Node], a.Node), r.rackmates(s, r.nodes[b.Node], b.Node)),
@@ -219,7 +220,7 @@ func (r *reconciler) drained(id protocol.NodeID) int {
 }
 
 // uselessness is 0 for a good copy.
-func (r *reconciler) uselessness(x Replica, v Survey) int {
+func (r *reconciler) uselessness(x catalog.Replica, v catalog.Survey) int {
 	switch {
 	case r.standing[x.Node] == NodeLost:
 		return 4
@@ -234,11 +235,11 @@ func (r *reconciler) uselessness(x Replica, v Survey) int {
 }
 
 // mostCrowded returns the node of a replica in the stream's fullest rack, or "" if no two share one.
-func (r *reconciler) mostCrowded(s *Stream) protocol.NodeID {
-	if !slices.ContainsFunc(s.Replicas, func(x Replica) bool { return r.rackmates(s, r.nodes[x.Node], x.Node) > 0 }) {
+func (r *reconciler) mostCrowded(s *catalog.Stream) protocol.NodeID {
+	if !slices.ContainsFunc(s.Replicas, func(x catalog.Replica) bool { return r.rackmates(s, r.nodes[x.Node], x.Node) > 0 }) {
 		return ""
 	}
-	return r.missedLeast(s, Survey{Up: r.up})
+	return r.missedLeast(s, catalog.Survey{Up: r.up})
 }
 
 // close starts the copy that closes a gap, if the pace allows it.
@@ -251,11 +252,11 @@ func (r *reconciler) close(g gap) (started bool) {
 		}
 		return false
 	}
-	candidates = slices.DeleteFunc(candidates, func(n *Node) bool { return r.filling[n.ID] >= LearnersMax })
+	candidates = slices.DeleteFunc(candidates, func(n *catalog.Node) bool { return r.filling[n.ID] >= catalog.LearnersMax })
 	if len(candidates) == 0 || r.feeding[s.Leader.Node] >= feedsMax {
 		return false
 	}
-	to := slices.MinFunc(candidates, func(a, b *Node) int {
+	to := slices.MinFunc(candidates, func(a, b *catalog.Node) int {
 		return cmp.Or(
 			cmp.Compare(r.state.Load(a.ID).Replicas+r.added[a.ID], r.state.Load(b.ID).Replicas+r.added[b.ID]),
 			cmp.Compare(mix(uint64(s.Incarnation), a.ID), mix(uint64(s.Incarnation), b.ID)),
@@ -263,13 +264,13 @@ func (r *reconciler) close(g gap) (started bool) {
 	}).ID
 	r.countLearner(s, to)
 	r.added[to]++
-	r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: g.from, Automatic: true})
+	r.steps.Added = append(r.steps.Added, catalog.Added{Stream: s.Incarnation, Node: to, Instead: g.from, Automatic: true})
 	return true
 }
 
 // candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
 // copy waits for these nodes, because one in a worse rack would have to move again.
-func (r *reconciler) candidates(g gap) (nodes []*Node) {
+func (r *reconciler) candidates(g gap) (nodes []*catalog.Node) {
 	fewest := len(g.stream.Replicas)
 	if g.kind == crowding {
 		fewest = r.rackmates(g.stream, r.nodes[g.from], g.from) - 1
@@ -291,14 +292,14 @@ func (r *reconciler) candidates(g gap) (nodes []*Node) {
 // doWithout handles a replica on a lost node when no node is free. A voter that was about to leave
 // stays in its place. Otherwise a lost voter remains, since its node may return. A lost learner
 // goes, unless a voter would leave with it.
-func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
+func (r *reconciler) doWithout(s *catalog.Stream, lost protocol.NodeID) {
 	awaited := false
 	for _, x := range s.Replicas {
 		if !x.LeavingVoter() || r.nodes[x.Node].Leaving {
 			continue
 		}
 		if r.up(x.Node) {
-			r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: x.Node, Instead: lost, Automatic: true})
+			r.steps.Added = append(r.steps.Added, catalog.Added{Stream: s.Incarnation, Node: x.Node, Instead: lost, Automatic: true})
 			return
 		}
 		awaited = true
@@ -310,21 +311,21 @@ func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
 
 // giveUp ends the copy to a full node. The voter that it was to replace stays, even on a lost node.
 // A copy that empties a leaving node waits for another place, because that voter can't stay.
-func (r *reconciler) giveUp(s *Stream, full protocol.NodeID) {
+func (r *reconciler) giveUp(s *catalog.Stream, full protocol.NodeID) {
 	for _, x := range s.Replicas {
 		if x.LeavingVoter() && !r.nodes[x.Node].Leaving {
-			r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: x.Node, Instead: full, Automatic: true})
+			r.steps.Added = append(r.steps.Added, catalog.Added{Stream: s.Incarnation, Node: x.Node, Instead: full, Automatic: true})
 			return
 		}
 	}
-	if !slices.ContainsFunc(s.Replicas, Replica.LeavingVoter) && s.Staying() > 1 {
+	if !slices.ContainsFunc(s.Replicas, catalog.Replica.LeavingVoter) && s.Staying() > 1 {
 		r.retire(s, full)
 	}
 }
 
-func (r *reconciler) retire(s *Stream, node protocol.NodeID) {
+func (r *reconciler) retire(s *catalog.Stream, node protocol.NodeID) {
 	if len(r.steps.Retired) < retirementsMax {
 		r.added[node]--
-		r.steps.Retired = append(r.steps.Retired, Retired{Stream: s.Incarnation, Node: node, Automatic: true})
+		r.steps.Retired = append(r.steps.Retired, catalog.Retired{Stream: s.Incarnation, Node: node, Automatic: true})
 	}
 }

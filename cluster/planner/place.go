@@ -1,16 +1,17 @@
-package catalog
+package planner
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
 // Wanted holds the inputs for placing a new stream.
 type Wanted struct {
-	Arguments Arguments
+	Arguments catalog.Arguments
 	// Copies, if set, is the number of replicas in place of the one in Arguments.
 	Copies int
 	// Local is the node that the creating client is connected to.
@@ -29,15 +30,15 @@ type Placement struct {
 // Placer chooses nodes for new streams. It adds what it has placed to the
 // loads, so that one Placer spreads a whole batch.
 type Placer struct {
-	nodes []*Node // the candidates, in order
+	nodes []*catalog.Node // the candidates, in order
 	up    func(protocol.NodeID) bool
 	disks map[protocol.NodeID]disks.State
-	loads map[protocol.NodeID]Load
+	loads map[protocol.NodeID]catalog.Load
 }
 
 // NewPlacer starts from a state's loads; up says which nodes are running.
-func NewPlacer(s *State, up func(protocol.NodeID) bool) *Placer {
-	p := &Placer{up: up, loads: make(map[protocol.NodeID]Load, s.NodeCount())}
+func NewPlacer(s *catalog.State, up func(protocol.NodeID) bool) *Placer {
+	p := &Placer{up: up, loads: make(map[protocol.NodeID]catalog.Load, s.NodeCount())}
 	for n := range s.Nodes() {
 		if !n.Leaving {
 			p.nodes = append(p.nodes, n)
@@ -57,10 +58,10 @@ func (p *Placer) SeeDisks(states map[protocol.NodeID]disks.State) { p.disks = st
 func (p *Placer) Place(w Wanted) (Placement, error) {
 	want := min(cmp.Or(w.Copies, w.Arguments.Copies()), len(p.nodes))
 	local := protocol.NodeID("")
-	if w.Arguments.Locator() == ClientLocal {
+	if w.Arguments.Locator() == catalog.ClientLocal {
 		local = w.Local
 	}
-	var chosen []*Node
+	var chosen []*catalog.Node
 	running := 0
 	for len(chosen) < want {
 		n := p.best(chosen, local, w.Salt)
@@ -70,7 +71,7 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 		}
 	}
 	if 2*running <= want || want == 0 {
-		return Placement{}, refuse(ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is not a majority", running, want)
+		return Placement{}, catalog.Refuse(catalog.ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is not a majority", running, want)
 	}
 	placement := Placement{Leader: p.leader(chosen, local, w.Salt)}
 	for _, n := range chosen {
@@ -87,8 +88,8 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 }
 
 // best returns the next node for a stream that has some already.
-func (p *Placer) best(chosen []*Node, local protocol.NodeID, salt uint64) *Node {
-	var best *Node
+func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64) *catalog.Node {
+	var best *catalog.Node
 	for _, n := range p.nodes {
 		if slices.Contains(chosen, n) {
 			continue
@@ -107,8 +108,8 @@ func (p *Placer) best(chosen []*Node, local protocol.NodeID, salt uint64) *Node 
 }
 
 // leader returns the node among the chosen for the leader.
-func (p *Placer) leader(chosen []*Node, local protocol.NodeID, salt uint64) protocol.NodeID {
-	return slices.MinFunc(chosen, func(a, b *Node) int {
+func (p *Placer) leader(chosen []*catalog.Node, local protocol.NodeID, salt uint64) protocol.NodeID {
+	return slices.MinFunc(chosen, func(a, b *catalog.Node) int {
 		return cmp.Or(
 			cmp.Compare(p.health(a, p.disks[a.ID]&^disks.Tight), p.health(b, p.disks[b.ID]&^disks.Tight)), // leading takes no room
 			cmp.Compare(distance(a, local), distance(b, local)),
@@ -119,7 +120,7 @@ func (p *Placer) leader(chosen []*Node, local protocol.NodeID, salt uint64) prot
 }
 
 // health ranks a node for new replicas. Lower is better.
-func (p *Placer) health(n *Node, disk disks.State) int {
+func (p *Placer) health(n *catalog.Node, disk disks.State) int {
 	switch rank := diskRank(disk); {
 	case !p.up(n.ID):
 		return rankUseless + 1
@@ -131,7 +132,7 @@ func (p *Placer) health(n *Node, disk disks.State) int {
 }
 
 // distance is 0 for the wanted node and 1 for all others.
-func distance(n *Node, local protocol.NodeID) int {
+func distance(n *catalog.Node, local protocol.NodeID) int {
 	if n.ID == local {
 		return 0
 	}
@@ -140,7 +141,7 @@ func distance(n *Node, local protocol.NodeID) int {
 
 // sharing counts the chosen nodes in the same rack; a node without a rack
 // shares none.
-func sharing(n *Node, chosen []*Node) int {
+func sharing(n *catalog.Node, chosen []*catalog.Node) int {
 	shared := 0
 	for _, c := range chosen {
 		if n.Rack != "" && c.Rack == n.Rack {

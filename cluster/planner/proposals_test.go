@@ -1,8 +1,9 @@
-package catalog
+package planner
 
 import (
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -11,18 +12,18 @@ import (
 func TestVoterChanges_settledBehindAnother(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
-	g.ok(&RetireReplicas{Replicas: []Retired{{Stream: g.get("s").Incarnation, Node: "n2"}}})
+	g.ok(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: g.get("s").Incarnation, Node: "n2"}}})
 	s := g.get("s")
 	w := NewProposals("n1")
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n3", Epoch: s.Epoch, Config: s.ConfigVersion})
-	body, _, later := VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
+	body, _, later := VoterChanges(g.state, "n1", w.Take(), everyone, catalog.NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n2"); !r.Voter || len(later) != 1 {
 		t.Fatalf("n2 is %+v, and %d wishes are to come again; want a voter, and 1", r, len(later))
 	}
 	w.Add(later[0].Stream, later[0].Proposal)
-	body, _, _ = VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
+	body, _, _ = VoterChanges(g.state, "n1", w.Take(), everyone, catalog.NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n2"); r.Voter {
 		t.Errorf("n2 is %+v, want a learner", r)
@@ -39,12 +40,12 @@ func TestProposals_olderComesAgain(t *testing.T) {
 		w.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: 1, Config: v})
 	}
 	settled(1)
-	g.ok(&AddReplicas{Replicas: []Added{{Stream: i, Node: "n4"}}})
+	g.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n4"}}})
 	settled(2)
 	settled(1)
 	newcomer, _ := g.get("s").Replica("n4")
 	w.Add(i, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n4", Epoch: 1, Config: 2, Registration: newcomer.Registration})
-	body, _, _ := VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
+	body, _, _ := VoterChanges(g.state, "n1", w.Take(), everyone, catalog.NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n4"); !r.Voter {
 		t.Errorf("n4 is %+v, want a voter", r)
@@ -57,7 +58,7 @@ func TestVoterChanges_whoIsThere(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	g.settle("s", "n1", "n2", "n3")
 	i := g.get("s").Incarnation
-	g.ok(&AddReplicas{Replicas: []Added{{Stream: i, Node: "n4", Instead: "n2"}}})
+	g.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n4", Instead: "n2"}}})
 	down := protocol.NodeID("")
 	up := func(n protocol.NodeID) bool { return n != "n3" && n != down }
 	w := NewProposals("n1")
@@ -67,7 +68,7 @@ func TestVoterChanges_whoIsThere(t *testing.T) {
 		w.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})
 		w.Take()
 		w.Add(i, protocol.Proposal{Kind: kind, Node: node, Epoch: s.Epoch, Config: s.ConfigVersion, Registration: r.Registration})
-		body, _, later := VoterChanges(g.state, "n1", w.Take(), up, NoFindings)
+		body, _, later := VoterChanges(g.state, "n1", w.Take(), up, catalog.NoFindings)
 		g.ok(body)
 		return len(body.Changes), later
 	}

@@ -1,8 +1,9 @@
-package catalog
+package planner
 
 import (
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -116,7 +117,7 @@ func (g *Elections) Forget(i chunk.Incarnation) {
 }
 
 // of returns the election of a stream's newest epoch, and creates it if necessary.
-func (g *Elections) of(s *Stream) *election {
+func (g *Elections) of(s *catalog.Stream) *election {
 	p := g.streams[s.Incarnation]
 	if p == nil || p.epoch != s.Epoch {
 		next := &election{epoch: s.Epoch}
@@ -179,7 +180,7 @@ func (g *Elections) InstallFailed(i chunk.Incarnation, e chunk.Epoch, now protoc
 
 // Over records that the elected replica does not lead the epoch: it has restarted, lost
 // data or handed over. The stream needs a new epoch.
-func (g *Elections) Over(s *Stream, e chunk.Epoch) {
+func (g *Elections) Over(s *catalog.Stream, e chunk.Epoch) {
 	if s.Epoch == e {
 		p := g.of(s)
 		p.installing, p.installed, p.over = false, false, true
@@ -188,7 +189,7 @@ func (g *Elections) Over(s *Stream, e chunk.Epoch) {
 
 // Restarted records that a node runs a new process, so its leaders must be asked whether
 // they still lead. It returns their streams.
-func (g *Elections) Restarted(s *State, node protocol.NodeID) []chunk.Incarnation {
+func (g *Elections) Restarted(s *catalog.State, node protocol.NodeID) []chunk.Incarnation {
 	var led []chunk.Incarnation
 	for stream := range s.Streams() {
 		if stream.Leader.Node == node {
@@ -201,20 +202,20 @@ func (g *Elections) Restarted(s *State, node protocol.NodeID) []chunk.Incarnatio
 }
 
 // BeginHandover records that a stream's leader is asked to hand over, and returns the request.
-func (g *Elections) BeginHandover(s *Stream, heir protocol.NodeID) Handover {
+func (g *Elections) BeginHandover(s *catalog.Stream, heir protocol.NodeID) Handover {
 	g.handing[s.Incarnation] = s.Epoch
 	return Handover{s.Incarnation, s.Epoch, s.Leader.Node, heir}
 }
 
 // HandingOver tells whether such a request is still unanswered.
-func (g *Elections) HandingOver(s *Stream) bool {
+func (g *Elections) HandingOver(s *catalog.Stream) bool {
 	_, asked := g.handing[s.Incarnation]
 	return asked
 }
 
 // HandedOver notes that the leader has stopped for good, with everything
 // committed and durable at the heir (D4).
-func (g *Elections) HandedOver(s *Stream, e chunk.Epoch, heir protocol.NodeID) {
+func (g *Elections) HandedOver(s *catalog.Stream, e chunk.Epoch, heir protocol.NodeID) {
 	delete(g.handing, s.Incarnation)
 	g.Over(s, e)
 	if s.Epoch == e {

@@ -1,17 +1,18 @@
-package catalog
+package planner
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 func (g *stage) transfer(name string, to protocol.NodeID) {
 	g.t.Helper()
-	g.ok(&TransferLeaders{Transfers: []Transfer{{g.get(name).Incarnation, to}}})
+	g.ok(&catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: g.get(name).Incarnation, To: to}}})
 }
 
 func TestNextSteps_transfer(t *testing.T) {
@@ -31,7 +32,7 @@ func TestNextSteps_transfer(t *testing.T) {
 	if steps.Grants[0].Prefer != "n3" {
 		t.Errorf("the heir is not preferred: %+v", steps.Grants[0])
 	}
-	g.ok(&GrantEpochs{Streams: steps.Grants})
+	g.ok(&catalog.GrantEpochs{Streams: steps.Grants})
 	g.expect("s", "fence n1, fence n2, fence n3")
 	for _, n := range []protocol.NodeID{"n1", "n2", "n3"} {
 		g.report("s", n, 1, 9)
@@ -62,7 +63,7 @@ func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 		g.expect("s", "n1 hands over to n3")
 		g.elections.HandedOver(s, 1, "n3")
 		grants := NextSteps(g.state, g.elections, []chunk.Incarnation{s.Incarnation}, g.tick).Grants
-		g.ok(&GrantEpochs{Streams: grants})
+		g.ok(&catalog.GrantEpochs{Streams: grants})
 		g.expect("s", "fence n1, fence n2, fence n3")
 		for _, n := range x.reports {
 			g.report("s", n, 1, 9)
@@ -70,7 +71,7 @@ func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 		g.expect("s", x.want)
 		// The next election is one like any other.
 		g.elect(g.get("s"), "n3")
-		g.ok(&GrantEpochs{Streams: []Grant{{Stream: s.Incarnation, Epoch: 3}}})
+		g.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: s.Incarnation, Epoch: 3}}})
 		g.expect("s", "fence n1, fence n2, fence n3")
 		g.report("s", "n1", 2, 10)
 		g.report("s", "n3", 2, 10)
@@ -98,7 +99,7 @@ func TestNextSteps_electionAwaitsASlowTarget(t *testing.T) {
 				g := newStage(t, "n1", "n2", "n3")
 				g.settle("s", "n1", "n2", "n3")
 				endEpoch(g)
-				g.ok(&GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Grants})
+				g.ok(&catalog.GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Grants})
 				g.expect("s", "fence n1, fence n2, fence n3")
 				g.report("s", "n1", 1, 9)
 				g.report("s", "n2", 1, 8)
@@ -117,7 +118,7 @@ func TestNextSteps_retryGivesATargetNoMoreTime(t *testing.T) {
 	g := newStage(t, nodes...)
 	g.settle("s", nodes...)
 	g.transfer("s", "n5")
-	g.ok(&GrantEpochs{Streams: []Grant{{Stream: g.get("s").Incarnation, Epoch: 2}}})
+	g.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: g.get("s").Incarnation, Epoch: 2}}})
 	g.next("s")
 	for _, node := range nodes[:3] {
 		g.report("s", node, 1, 9)
@@ -158,7 +159,7 @@ func TestNextSteps_drainDespiteAWish(t *testing.T) {
 	g.settle("s", "n1", "n2", "n3")
 	g.transfer("s", "n2")
 	g.elections.See("n2", Gone)
-	g.ok(&MarkNode{ID: "n1", Draining: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Draining: true})
 	g.expect("s", "n1 hands over to n3")
 }
 
@@ -168,8 +169,8 @@ func TestNextSteps_leaderThatVotesNoMore(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	s := g.get("s")
-	g.ok(&RetireReplicas{Replicas: []Retired{{Stream: s.Incarnation, Node: "n1"}}})
-	g.ok(&ChangeVoters{Changes: []VoterChange{{Stream: s.Incarnation, Epoch: 1, Version: 1, Node: "n1"}}})
+	g.ok(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: s.Incarnation, Node: "n1"}}})
+	g.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{{Stream: s.Incarnation, Epoch: 1, Version: 1, Node: "n1"}}})
 	if got := g.next("s"); got != "n1 hands over to n2" && got != "n1 hands over to n3" {
 		t.Errorf("the steps are %q, want a handing over", got)
 	}
@@ -179,8 +180,8 @@ func TestNextSteps_drain(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	g.settle("alone", "n1")
-	g.ok(&MarkNode{ID: "n1", Draining: true})
-	g.ok(&MarkNode{ID: "n3", Draining: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Draining: true})
+	g.ok(&catalog.MarkNode{ID: "n3", Draining: true})
 	g.expect("s", "n1 hands over to n2") // n3 drains too
 	g.expect("alone", "")                // nobody else could lead
 	g.elections.See("n2", Gone)
@@ -198,7 +199,7 @@ func TestNextSteps_drainIsBounded(t *testing.T) {
 		g.settle(name, "n1", "n2")
 		all = append(all, g.get(name).Incarnation)
 	}
-	g.ok(&MarkNode{ID: "n1", Draining: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Draining: true})
 	seen := map[chunk.Incarnation]bool{}
 	look := all
 	for range streams {
@@ -228,30 +229,30 @@ func TestNextSteps_drainIsBounded(t *testing.T) {
 func TestNextSteps_leavingNode(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	g.settle("s", "n2", "n1", "n3")
-	g.ok(&MarkNode{ID: "n1", Leaving: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Leaving: true})
 	g.expect("s", "add n4 for n1")
-	instead := &AddReplicas{Replicas: []Added{{Stream: g.get("s").Incarnation, Node: "n4", Instead: "n1"}}}
+	instead := &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: g.get("s").Incarnation, Node: "n4", Instead: "n1"}}}
 	g.ok(instead)
 	g.shape("s", "e1 v2 n1! *n2 n3 n4l-")
-	g.refused(instead, ErrReplicaExists)
+	g.refused(instead, catalog.ErrReplicaExists)
 	instead.Replicas[0].Node = "n5"
-	g.ok(&PutNode{ID: "n5", Disk: "d"})
-	g.refused(instead, ErrReplicaMissing) // replaced already
-	g.expect("s", "")                     // n4 catches up
-	if c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, NoFindings); c != nil {
+	g.ok(&catalog.PutNode{ID: "n5", Disk: "d"})
+	g.refused(instead, catalog.ErrReplicaMissing) // replaced already
+	g.expect("s", "")                             // n4 catches up
+	if c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, catalog.NoFindings); c != nil {
 		t.Errorf("the newcomer is not awaited: %+v", c)
 	}
 	g.ok(g.change("s", "n4", true))
-	c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, NoFindings)
+	c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, catalog.NoFindings)
 	if c == nil || c.Node != "n1" || c.Voter {
 		t.Fatalf("change %+v", c)
 	}
-	g.ok(&ChangeVoters{Changes: []VoterChange{*c}})
+	g.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{*c}})
 	g.expect("s", "remove n1")
 	g.ok(g.remove("s", "n1"))
 	g.expect("s", "")
 	g.shape("s", "e1 v5 *n2 n3 n4")
-	if got := Departed(g.state); !slices.Equal(got, []protocol.NodeID{"n1"}) {
+	if got := catalog.Departed(g.state); !slices.Equal(got, []protocol.NodeID{"n1"}) {
 		t.Errorf("departed: %v", got)
 	}
 }
@@ -261,12 +262,12 @@ func TestNextSteps_leavingNodeWithoutAReplacement(t *testing.T) {
 	g := newStage(t, "n1", "n2")
 	g.settle("s", "n2", "n1")
 	g.settle("alone", "n1")
-	g.ok(&MarkNode{ID: "n1", Leaving: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Leaving: true})
 	g.expect("s", "retire n1")
 	g.expect("alone", "add n2 for n1")
 	g.elections.See("n2", Gone)
 	g.expect("alone", "stuck the only replica is on node n1, which is to leave, and no other node can hold it")
-	if got := Departed(g.state); len(got) != 0 {
+	if got := catalog.Departed(g.state); len(got) != 0 {
 		t.Errorf("departed: %v", got)
 	}
 }
@@ -274,19 +275,19 @@ func TestNextSteps_leavingNodeWithoutAReplacement(t *testing.T) {
 func TestNextSteps_fewLearnersAtATime(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	var all []chunk.Incarnation
-	for i := range 3 * LearnersMax {
+	for i := range 3 * catalog.LearnersMax {
 		name := fmt.Sprintf("s%d", i)
 		g.settle(name, "n2", "n1", "n3")
 		all = append(all, g.get(name).Incarnation)
 	}
-	g.ok(&MarkNode{ID: "n1", Leaving: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Leaving: true})
 	steps := NextSteps(g.state, g.elections, all, g.tick)
-	if len(steps.Added) != LearnersMax || len(steps.Waiting) != 2*LearnersMax || len(steps.Retired) != 0 {
+	if len(steps.Added) != catalog.LearnersMax || len(steps.Waiting) != 2*catalog.LearnersMax || len(steps.Retired) != 0 {
 		t.Errorf("%d added, %d put off, %d retired", len(steps.Added), len(steps.Waiting), len(steps.Retired))
 	}
-	g.ok(&AddReplicas{Replicas: steps.Added})
+	g.ok(&catalog.AddReplicas{Replicas: steps.Added})
 	steps = NextSteps(g.state, g.elections, steps.Waiting, g.tick)
-	if len(steps.Added) != 0 || len(steps.Waiting) != 2*LearnersMax {
+	if len(steps.Added) != 0 || len(steps.Waiting) != 2*catalog.LearnersMax {
 		t.Errorf("%d added though all that may catch up do", len(steps.Added))
 	}
 }
@@ -319,15 +320,15 @@ func TestNextChange(t *testing.T) {
 			row.build(w)
 			s := w.get("s")
 			up := func(n protocol.NodeID) bool { return !slices.Contains(row.down, n) }
-			c, blocked := NextChange(s, row.by, s.ConfigVersion, up, NoFindings)
+			c, blocked := NextChange(s, row.by, s.ConfigVersion, up, catalog.NoFindings)
 			if c == nil && row.want != "" || c != nil && c.Node != row.want || blocked != row.blocked {
 				t.Fatalf("change %+v, blocked %v, want %q, %v", c, blocked, row.want, row.blocked)
 			}
-			if unsettled, _ := NextChange(s, row.by, s.ConfigVersion-1, up, NoFindings); unsettled != nil {
+			if unsettled, _ := NextChange(s, row.by, s.ConfigVersion-1, up, catalog.NoFindings); unsettled != nil {
 				t.Error("a change on a version that is not settled")
 			}
 			if c != nil {
-				w.ok(&ChangeVoters{Changes: []VoterChange{*c}})
+				w.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{*c}})
 			}
 		})
 	}
@@ -344,14 +345,14 @@ func TestNextChange_lostNodesGo(t *testing.T) {
 		w.retire(n)
 	}
 	for {
-		c, blocked := NextChange(w.get("s"), "n1", w.get("s").ConfigVersion, up, NoFindings)
+		c, blocked := NextChange(w.get("s"), "n1", w.get("s").ConfigVersion, up, catalog.NoFindings)
 		if blocked {
 			t.Fatalf("behind %v the next one waits", gone)
 		}
 		if c == nil {
 			break
 		}
-		w.ok(&ChangeVoters{Changes: []VoterChange{*c}})
+		w.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{*c}})
 		gone = append(gone, c.Node)
 	}
 	if want := []protocol.NodeID{"n4", "n2", "n5"}; !slices.Equal(gone, want) {
@@ -365,7 +366,7 @@ func TestNextSteps_handsOverNothingWithoutAMajority(t *testing.T) {
 	g.settle("s", "n1", "n2", "n3")
 	s := g.get("s")
 	g.retire("n1")
-	g.ok(&ChangeVoters{Changes: []VoterChange{{Stream: s.Incarnation, Epoch: 1, Version: 1, Node: "n1"}}})
+	g.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{{Stream: s.Incarnation, Epoch: 1, Version: 1, Node: "n1"}}})
 	g.elections.See("n3", Gone)
 	g.expect("s", "")
 	g.elections.See("n3", Up)
@@ -375,9 +376,9 @@ func TestNextSteps_handsOverNothingWithoutAMajority(t *testing.T) {
 }
 
 func (w *world) retire(node protocol.NodeID) {
-	w.ok(&RetireReplicas{Replicas: []Retired{{Stream: w.get("s").Incarnation, Node: node}}})
+	w.ok(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: w.get("s").Incarnation, Node: node}}})
 }
 
 func (w *world) add(node protocol.NodeID) {
-	w.ok(&AddReplicas{Replicas: []Added{{Stream: w.get("s").Incarnation, Node: node}}})
+	w.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: w.get("s").Incarnation, Node: node}}})
 }

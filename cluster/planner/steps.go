@@ -1,4 +1,4 @@
-package catalog
+package planner
 
 import (
 	"cmp"
@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // FenceRequest asks a replica to promise an epoch and to report (A2, A3).
 type FenceRequest struct {
-	Stream *Stream // as it was when the epoch was granted; Epoch is the one to promise
+	Stream *catalog.Stream // as it was when the epoch was granted; Epoch is the one to promise
 }
 
 // Installation tells a replica that it leads, and what it inherits from the election. It
@@ -44,22 +45,22 @@ type Handover struct {
 
 // Stuck is a stream that can't get a leader, and why.
 type Stuck struct {
-	Stream *Stream
+	Stream *catalog.Stream
 	Reason string
 }
 
 // Steps are the coordinator's next actions for many streams. Streams keep the order in
 // which NextSteps got them, and nodes are sorted.
 type Steps struct {
-	Grants    []Grant // one GrantEpochs
+	Grants    []catalog.Grant // one GrantEpochs
 	Fences    []NodeFences
-	Elected   []Assign // one AssignLeaders
+	Elected   []catalog.Assign // one AssignLeaders
 	Installs  []NodeInstalls
 	Handovers []Handover
-	Cleared   []Cleared // one ClearReplicas
-	Added     []Added   // one AddReplicas
-	Retired   []Retired // one RetireReplicas
-	Removed   []Removed // one RemoveReplicas
+	Cleared   []catalog.Cleared // one ClearReplicas
+	Added     []catalog.Added   // one AddReplicas
+	Retired   []catalog.Retired // one RetireReplicas
+	Removed   []catalog.Removed // one RemoveReplicas
 	Stuck     []Stuck
 	// Wake is when the streams in Waiting need another look even without an event. 0 is
 	// never.
@@ -86,7 +87,7 @@ func (s *Steps) Empty() bool {
 //	led, leader's disk is full      → hand over, if a majority has room
 //	replica on a leaving node       → add one elsewhere in its place
 //	learner that is to go           → remove it, unless it was a voter (Removals)
-func NextSteps(s *State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
+func NextSteps(s *catalog.State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
 	var steps Steps
 	d := decider{
 		state: s, elections: g, now: now, steps: &steps, learners: map[protocol.NodeID]int{},
@@ -118,7 +119,7 @@ func NextSteps(s *State, g *Elections, streams []chunk.Incarnation, now protocol
 
 // decider collects the steps of one call.
 type decider struct {
-	state     *State
+	state     *catalog.State
 	elections *Elections
 	now       protocol.Tick
 	steps     *Steps
@@ -129,11 +130,11 @@ type decider struct {
 }
 
 // led handles a stream whose newest epoch has a leader.
-func (d *decider) led(s *Stream) {
+func (d *decider) led(s *catalog.Stream) {
 	p := d.elections.of(s)
 	switch {
 	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
-		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.heir(s)})
+		d.steps.Grants = append(d.steps.Grants, catalog.Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.heir(s)})
 	case p.installed:
 		d.clearLeader(s)
 		if !d.relieve(s, p) {
@@ -154,15 +155,15 @@ func (d *decider) led(s *Stream) {
 }
 
 // clearLeader lets a sole voter count again once it leads. No other replica can vouch for it (D2).
-func (d *decider) clearLeader(s *Stream) {
+func (d *decider) clearLeader(s *catalog.Stream) {
 	if r, _ := s.Replica(s.Leader.Node); r.Aside || r.Chosen {
-		d.steps.Cleared = append(d.steps.Cleared, Cleared{s.Incarnation, r.Node, r.Registration, s.Epoch})
+		d.steps.Cleared = append(d.steps.Cleared, catalog.Cleared{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration, Epoch: s.Epoch})
 	}
 }
 
 // heir returns the node that the election after h should prefer, or "". The election ends a transfer,
 // so its target counts even if this coordinator has seen no handover.
-func (h succession) heir(s *Stream) protocol.NodeID {
+func (h succession) heir(s *catalog.Stream) protocol.NodeID {
 	if h.to == "" && s.MayLead(s.Target) {
 		return s.Target
 	}
@@ -170,7 +171,7 @@ func (h succession) heir(s *Stream) protocol.NodeID {
 }
 
 // elect handles a stream whose newest epoch has no leader yet.
-func (d *decider) elect(s *Stream) {
+func (d *decider) elect(s *catalog.Stream) {
 	p := d.elections.of(s)
 	if p.retry <= d.now {
 		d.fence(s, p)
@@ -180,7 +181,7 @@ func (d *decider) elect(s *Stream) {
 	switch {
 	case enough && (p.decided(decision.Node) || d.now >= p.deadline(s)):
 		p.inheritance = decision.Inheritance
-		d.steps.Elected = append(d.steps.Elected, Assign{
+		d.steps.Elected = append(d.steps.Elected, catalog.Assign{
 			Stream: s.Incarnation, Epoch: s.Epoch, Node: decision.Node, Run: decision.Run, ConfigVersion: s.ConfigVersion,
 		})
 	case enough:
@@ -195,7 +196,7 @@ func (d *decider) elect(s *Stream) {
 }
 
 // deadline is when the election stops waiting for live voters that have not reported.
-func (p *election) deadline(s *Stream) protocol.Tick {
+func (p *election) deadline(s *catalog.Stream) protocol.Tick {
 	switch {
 	case s.Epoch == 1 && slices.Contains(p.asked, s.Preferred):
 		return p.since + placePatience
@@ -206,7 +207,7 @@ func (p *election) deadline(s *Stream) protocol.Tick {
 }
 
 // fence asks the voters that are up and owe a report.
-func (d *decider) fence(s *Stream, p *election) {
+func (d *decider) fence(s *catalog.Stream, p *election) {
 	for _, id := range s.Voters() {
 		if d.elections.Present(id) == Gone || p.reported(id) || slices.Contains(p.asked, id) {
 			continue
@@ -219,7 +220,7 @@ func (d *decider) fence(s *Stream, p *election) {
 
 // preference orders the voters for ties: the wanted place, then spread by a
 // hash; nodes that drain come last, after those with a troubled disk.
-func (d *decider) preference(s *Stream) []protocol.NodeID {
+func (d *decider) preference(s *catalog.Stream) []protocol.NodeID {
 	voters := s.Voters()
 	slices.SortFunc(voters, func(a, b protocol.NodeID) int {
 		return cmp.Or(
@@ -247,7 +248,7 @@ func unlike(a, b protocol.NodeID) int {
 }
 
 // majorityUp says whether an election could succeed now.
-func (d *decider) majorityUp(s *Stream) bool {
+func (d *decider) majorityUp(s *catalog.Stream) bool {
 	up := 0
 	for _, r := range s.Replicas {
 		if r.Voter && !r.Aside && d.elections.Present(r.Node) == Up {
@@ -257,7 +258,7 @@ func (d *decider) majorityUp(s *Stream) bool {
 	return up >= s.Configuration().Quorum()
 }
 
-func (d *decider) wake(s *Stream, at protocol.Tick) {
+func (d *decider) wake(s *catalog.Stream, at protocol.Tick) {
 	if d.steps.Wake == 0 || at < d.steps.Wake {
 		d.steps.Wake = at
 	}

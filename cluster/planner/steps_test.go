@@ -1,4 +1,4 @@
-package catalog
+package planner
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -149,7 +150,7 @@ func TestNextSteps_newStreamWaitsForItsPlace(t *testing.T) {
 		g := newStage(t, "n1", "n2", "n3")
 		chosen := newStream("s", "n1", "n2", "n3")
 		chosen.Preferred, chosen.Incarnation = "n3", 4 // else the tie is n2's
-		g.ok(&CreateStreams{Streams: []NewStream{chosen}})
+		g.ok(&catalog.CreateStreams{Streams: []catalog.NewStream{chosen}})
 		g.next("s")
 		g.report("s", "n1", 0, 0)
 		g.report("s", "n2", 0, 0)
@@ -162,8 +163,8 @@ func TestNextSteps_newStreamWaitsForItsPlace(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	chosen := newStream("s", "n1", "n2", "n3")
 	chosen.Preferred = "n3"
-	g.ok(&CreateStreams{Streams: []NewStream{chosen}})
-	g.ok(&GrantEpochs{Streams: []Grant{{Stream: g.get("s").Incarnation, Epoch: 2, Prefer: "n3"}}})
+	g.ok(&catalog.CreateStreams{Streams: []catalog.NewStream{chosen}})
+	g.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: g.get("s").Incarnation, Epoch: 2, Prefer: "n3"}}})
 	g.next("s")
 	g.report("s", "n1", 1, 5)
 	g.report("s", "n2", 1, 6)
@@ -320,7 +321,7 @@ func TestNextSteps_inheritance(t *testing.T) {
 
 func TestNextSteps_drainingNodeLosesTies(t *testing.T) {
 	g := newStage(t, "n1", "n2")
-	g.ok(&MarkNode{ID: "n1", Draining: true})
+	g.ok(&catalog.MarkNode{ID: "n1", Draining: true})
 	g.stream("s", "n1", "n2")
 	g.next("s")
 	g.report("s", "n1", 1, 5)
@@ -359,7 +360,7 @@ func TestNextSteps_damageAboveTheRestIsNamed(t *testing.T) {
 func TestNextSteps_manyAtOnce(t *testing.T) {
 	const many = 10_000
 	g := newStage(t, "n1")
-	c := &CreateStreams{}
+	c := &catalog.CreateStreams{}
 	for i := range many {
 		c.Streams = append(c.Streams, newStream(fmt.Sprintf("s%d", i), "n1"))
 	}
@@ -379,12 +380,12 @@ func TestNextSteps_manyAtOnce(t *testing.T) {
 	if len(steps.Elected) != many {
 		t.Fatalf("%d elected", len(steps.Elected))
 	}
-	g.ok(&AssignLeaders{Leaders: steps.Elected})
+	g.ok(&catalog.AssignLeaders{Leaders: steps.Elected})
 	steps = NextSteps(g.state, g.elections, all, g.tick)
 	if len(steps.Installs) != 1 || len(steps.Installs[0].Assignments) != many {
 		t.Fatalf("%d installations", len(steps.Installs))
 	}
-	g.ok(&DeleteStreams{Streams: []OldStream{{"/", "s0", g.get("s0").Incarnation}}})
+	g.ok(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s0", Incarnation: g.get("s0").Incarnation}}})
 	steps = NextSteps(g.state, g.elections, all, g.tick)
 	if !steps.Empty() || len(g.elections.streams) != many-1 {
 		t.Errorf("a deleted stream is remembered: %d", len(g.elections.streams))
@@ -401,7 +402,7 @@ func TestNextSteps_transferOutlastsItsEpoch(t *testing.T) {
 		g.transfer("s", target)
 		g.expect("s", "install n1")
 		g.elections.Over(g.get("s"), 1)
-		g.ok(&GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{i}, g.tick).Grants})
+		g.ok(&catalog.GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{i}, g.tick).Grants})
 		g.expect("s", "fence n1, fence n2, fence n3")
 		for _, node := range g.get("s").Voters() {
 			g.report("s", node, 1, 5)

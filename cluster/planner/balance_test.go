@@ -1,10 +1,11 @@
-package catalog
+package planner
 
 import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -61,7 +62,7 @@ func TestBalanceReplicas(t *testing.T) {
 		if to.Rack != from.Rack {
 			t.Errorf("from rack %s to %s, where the stream is already", from.Rack, to.Rack)
 		}
-		w.ok(&AddReplicas{Replicas: []Added{{Stream: m.Stream, Node: m.To}}})
+		w.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: m.Stream, Node: m.To}}})
 		s, _ = w.state.Incarnation(m.Stream)
 		w.ok(w.change(s.Name, m.To, true))
 		w.ok(w.change(s.Name, m.From, false))

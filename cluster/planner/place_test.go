@@ -1,4 +1,4 @@
-package catalog
+package planner
 
 import (
 	"errors"
@@ -7,9 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
+
+type given = map[string]string
 
 // cluster makes a state of nodes written as "n1/rackA", "n2!down", "n3~drain",
 // "n4^leave".
@@ -22,9 +25,9 @@ func cluster(t *testing.T, nodes ...string) (*world, func(protocol.NodeID) bool)
 		id, drains := strings.CutSuffix(id, "~drain")
 		id, leaves := strings.CutSuffix(id, "^leave")
 		node := protocol.NodeID(id)
-		w.ok(&PutNode{ID: node, Disk: "d", Rack: rack})
+		w.ok(&catalog.PutNode{ID: node, Disk: "d", Rack: rack})
 		if drains || leaves {
-			w.ok(&MarkNode{ID: node, Draining: drains, Leaving: leaves})
+			w.ok(&catalog.MarkNode{ID: node, Draining: drains, Leaving: leaves})
 		}
 		down[node] = isDown
 	}
@@ -59,14 +62,14 @@ func TestPlace(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			w, up := cluster(t, strings.Fields(row.nodes)...)
-			args, err := ParseArguments(row.given)
+			args, err := catalog.ParseArguments(row.given)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for salt := range uint64(20) {
 				got, err := NewPlacer(w.state, up).Place(Wanted{Arguments: args, Local: row.local, Salt: salt})
 				if row.want == "" {
-					if !errors.Is(err, ErrNotEnoughNodes) {
+					if !errors.Is(err, catalog.ErrNotEnoughNodes) {
 						t.Fatalf("placed on %v, %v", got, err)
 					}
 					continue
@@ -108,9 +111,9 @@ func TestPlace_isEven(t *testing.T) {
 		for _, locator := range []string{"balanced", "client-local"} {
 			t.Run(fmt.Sprintf("%s by %d", locator, batch), func(t *testing.T) {
 				w, up := cluster(t, "n0", "n1", "n2", "n3", "n4")
-				args, _ := ParseArguments(given{"queue-leader-locator": locator})
+				args, _ := catalog.ParseArguments(given{"queue-leader-locator": locator})
 				for first := 0; first < streams; first += batch {
-					c := &CreateStreams{}
+					c := &catalog.CreateStreams{}
 					p := NewPlacer(w.state, up)
 					for i := first; i < min(first+batch, streams); i++ {
 						n := newStream(fmt.Sprintf("s%d", i), "n0")
@@ -146,7 +149,7 @@ func TestPlace_racksBeforeLoads(t *testing.T) {
 	w, up := cluster(t, "n0/a", "n1/a", "n2/a", "n3/b", "n4/c")
 	p := NewPlacer(w.state, up)
 	for salt := range uint64(300) {
-		got, err := p.Place(Wanted{Arguments: Arguments{LeaderLocator: "balanced"}, Salt: salt})
+		got, err := p.Place(Wanted{Arguments: catalog.Arguments{LeaderLocator: "balanced"}, Salt: salt})
 		if err != nil {
 			t.Fatal(err)
 		}

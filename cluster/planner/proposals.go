@@ -1,9 +1,10 @@
-package catalog
+package planner
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -58,14 +59,14 @@ func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 
 // Changed queues a check of each changed stream that this node leads and that has a
 // leaving or demoted voter. It reports whether there was one.
-func (w *Proposals) Changed(changes []Change) bool {
+func (w *Proposals) Changed(changes []catalog.Change) bool {
 	added := false
 	for _, x := range changes {
 		switch {
-		case x.Kind != StreamChanged:
+		case x.Kind != catalog.StreamChanged:
 		case x.Stream == nil:
 			delete(w.settled, x.Before.Incarnation)
-		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r Replica) bool { return r.LeavingVoter() || r.Demoted() }):
+		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r catalog.Replica) bool { return r.LeavingVoter() || r.Demoted() }):
 			at := w.settled[x.Stream.Incarnation]
 			w.Add(x.Stream.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: w.node, Epoch: at.epoch, Config: at.version})
 			added = true
@@ -93,8 +94,8 @@ func (w *Proposals) Take() []Proposal {
 // Registrations builds the command that registers a node's emptied and damaged replicas
 // again (D1). asked holds its proposals. A registration that is replaced already needs nothing:
 // the replica gets the new one from the catalog, or asks again.
-func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *RegisterReplicas, asked []Proposal) {
-	body = &RegisterReplicas{Node: node}
+func Registrations(view *catalog.State, node protocol.NodeID, list []Proposal) (body *catalog.RegisterReplicas, asked []Proposal) {
+	body = &catalog.RegisterReplicas{Node: node}
 	for _, x := range list {
 		if x.Kind != protocol.ProposeRegister {
 			continue
@@ -104,7 +105,7 @@ func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *Re
 			continue
 		}
 		if r, ok := s.Replica(node); ok && r.Registration <= x.Registration {
-			body.Streams = append(body.Streams, Registered{Stream: x.Stream, From: x.Registration})
+			body.Streams = append(body.Streams, catalog.Registered{Stream: x.Stream, From: x.Registration})
 			asked = append(asked, x)
 		}
 	}
@@ -113,11 +114,11 @@ func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *Re
 
 // Clearings builds the command that lets caught-up replicas count again (D2). A leader
 // repeats a refused proposal if it still applies.
-func Clearings(list []Proposal) *ClearReplicas {
-	body := &ClearReplicas{}
+func Clearings(list []Proposal) *catalog.ClearReplicas {
+	body := &catalog.ClearReplicas{}
 	for _, x := range list {
 		if x.Kind == protocol.ProposeClear {
-			body.Replicas = append(body.Replicas, Cleared{Stream: x.Stream, Node: x.Node, Registration: x.Registration, Epoch: x.Epoch})
+			body.Replicas = append(body.Replicas, catalog.Cleared{Stream: x.Stream, Node: x.Node, Registration: x.Registration, Epoch: x.Epoch})
 		}
 	}
 	return body
@@ -131,8 +132,8 @@ func Clearings(list []Proposal) *ClearReplicas {
 // A leader says only once that its voters are settled, so the caller must queue such
 // proposals again: those in settled if the command fails, and those in later always. The
 // latter wait for more good copies, or for another change that may still fail.
-func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup Lookup) (body *ChangeVoters, settled, later []Proposal) {
-	body = &ChangeVoters{}
+func VoterChanges(view *catalog.State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup catalog.Lookup) (body *catalog.ChangeVoters, settled, later []Proposal) {
+	body = &catalog.ChangeVoters{}
 	changing := make(map[chunk.Incarnation]bool)
 	for _, x := range list {
 		s, ok := view.Incarnation(x.Stream)
@@ -145,11 +146,11 @@ func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(pr
 			}
 			continue
 		}
-		var change *VoterChange
+		var change *catalog.VoterChange
 		switch x.Kind {
 		case protocol.ProposePromote:
-			change = &VoterChange{Stream: x.Stream, Epoch: x.epoch, Version: x.version, Node: x.Node, Registration: x.Registration, Voter: true}
-			if !s.KeepsMajority(change, Survey{Up: up}) {
+			change = &catalog.VoterChange{Stream: x.Stream, Epoch: x.epoch, Version: x.version, Node: x.Node, Registration: x.Registration, Voter: true}
+			if !s.KeepsMajority(change, catalog.Survey{Up: up}) {
 				continue // the leader proposes it again
 			}
 		case protocol.ProposeSettled:
@@ -174,20 +175,20 @@ func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(pr
 // It needs a settled configuration, because only then a majority of the remaining voters holds all
 // that the demoted one has acknowledged (D3). The caller must queue the proposals in again once
 // more, because the command may fail or the replica may have to wait.
-func Removals(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup Lookup) (body *RemoveReplicas, again []Proposal) {
-	body = &RemoveReplicas{}
+func Removals(view *catalog.State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup catalog.Lookup) (body *catalog.RemoveReplicas, again []Proposal) {
+	body = &catalog.RemoveReplicas{}
 	for _, x := range list {
 		s, ok := view.Incarnation(x.Stream)
 		if !ok || x.Kind != protocol.ProposeSettled || s.Leader.Node != node || x.epoch != s.Epoch || x.version != s.ConfigVersion {
 			continue
 		}
-		at := slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Demoted() && r.Node != node })
+		at := slices.IndexFunc(s.Replicas, func(r catalog.Replica) bool { return r.Demoted() && r.Node != node })
 		if at < 0 {
 			continue
 		}
 		again = append(again, x)
-		if found, ok := lookup(s); ok && (Survey{up, found}).GoodMajority(s.Replicas) {
-			body.Replicas = append(body.Replicas, Removed{s.Incarnation, s.Replicas[at].Node, s.Replicas[at].Registration})
+		if found, ok := lookup(s); ok && (catalog.Survey{Up: up, Findings: found}).GoodMajority(s.Replicas) {
+			body.Replicas = append(body.Replicas, catalog.Removed{Stream: s.Incarnation, Node: s.Replicas[at].Node, Registration: s.Replicas[at].Registration})
 		}
 	}
 	return body, again
@@ -195,10 +196,10 @@ func Removals(view *State, node protocol.NodeID, list []Proposal, up func(protoc
 
 // Settlements builds the command that records settled voters. A leader says only once that its
 // voters are settled, so the caller must queue the proposals in asked again if the command fails.
-func Settlements(view *State, list []Proposal) (body *SettleVoters, asked []Proposal) {
-	body = &SettleVoters{}
+func Settlements(view *catalog.State, list []Proposal) (body *catalog.SettleVoters, asked []Proposal) {
+	body = &catalog.SettleVoters{}
 	for _, p := range list {
-		x := Settlement{p.Stream, p.epoch, p.version}
+		x := catalog.Settlement{Stream: p.Stream, Epoch: p.epoch, Version: p.version}
 		if s, ok := view.Incarnation(p.Stream); ok && p.Kind == protocol.ProposeSettled && !s.Settled && s.Settles(x) {
 			body.Streams = append(body.Streams, x)
 			asked = append(asked, p)

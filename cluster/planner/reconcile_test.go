@@ -1,4 +1,4 @@
-package catalog
+package planner
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -19,15 +20,8 @@ type estate struct {
 func newEstate(t *testing.T, nodes string) *estate {
 	w, _ := cluster(t, strings.Fields(nodes)...)
 	e := &estate{w, map[protocol.NodeID]Standing{}}
-	e.upgrade()
+	e.agree(catalog.Release03)
 	return e
-}
-
-func (e *estate) upgrade() {
-	for n := range e.state.Nodes() {
-		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.3.0"})
-	}
-	e.ok(&RaiseVersion{To: Release03})
 }
 
 func ids(names string) (nodes []protocol.NodeID) {
@@ -45,7 +39,7 @@ func (e *estate) set(standing Standing, nodes string) {
 
 func (e *estate) want(name string, wanted int) {
 	e.t.Helper()
-	e.ok(&WantCopies{[]Count{{e.get(name).Incarnation, wanted}}})
+	e.ok(&catalog.WantCopies{Streams: []catalog.Count{{Stream: e.get(name).Incarnation, Wanted: wanted}}})
 }
 
 func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
@@ -53,15 +47,15 @@ func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
 // begin starts the steps of one call of Reconcile.
 func (e *estate) begin() Steps {
 	e.t.Helper()
-	steps := Reconcile(e.state, e.standing, NoFindings)
-	e.ok(&AddReplicas{steps.Added})
-	e.ok(&RetireReplicas{steps.Retired})
+	steps := Reconcile(e.state, e.standing, catalog.NoFindings)
+	e.ok(&catalog.AddReplicas{Replicas: steps.Added})
+	e.ok(&catalog.RetireReplicas{Replicas: steps.Retired})
 	return steps
 }
 
 // finish does what leaders and the coordinator do with joining and leaving replicas.
 func (e *estate) finish() {
-	for before := (*State)(nil); before != e.state; {
+	for before := (*catalog.State)(nil); before != e.state; {
 		before = e.state
 		for s := range before.Streams() {
 			e.advance(s)
@@ -69,16 +63,16 @@ func (e *estate) finish() {
 	}
 }
 
-func (e *estate) advance(s *Stream) {
+func (e *estate) advance(s *catalog.Stream) {
 	for _, r := range s.Replicas {
 		switch {
 		case r.Voter:
 			continue
 		case r.Leaving && r.Node == s.Leader.Node:
-			e.ok(&GrantEpochs{[]Grant{{Stream: s.Incarnation, Epoch: s.Epoch + 1}}})
+			e.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: s.Incarnation, Epoch: s.Epoch + 1}}})
 			e.elect(e.get(s.Name), s.Voters()[0])
 		case r.Leaving:
-			e.ok(&RemoveReplicas{[]Removed{{s.Incarnation, r.Node, r.Registration}}})
+			e.ok(&catalog.RemoveReplicas{Replicas: []catalog.Removed{{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration}}})
 		case e.up(r.Node):
 			e.ok(e.change(s.Name, r.Node, true))
 		default:
@@ -86,8 +80,8 @@ func (e *estate) advance(s *Stream) {
 		}
 		return
 	}
-	if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, e.up, NoFindings); next != nil {
-		e.ok(&ChangeVoters{[]VoterChange{*next}})
+	if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, e.up, catalog.NoFindings); next != nil {
+		e.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{*next}})
 	}
 }
 
@@ -204,8 +198,8 @@ func TestReconcile_whenTheNewNodeFillsUp(t *testing.T) {
 func TestReconcile_aFullNodeCostsNoVoter(t *testing.T) {
 	e := newEstate(t, "n1 n2 n3 n4")
 	i := e.led("s", "n1", "n2", "n3").Incarnation
-	e.ok(&MarkNode{ID: "n3", Leaving: true})
-	e.ok(&AddReplicas{[]Added{{Stream: i, Node: "n4", Instead: "n3", Automatic: true}}})
+	e.ok(&catalog.MarkNode{ID: "n3", Leaving: true})
+	e.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n4", Instead: "n3", Automatic: true}}})
 	e.set(NodeFull, "n4")
 	if steps := e.begin(); !steps.Empty() {
 		t.Errorf("the leaving node's replica would go without a successor: %+v", steps)
@@ -238,8 +232,8 @@ func TestReconcile_boundsTheCopiesToOneNode(t *testing.T) {
 	}
 	lonely := e.led("lonely", "n1")
 	e.set(NodeUnfit, "n2")
-	if added := e.begin().Added; len(added) != LearnersMax || added[0].Stream != lonely.Incarnation {
-		t.Errorf("want %d copies, and the stream with one replica first: %+v", LearnersMax, added)
+	if added := e.begin().Added; len(added) != catalog.LearnersMax || added[0].Stream != lonely.Incarnation {
+		t.Errorf("want %d copies, and the stream with one replica first: %+v", catalog.LearnersMax, added)
 	}
 }
 
@@ -247,23 +241,23 @@ func TestReconcile_boundsTheCopiesToOneNode(t *testing.T) {
 func TestReconcile_lateStepsAreRefused(t *testing.T) {
 	e := newEstate(t, "n1 n2 n3 n4")
 	i := e.led("s", "n1", "n2", "n3").Incarnation
-	e.refused(&AddReplicas{[]Added{{Stream: i, Node: "n4", Automatic: true}}}, ErrReplicaExists)
-	e.refused(&RetireReplicas{[]Retired{{Stream: i, Node: "n3", Automatic: true}}}, ErrUnsafe)
-	e.refused(&WantCopies{[]Count{{i, 0}}}, ErrBadArgument)
-	e.refused(&WantCopies{[]Count{{i, CopiesMax + 1}}}, ErrBadArgument)
+	e.refused(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n4", Automatic: true}}}, catalog.ErrReplicaExists)
+	e.refused(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: i, Node: "n3", Automatic: true}}}, catalog.ErrUnsafe)
+	e.refused(&catalog.WantCopies{Streams: []catalog.Count{{Stream: i, Wanted: 0}}}, catalog.ErrBadArgument)
+	e.refused(&catalog.WantCopies{Streams: []catalog.Count{{Stream: i, Wanted: catalog.CopiesMax + 1}}}, catalog.ErrBadArgument)
 }
 
 func TestCopies_followTheOperator(t *testing.T) {
 	e := newEstate(t, "n1/a n2/a n3/b n4/c n5/d")
 	i := e.led("s", "n1", "n3", "n4").Incarnation
 	for _, step := range []struct {
-		body Body
+		body catalog.Body
 		want string
 	}{
-		{&AddReplicas{[]Added{{Stream: i, Node: "n2", Instead: "n4"}}}, "n1 n2 n3"},
-		{&AddReplicas{[]Added{{Stream: i, Node: "n4"}}}, "n1 n2 n3 n4"},
-		{&RetireReplicas{[]Retired{{Stream: i, Node: "n3"}}}, "n1 n2 n4"},
-		{&RetireReplicas{[]Retired{{Stream: i, Node: "n4"}}}, "n1 n2"},
+		{&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n2", Instead: "n4"}}}, "n1 n2 n3"},
+		{&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n4"}}}, "n1 n2 n3 n4"},
+		{&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: i, Node: "n3"}}}, "n1 n2 n4"},
+		{&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: i, Node: "n4"}}}, "n1 n2"},
 	} {
 		e.ok(step.body)
 		if copies := e.settle(); copies > 0 {
@@ -279,14 +273,14 @@ func TestCopies_followTheOperator(t *testing.T) {
 func TestCopies_surviveNodesAndDeletion(t *testing.T) {
 	e := newEstate(t, "n1 n2 n3")
 	s := e.led("s", "n1", "n2", "n3")
-	e.ok(&MarkNode{ID: "n3", Leaving: true})
-	e.ok(&RetireReplicas{[]Retired{{Stream: s.Incarnation, Node: "n3", Automatic: true}}})
+	e.ok(&catalog.MarkNode{ID: "n3", Leaving: true})
+	e.ok(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: s.Incarnation, Node: "n3", Automatic: true}}})
 	e.settle()
-	e.ok(&RemoveNode{ID: "n3"})
-	e.ok(&DeleteStreams{Streams: []OldStream{{"/", "s", s.Incarnation}}, KeepMillis: 1000})
-	e.ok(&UndeleteStreams{Streams: []Deletion{{s.Incarnation, s.Epoch}}})
+	e.ok(&catalog.RemoveNode{ID: "n3"})
+	e.ok(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s", Incarnation: s.Incarnation}}, KeepMillis: 1000})
+	e.ok(&catalog.UndeleteStreams{Streams: []catalog.Deletion{{Stream: s.Incarnation, Epoch: s.Epoch}}})
 	e.elect(e.get("s"), "n1")
-	e.ok(&PutNode{ID: "n4", Disk: "d"})
+	e.ok(&catalog.PutNode{ID: "n4", Disk: "d"})
 	e.settle()
 	e.holds("s", "n1 n2 n4")
 }
@@ -295,20 +289,20 @@ func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
 	w, _ := cluster(t, "n1/a", "n2/a", "n3/b", "n4/c")
 	e := &estate{w, map[protocol.NodeID]Standing{}}
 	for n := range w.state.Nodes() {
-		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.2.0"})
+		e.ok(&catalog.PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.2.0"})
 	}
-	e.ok(&RaiseVersion{To: Release02})
+	e.ok(&catalog.RaiseVersion{To: catalog.Release02})
 	e.led("crowded", "n1", "n2", "n3")
 	gone := e.led("deleted", "n1")
-	e.ok(&DeleteStreams{Streams: []OldStream{{"/", "deleted", gone.Incarnation}}, KeepMillis: 1000})
-	e.ok(&PutNode{ID: "n1", Disk: "d", Rack: "a", Version: "0.3.0"})
+	e.ok(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "deleted", Incarnation: gone.Incarnation}}, KeepMillis: 1000})
+	e.ok(&catalog.PutNode{ID: "n1", Disk: "d", Rack: "a", Version: "0.3.0"})
 	e.led("meanwhile", "n2")
 	if strings.Contains(string(e.state.Encode()), "copies") {
 		t.Error("an older node can't read the snapshot")
 	}
 	copies := e.settle()
-	e.upgrade()
-	e.ok(&UndeleteStreams{Streams: []Deletion{{gone.Incarnation, gone.Epoch}}})
+	e.agree(catalog.Release03)
+	e.ok(&catalog.UndeleteStreams{Streams: []catalog.Deletion{{Stream: gone.Incarnation, Epoch: gone.Epoch}}})
 	e.elect(e.get("deleted"), "n1")
 	if copies += e.settle(); copies > 0 {
 		t.Errorf("%d copies", copies)
@@ -324,16 +318,16 @@ func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
 // The nodes lead five streams each, but the partitions are bunched up.
 func TestBalanceLeaders_superStream(t *testing.T) {
 	e := newEstate(t, "n1 n2 n3")
-	e.ok(&CreateSuperStream{VHost: "/", Name: "sales"})
+	e.ok(&catalog.CreateSuperStream{VHost: "/", Name: "sales"})
 	for i, leader := range ids("n1 n1 n1 n1 n2 n3  n1 n2 n2 n2 n2 n3 n3 n3 n3") {
 		s := e.stream(fmt.Sprint("s", i), "n1", "n2", "n3")
 		if e.elect(s, leader); i < 6 {
-			e.ok(&BindPartition{"/", "sales", Partition{Stream: s.Name, Key: s.Name}})
+			e.ok(&catalog.BindPartition{VHost: "/", Name: "sales", Partition: catalog.Partition{Stream: s.Name, Key: s.Name}})
 		}
 	}
 	for _, x := range BalanceLeaders(e.state, e.up) {
 		s, _ := e.state.Incarnation(x.Stream)
-		e.ok(&GrantEpochs{[]Grant{{Stream: x.Stream, Epoch: s.Epoch + 1}}})
+		e.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: x.Stream, Epoch: s.Epoch + 1}}})
 		e.elect(e.get(s.Name), x.To)
 	}
 	partitions := map[protocol.NodeID]int{}

@@ -1,8 +1,9 @@
-package catalog
+package planner
 
 import (
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -16,8 +17,8 @@ func (g *Elections) Disk(node protocol.NodeID) disks.State { return g.disks[node
 // relieve asks a leader whose disk is full to hand over, if a majority of the voters has room
 // (G4). Neither a pin nor an operator's transfer prevents that. relieve returns false if the
 // leader has no such reason to go.
-func (d *decider) relieve(s *Stream, p *election) bool {
-	if !d.elections.Disk(s.Leader.Node).Is(disks.Full) || d.state.Agreed() < Release03 {
+func (d *decider) relieve(s *catalog.Stream, p *election) bool {
+	if !d.elections.Disk(s.Leader.Node).Is(disks.Full) || d.state.Agreed() < catalog.Release03 {
 		return false
 	}
 	roomy := slices.DeleteFunc(d.preference(s), func(id protocol.NodeID) bool {

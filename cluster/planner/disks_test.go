@@ -1,31 +1,32 @@
-package catalog
+package planner
 
 import (
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // fullLeader has a stream that n1 leads on a full disk.
-func fullLeader(t *testing.T) *stage {
+func fullLeader(t *testing.T, version int) *stage {
 	g := newStage(t, "n1", "n2", "n3")
-	g.state.agreed = Release03
+	g.agree(version)
 	g.settle("s", "n1", "n2", "n3")
 	g.elections.SeeDisk("n1", disks.Full)
 	return g
 }
 
 func TestNextSteps_fullLeaderStays(t *testing.T) {
+	fullLeader(t, catalog.Release02).expect("s", "")
 	for name, change := range map[string]func(*stage){
 		"another disk is full":    func(g *stage) { g.elections.SeeDisk("n2", disks.Full) },
 		"another disk is stalled": func(g *stage) { g.elections.SeeDisk("n2", disks.Stalled) },
 		"another node is gone":    func(g *stage) { g.elections.See("n3", Gone) },
 		"its disk is only slow":   func(g *stage) { g.elections.SeeDisk("n1", disks.Slow|disks.Late) },
-		"a node is older":         func(g *stage) { g.state.agreed = Release02 },
 	} {
-		g := fullLeader(t)
+		g := fullLeader(t, catalog.Release03)
 		change(g)
 		if got := g.next("s"); got != "" {
 			t.Errorf("%s: %s", name, got)
@@ -35,9 +36,9 @@ func TestNextSteps_fullLeaderStays(t *testing.T) {
 
 // A pin does not hold the leader, and an heir that fails is not asked for ever.
 func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
-	g := fullLeader(t)
+	g := fullLeader(t, catalog.Release03)
 	s := g.get("s")
-	g.ok(&PinLeader{Stream: s.Incarnation, Node: "n1"})
+	g.ok(&catalog.PinLeader{Stream: s.Incarnation, Node: "n1"})
 	g.elections.SeeDisk("n3", disks.Slow)
 	g.expect("s", "n1 hands over to n2")
 	g.expect("s", "")
@@ -48,10 +49,10 @@ func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
 }
 
 func TestNextSteps_tiesGoToSoundDisks(t *testing.T) {
-	g := fullLeader(t)
+	g := fullLeader(t, catalog.Release03)
 	s := g.get("s")
 	g.elections.SeeDisk("n2", disks.Recovering)
-	g.ok(&GrantEpochs{Streams: []Grant{{Stream: s.Incarnation, Epoch: 2, Prefer: "n1"}}})
+	g.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: s.Incarnation, Epoch: 2, Prefer: "n1"}}})
 	g.expect("s", "fence n1, fence n2, fence n3")
 	for _, n := range []protocol.NodeID{"n1", "n2", "n3"} {
 		g.report("s", n, 1, 9)
@@ -64,7 +65,7 @@ func TestNextSteps_leavingNodeCopiesToRoom(t *testing.T) {
 		g := newStage(t, "n1", "n2", "n3", "n4", "n5")
 		g.settle("s", "n1", "n2", "n3")
 		g.elections.SeeDisk(tight, disks.Tight)
-		g.ok(&MarkNode{ID: "n3", Leaving: true})
+		g.ok(&catalog.MarkNode{ID: "n3", Leaving: true})
 		added := NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Added
 		if len(added) != 1 || added[0].Node != want {
 			t.Errorf("%s has no room, and the copies are %+v", tight, added)

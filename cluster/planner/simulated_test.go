@@ -1,4 +1,4 @@
-package catalog
+package planner
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -48,19 +49,19 @@ func (c *simulatedCluster) round() bool {
 		c.elections.HandedOver(s, h.Epoch, h.To)
 	}
 	if len(steps.Grants) > 0 {
-		c.do(&GrantEpochs{Streams: steps.Grants})
+		c.do(&catalog.GrantEpochs{Streams: steps.Grants})
 	}
 	if len(steps.Elected) > 0 {
-		c.do(&AssignLeaders{Leaders: steps.Elected})
+		c.do(&catalog.AssignLeaders{Leaders: steps.Elected})
 	}
 	if len(steps.Added) > 0 {
-		c.do(&AddReplicas{Replicas: steps.Added})
+		c.do(&catalog.AddReplicas{Replicas: steps.Added})
 	}
 	if len(steps.Retired) > 0 {
-		c.do(&RetireReplicas{Replicas: steps.Retired})
+		c.do(&catalog.RetireReplicas{Replicas: steps.Retired})
 	}
 	if len(steps.Removed) > 0 {
-		c.do(&RemoveReplicas{Replicas: steps.Removed})
+		c.do(&catalog.RemoveReplicas{Replicas: steps.Removed})
 	}
 	changed := c.leaders()
 	c.tick += 20
@@ -73,7 +74,7 @@ func (c *simulatedCluster) fails(node protocol.NodeID) bool {
 
 func (c *simulatedCluster) up(node protocol.NodeID) bool { return c.elections.Present(node) == Up }
 
-func (c *simulatedCluster) fence(node protocol.NodeID, s *Stream) {
+func (c *simulatedCluster) fence(node protocol.NodeID, s *catalog.Stream) {
 	if c.fails(node) {
 		c.elections.FenceFailed(s.Incarnation, s.Epoch, node, "bad luck", c.tick)
 		return
@@ -107,18 +108,18 @@ func (c *simulatedCluster) leaders() (changed bool) {
 		if !ok || i.Epoch != s.Epoch || !s.Led() || c.fails(s.Leader.Node) || c.runs[s.Leader.Node] != i.Run {
 			continue
 		}
-		var body Body
+		var body catalog.Body
 		for _, r := range s.Replicas {
 			switch {
 			case c.elections.Present(r.Node) == Gone || r.Leaving:
 			case !r.Voter:
-				body = &ChangeVoters{[]VoterChange{{s.Incarnation, s.Epoch, s.ConfigVersion, r.Node, r.Registration, true}}}
+				body = &catalog.ChangeVoters{Changes: []catalog.VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: r.Node, Registration: r.Registration, Voter: true}}}
 			case r.Aside:
-				body = &ClearReplicas{[]Cleared{{s.Incarnation, r.Node, r.Registration, s.Epoch}}}
+				body = &catalog.ClearReplicas{Replicas: []catalog.Cleared{{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration, Epoch: s.Epoch}}}
 			}
 		}
-		if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, c.up, NoFindings); next != nil && body == nil {
-			body = &ChangeVoters{[]VoterChange{*next}}
+		if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, c.up, catalog.NoFindings); next != nil && body == nil {
+			body = &catalog.ChangeVoters{Changes: []catalog.VoterChange{*next}}
 		}
 		if r, _ := s.Replica(s.Leader.Node); !r.Voter && body == nil { // it hands over by itself
 			for _, id := range s.Voters() {
@@ -166,10 +167,10 @@ func newSimulatedCluster(t *testing.T, seed uint64, nodes ...protocol.NodeID) *s
 func (c *simulatedCluster) createMany(n int) {
 	c.t.Helper()
 	p := NewPlacer(c.state, func(protocol.NodeID) bool { return true })
-	command := &CreateStreams{}
+	command := &catalog.CreateStreams{}
 	for i := range n {
 		s := newStream(fmt.Sprintf("s%d", i), "n1")
-		place, err := p.Place(Wanted{Arguments: Arguments{LeaderLocator: "balanced"}, Salt: uint64(s.Incarnation)})
+		place, err := p.Place(Wanted{Arguments: catalog.Arguments{LeaderLocator: "balanced"}, Salt: uint64(s.Incarnation)})
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -185,17 +186,17 @@ func TestSimulatedCluster_nodeLeaves(t *testing.T) {
 	c := newSimulatedCluster(t, 1, "n1", "n2", "n3", "n4", "n5")
 	c.createMany(100)
 	c.quiet(50)
-	c.ok(&MarkNode{ID: "n1", Leaving: true})
+	c.ok(&catalog.MarkNode{ID: "n1", Leaving: true})
 	c.quiet(500)
 	for s := range c.state.Streams() {
 		if voters, clean := count(s.Replicas); voters != 3 || clean != 3 || len(s.Replicas) != 3 || !s.Led() {
 			t.Errorf("%s is %s", s.Name, shape(s))
 		}
 	}
-	if got := Departed(c.state); !slices.Equal(got, []protocol.NodeID{"n1"}) {
+	if got := catalog.Departed(c.state); !slices.Equal(got, []protocol.NodeID{"n1"}) {
 		t.Fatalf("departed: %v", got)
 	}
-	c.ok(&RemoveNode{ID: "n1"})
+	c.ok(&catalog.RemoveNode{ID: "n1"})
 	for n := range c.state.Nodes() {
 		even(t, string(n.ID)+" replicas", c.state.Load(n.ID).Replicas, 75)
 	}
@@ -207,14 +208,14 @@ func TestSimulatedCluster_drainAndBalance(t *testing.T) {
 	c := newSimulatedCluster(t, 1, "n1", "n2", "n3")
 	c.createMany(90)
 	c.quiet(50)
-	c.ok(&MarkNode{ID: "n2", Draining: true})
+	c.ok(&catalog.MarkNode{ID: "n2", Draining: true})
 	c.quiet(100)
 	if l := c.state.Load("n2"); l.Leaders != 0 || l.Replicas != 90 {
 		t.Errorf("the drained node carries %+v", l)
 	}
-	c.ok(&MarkNode{ID: "n2"})
+	c.ok(&catalog.MarkNode{ID: "n2"})
 	c.quiet(100)
-	c.ok(&TransferLeaders{Transfers: BalanceLeaders(c.state, func(protocol.NodeID) bool { return true })})
+	c.ok(&catalog.TransferLeaders{Transfers: BalanceLeaders(c.state, func(protocol.NodeID) bool { return true })})
 	c.quiet(100)
 	for n := range c.state.Nodes() {
 		if l := c.state.Load(n.ID).Leaders; l < 29 || l > 31 {
@@ -246,13 +247,13 @@ func TestSimulatedCluster_throughTroubles(t *testing.T) {
 				c.runs[node]++
 				c.elections.Restarted(c.state, node)
 			case 4: // a new disk, as long as no stream loses a majority by it
-				if slices.ContainsFunc(slices.Collect(c.state.Streams()), func(s *Stream) bool { return !s.bearsLossOf(node) }) {
+				if slices.ContainsFunc(slices.Collect(c.state.Streams()), func(s *catalog.Stream) bool { return !bearsLossOf(s, node) }) {
 					continue
 				}
 				c.runs[node]++
-				c.do(&PutNode{ID: node, Disk: fmt.Sprint(c.Uint64()), Replace: true})
+				c.do(&catalog.PutNode{ID: node, Disk: fmt.Sprint(c.Uint64()), Replace: true})
 			case 5:
-				c.do(&MarkNode{ID: node, Draining: c.IntN(2) == 0, Leaving: c.IntN(4) == 0})
+				c.do(&catalog.MarkNode{ID: node, Draining: c.IntN(2) == 0, Leaving: c.IntN(4) == 0})
 			case 6: // a new coordinator
 				fresh := NewElections()
 				for _, n := range nodes {
@@ -260,19 +261,17 @@ func TestSimulatedCluster_throughTroubles(t *testing.T) {
 				}
 				c.elections = fresh
 			case 7:
-				g := generator{Rand: c.Rand}
-				s := g.pick(c.state)
-				c.do(&TransferLeaders{Transfers: []Transfer{{s.Incarnation, node}}})
+				s := c.get(fmt.Sprint("s", c.IntN(12)))
+				c.do(&catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: s.Incarnation, To: node}}})
 			default:
 				c.round()
 			}
-			checkState(t, c.state)
 			checkEpochs(t, before, c.state)
 		}
 		c.luck = 0
 		for _, n := range nodes {
 			c.elections.See(n, Up)
-			c.do(&MarkNode{ID: n})
+			c.do(&catalog.MarkNode{ID: n})
 		}
 		c.quiet(300)
 		for s := range c.state.Streams() {
@@ -285,21 +284,21 @@ func TestSimulatedCluster_throughTroubles(t *testing.T) {
 }
 
 // bearsLossOf says whether a majority would count without a node's replica.
-func (s *Stream) bearsLossOf(node protocol.NodeID) bool {
+func bearsLossOf(s *catalog.Stream, node protocol.NodeID) bool {
 	after := slices.Clone(s.Replicas)
-	if at := s.replica(node); at >= 0 {
+	if at := slices.IndexFunc(after, func(r catalog.Replica) bool { return r.Node == node }); at >= 0 {
 		after[at].Aside = true
 	}
 	voters, clean := count(after)
 	return 2*clean > voters
 }
 
-// checkEpochs: an epoch never goes back and never has two leaders.
-func checkEpochs(t *testing.T, before, after *State) {
+// checkEpochs: an epoch never goes back and never has two leaders, and a stream keeps a voter and its leader's replica.
+func checkEpochs(t *testing.T, before, after *catalog.State) {
 	t.Helper()
 	for old := range before.Streams() {
 		s, ok := after.Incarnation(old.Incarnation)
-		if ok && (s.Epoch < old.Epoch || s.Epoch == old.Epoch && old.Led() && s.Leader != old.Leader) {
+		if ok && (len(s.Voters()) == 0 || s.Led() && !s.HasReplica(s.Leader.Node) || s.Epoch < old.Epoch || s.Epoch == old.Epoch && old.Led() && s.Leader != old.Leader) {
 			t.Fatalf("%s was %s, is %s", s.Name, shape(old), shape(s))
 		}
 	}

@@ -1,15 +1,16 @@
-package catalog
+package planner
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
 // handOver asks the leader to hand over if another node should lead.
-func (d *decider) handOver(s *Stream, p *election) {
+func (d *decider) handOver(s *catalog.Stream, p *election) {
 	to := d.wanted(s)
 	switch {
 	case to == "" || d.elections.HandingOver(s):
@@ -26,7 +27,7 @@ func (d *decider) handOver(s *Stream, p *election) {
 // wanted returns the node that should lead instead, or "" if the leader may stay. An
 // operator's target comes first. A draining leader moves even while that target is
 // unavailable.
-func (d *decider) wanted(s *Stream) protocol.NodeID {
+func (d *decider) wanted(s *catalog.Stream) protocol.NodeID {
 	if s.Target != "" && s.MayLead(s.Target) && d.elections.Present(s.Target) == Up {
 		return s.Target
 	}
@@ -42,7 +43,7 @@ func (d *decider) wanted(s *Stream) protocol.NodeID {
 }
 
 // move replaces the replicas on leaving nodes, and removes retired learners.
-func (d *decider) move(s *Stream) {
+func (d *decider) move(s *catalog.Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
 		if !r.Leaving && !d.state.Leaving(r.Node) {
@@ -53,7 +54,7 @@ func (d *decider) move(s *Stream) {
 		switch {
 		case r.Leaving:
 			if !r.Voter && s.Leader.Node != r.Node && !d.leaderRemoves(r) {
-				d.steps.Removed = append(d.steps.Removed, Removed{s.Incarnation, r.Node, r.Registration})
+				d.steps.Removed = append(d.steps.Removed, catalog.Removed{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration})
 			}
 		case d.state.Leaving(r.Node):
 			d.replace(s, r.Node, stay)
@@ -63,20 +64,22 @@ func (d *decider) move(s *Stream) {
 }
 
 // leaderRemoves tells whether a replica is left to Removals. Leaders of older releases lack that.
-func (d *decider) leaderRemoves(r Replica) bool { return r.Demoted() && d.state.Agreed() >= Release04 }
+func (d *decider) leaderRemoves(r catalog.Replica) bool {
+	return r.Demoted() && d.state.Agreed() >= catalog.Release04
+}
 
 // replace finds a new node for the replica on a leaving node. If there is none, it retires
 // the replica anyway, as long as others remain. Reconcile adds one when a node comes.
-func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
-	automatic := d.state.Agreed() >= Release03
+func (d *decider) replace(s *catalog.Stream, node protocol.NodeID, stay int) {
+	automatic := d.state.Agreed() >= catalog.Release03
 	switch to, ok := d.place(s); {
 	case to != "":
 		d.learners[to]++
-		d.steps.Added = append(d.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: node, Automatic: automatic})
+		d.steps.Added = append(d.steps.Added, catalog.Added{Stream: s.Incarnation, Node: to, Instead: node, Automatic: automatic})
 	case ok:
 		d.wake(s, d.now+deferral)
 	case stay > 0:
-		d.steps.Retired = append(d.steps.Retired, Retired{Stream: s.Incarnation, Node: node, Automatic: automatic})
+		d.steps.Retired = append(d.steps.Retired, catalog.Retired{Stream: s.Incarnation, Node: node, Automatic: automatic})
 	default:
 		d.steps.Stuck = append(d.steps.Stuck, Stuck{s, fmt.Sprintf(
 			"the only replica is on node %s, which is to leave, and no other node can hold it", node)})
@@ -85,14 +88,14 @@ func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
 
 // place chooses a node for another replica. to is "" if all candidates have too many
 // learners now, and ok is false if there is no candidate.
-func (d *decider) place(s *Stream) (to protocol.NodeID, ok bool) {
-	var best *Node
+func (d *decider) place(s *catalog.Stream) (to protocol.NodeID, ok bool) {
+	var best *catalog.Node
 	for n := range d.state.Nodes() {
 		if n.Draining || d.elections.Present(n.ID) == Gone || s.HasReplica(n.ID) {
 			continue
 		}
 		ok = true
-		if d.state.Load(n.ID).Learners+d.learners[n.ID] >= LearnersMax {
+		if d.state.Load(n.ID).Learners+d.learners[n.ID] >= catalog.LearnersMax {
 			continue
 		}
 		if best == nil || cmp.Or(
@@ -111,8 +114,8 @@ func (d *decider) place(s *Stream) (to protocol.NodeID, ok bool) {
 }
 
 // sharing counts the replicas that stay in a node's rack.
-func (d *decider) sharing(s *Stream, n *Node) int {
-	var chosen []*Node
+func (d *decider) sharing(s *catalog.Stream, n *catalog.Node) int {
+	var chosen []*catalog.Node
 	for _, r := range s.Replicas {
 		if other, ok := d.state.Node(r.Node); ok && !r.Leaving && !other.Leaving {
 			chosen = append(chosen, other)
@@ -126,23 +129,23 @@ func (d *decider) sharing(s *Stream, n *Node) int {
 // voters become learners once no replica is joining, and the leader goes last. A voter
 // stays while it is needed for a majority of good copies (D5); blocked reports that. Promotions come from
 // the protocol, which knows when a learner has caught up.
-func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool, lookup Lookup) (next *VoterChange, blocked bool) {
+func NextChange(s *catalog.Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool, lookup catalog.Lookup) (next *catalog.VoterChange, blocked bool) {
 	if s.Leader.Node != leader || settled != s.ConfigVersion ||
-		slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter && !r.Leaving }) {
+		slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return !r.Voter && !r.Leaving }) {
 		return nil, false
 	}
-	order := slices.SortedFunc(slices.Values(s.Replicas), func(a, b Replica) int {
+	order := slices.SortedFunc(slices.Values(s.Replicas), func(a, b catalog.Replica) int {
 		return cmp.Compare(unlike(b.Node, leader), unlike(a.Node, leader))
 	})
 	for _, r := range order {
 		if !r.Voter || !r.Leaving {
 			continue
 		}
-		c := VoterChange{Stream: s.Incarnation, Epoch: s.Epoch, Version: settled, Node: r.Node, Registration: r.Registration}
+		c := catalog.VoterChange{Stream: s.Incarnation, Epoch: s.Epoch, Version: settled, Node: r.Node, Registration: r.Registration}
 		if !s.Allows(&c) {
 			continue
 		}
-		if found, ok := lookup(s); ok && s.KeepsMajority(&c, Survey{up, found}) {
+		if found, ok := lookup(s); ok && s.KeepsMajority(&c, catalog.Survey{Up: up, Findings: found}) {
 			return &c, false
 		}
 		blocked = true

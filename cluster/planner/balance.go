@@ -1,21 +1,22 @@
-package catalog
+package planner
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
 // BalanceLeaders returns transfers that even out the leaders, within each super stream and
 // over all streams. Nodes that are down or draining receive none.
-func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
-	leaders := NewLeaderCounts(s)
+func BalanceLeaders(s *catalog.State, up func(protocol.NodeID) bool) []catalog.Transfer {
+	leaders := catalog.NewLeaderCounts(s)
 	fit := make(map[protocol.NodeID]bool)
 	for n := range s.Nodes() {
 		fit[n.ID] = up(n.ID) && !n.Draining
 	}
-	streams := shuffled(s, (*Stream).Led)
+	streams := shuffled(s, (*catalog.Stream).Led)
 	at := make([]protocol.NodeID, len(streams)) // where each leader is, or is to be
 	for i, stream := range streams {
 		at[i] = stream.Leader.Node
@@ -32,17 +33,17 @@ func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 			at[i], moved = to, true
 		}
 	}
-	var transfers []Transfer
+	var transfers []catalog.Transfer
 	for i, stream := range streams {
 		if at[i] != stream.Leader.Node {
-			transfers = append(transfers, Transfer{stream.Incarnation, at[i]})
+			transfers = append(transfers, catalog.Transfer{Stream: stream.Incarnation, To: at[i]})
 		}
 	}
 	return transfers
 }
 
 // least returns the eligible node to which a leader would best move, or at if there is none.
-func least(s *Stream, at protocol.NodeID, leaders LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
+func least(s *catalog.Stream, at protocol.NodeID, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {
 		if !fit[r.Node] || !s.MayLead(r.Node) || r.Node == at {
@@ -58,10 +59,10 @@ func least(s *Stream, at protocol.NodeID, leaders LeaderCounts, fit map[protocol
 // BalanceReplicas returns moves out of racks that a stream has several replicas in, and from
 // nodes with many replicas to nodes with few, at most one for each stream. No move makes more
 // replicas of a stream share a rack. Streams with a joining or leaving replica are skipped.
-func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
+func BalanceReplicas(s *catalog.State, up func(protocol.NodeID) bool) []catalog.Move {
 	held := make(map[protocol.NodeID]int)
-	nodes := make(map[protocol.NodeID]*Node)
-	var fit []*Node
+	nodes := make(map[protocol.NodeID]*catalog.Node)
+	var fit []*catalog.Node
 	for n := range s.Nodes() {
 		nodes[n.ID] = n
 		held[n.ID] = s.Load(n.ID).Replicas
@@ -69,9 +70,9 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 			fit = append(fit, n)
 		}
 	}
-	var moves []Move
-	for _, stream := range shuffled(s, (*Stream).Stable) {
-		if m, ok := bestMove(stream, nodes, fit, held); ok {
+	var moves []catalog.Move
+	for _, stream := range shuffled(s, (*catalog.Stream).Stable) {
+		if m, ok := bestReplicaMove(stream, nodes, fit, held); ok {
 			held[m.From]--
 			held[m.To]++
 			moves = append(moves, m)
@@ -80,12 +81,12 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 	return moves
 }
 
-// bestMove returns the stream's move that improves the balance most, if any does.
-func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[protocol.NodeID]int) (Move, bool) {
-	const rackWeight = 2 * StreamsMax // outweighs any difference between two nodes
-	best, gain := Move{}, 1
+// bestReplicaMove returns the stream's move that improves the balance most, if any does.
+func bestReplicaMove(s *catalog.Stream, nodes map[protocol.NodeID]*catalog.Node, fit []*catalog.Node, held map[protocol.NodeID]int) (catalog.Move, bool) {
+	const rackWeight = 2 * catalog.StreamsMax // outweighs any difference between two nodes
+	best, gain := catalog.Move{}, 1
 	for _, r := range s.Replicas {
-		var others []*Node
+		var others []*catalog.Node
 		for _, o := range s.Replicas {
 			if n := nodes[o.Node]; o.Node != r.Node && n != nil {
 				others = append(others, n)
@@ -101,7 +102,7 @@ func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[
 				g += (sharing(from, others) - sharing(to, others)) * rackWeight
 			}
 			if g > gain {
-				best, gain = Move{s.Incarnation, r.Node, to.ID}, g
+				best, gain = catalog.Move{Stream: s.Incarnation, From: r.Node, To: to.ID}, g
 			}
 		}
 	}
@@ -110,14 +111,14 @@ func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[
 
 // shuffled returns the streams that pass, in an order unrelated to name and age. So the
 // moved streams are a fair sample.
-func shuffled(s *State, pass func(*Stream) bool) []*Stream {
-	var streams []*Stream
+func shuffled(s *catalog.State, pass func(*catalog.Stream) bool) []*catalog.Stream {
+	var streams []*catalog.Stream
 	for stream := range s.Streams() {
 		if pass(stream) {
 			streams = append(streams, stream)
 		}
 	}
-	slices.SortFunc(streams, func(a, b *Stream) int {
+	slices.SortFunc(streams, func(a, b *catalog.Stream) int {
 		return cmp.Or(cmp.Compare(mix(uint64(a.Incarnation), ""), mix(uint64(b.Incarnation), "")), cmp.Compare(a.Incarnation, b.Incarnation))
 	})
 	return streams

@@ -1,28 +1,28 @@
-package catalog
+package planner
 
 import (
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 var (
-	lagging = Finding{Lag: "it is 9 chunks behind"}
-	rotten  = Finding{Damaged: true}
+	lagging = catalog.Finding{Lag: "it is 9 chunks behind"}
+	rotten  = catalog.Finding{Damaged: true}
 )
 
-func finds(found Findings) Lookup { return func(*Stream) (Findings, bool) { return found, true } }
+func finds(found catalog.Findings) catalog.Lookup {
+	return func(*catalog.Stream) (catalog.Findings, bool) { return found, true }
+}
 
-func pending(*Stream) (Findings, bool) { return nil, false }
+func pending(*catalog.Stream) (catalog.Findings, bool) { return nil, false }
 
 // newestEstate is an estate whose members all know Release04.
 func newestEstate(t *testing.T, nodes string) *estate {
 	e := newEstate(t, nodes)
-	for n := range e.state.Nodes() {
-		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.4.0"})
-	}
-	e.ok(&RaiseVersion{To: Release04})
+	e.agree(catalog.Release04)
 	return e
 }
 
@@ -30,14 +30,14 @@ func newestEstate(t *testing.T, nodes string) *estate {
 func TestNextChange_keepsAGoodMajority(t *testing.T) {
 	for _, row := range []struct {
 		name, leave string
-		lookup      Lookup
+		lookup      catalog.Lookup
 		want        protocol.NodeID
 	}{
-		{"all are good", "n2", NoFindings, "n2"},
+		{"all are good", "n2", catalog.NoFindings, "n2"},
 		{"nothing is known yet", "n2", pending, ""},
-		{"another lags", "n2", finds(Findings{"n3": lagging}), ""},
-		{"the leader is damaged", "n2", finds(Findings{"n1": rotten}), ""},
-		{"the bad one goes first", "n2 n3", finds(Findings{"n3": lagging}), "n3"},
+		{"another lags", "n2", finds(catalog.Findings{"n3": lagging}), ""},
+		{"the leader is damaged", "n2", finds(catalog.Findings{"n1": rotten}), ""},
+		{"the bad one goes first", "n2 n3", finds(catalog.Findings{"n3": lagging}), "n3"},
 	} {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.led("s", "n1", "n2", "n3")
@@ -54,12 +54,12 @@ func TestNextChange_keepsAGoodMajority(t *testing.T) {
 func TestReconcile_keepsTheGoodCopies(t *testing.T) {
 	for _, row := range []struct {
 		name   string
-		lookup Lookup
+		lookup catalog.Lookup
 		want   protocol.NodeID
 	}{
-		{"the damaged leader goes", finds(Findings{"n1": rotten}), "n1"},
-		{"the one that lags goes", finds(Findings{"n2": lagging}), "n2"},
-		{"too few are good", finds(Findings{"n2": lagging, "n3": rotten}), ""},
+		{"the damaged leader goes", finds(catalog.Findings{"n1": rotten}), "n1"},
+		{"the one that lags goes", finds(catalog.Findings{"n2": lagging}), "n2"},
+		{"too few are good", finds(catalog.Findings{"n2": lagging, "n3": rotten}), ""},
 		{"nothing is known yet", pending, ""},
 	} {
 		e := newEstate(t, "n1 n2 n3")
@@ -86,7 +86,7 @@ func TestRemovals_waitForTheOthers(t *testing.T) {
 		w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: s.Leader.Node, Epoch: s.Epoch, Config: s.ConfigVersion})
 		return w.Take()
 	}
-	want := func(what string, list []Proposal, lookup Lookup, removed int) {
+	want := func(what string, list []Proposal, lookup catalog.Lookup, removed int) {
 		t.Helper()
 		if body, _ := Removals(e.state, e.get("s").Leader.Node, list, everyone, lookup); len(body.Replicas) != removed {
 			t.Errorf("%s: %v is removed", what, body.Replicas)
@@ -97,13 +97,13 @@ func TestRemovals_waitForTheOthers(t *testing.T) {
 	if steps := NextSteps(e.state, NewElections(), []chunk.Incarnation{e.get("s").Incarnation}, 1); len(steps.Removed) > 0 {
 		t.Error("the coordinator removes it at once")
 	}
-	want("not settled", before, NoFindings, 0)
-	want("another is damaged", settled(), finds(Findings{"n3": rotten}), 0)
-	want("settled", settled(), NoFindings, 1)
+	want("not settled", before, catalog.NoFindings, 0)
+	want("another is damaged", settled(), finds(catalog.Findings{"n3": rotten}), 0)
+	want("settled", settled(), catalog.NoFindings, 1)
 
 	before = settled()
-	e.ok(&GrantEpochs{[]Grant{{Stream: e.get("s").Incarnation, Epoch: e.get("s").Epoch + 1}}})
+	e.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: e.get("s").Incarnation, Epoch: e.get("s").Epoch + 1}}})
 	e.elect(e.get("s"), "n3")
-	want("the leader has died", before, NoFindings, 0)
-	want("the next one is settled", settled(), NoFindings, 1)
+	want("the leader has died", before, catalog.NoFindings, 0)
+	want("the next one is settled", settled(), catalog.NoFindings, 1)
 }
