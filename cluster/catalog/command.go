@@ -169,6 +169,8 @@ func init() { // the registration table
 	enterSince[ClearTopicPermissions](Release04)
 	enterSince[RecoverStreams](Release04)
 	enterSince[StepSwitch](Release04)
+	enterSince[OrderBalance](Release04)
+	enterSince[EndBalance](Release04)
 }
 
 // Encode writes the command as JSON.

@@ -145,6 +145,8 @@ func story() []Body {
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote, Switched: true},
 		&FinishRestore{0xbac, chunk.Holes{{From: 7, To: 1e12}}},
 		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}}}},
+		&OrderBalance{},
+		&EndBalance{1},
 	}
 }
 

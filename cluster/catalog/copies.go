@@ -21,7 +21,7 @@ type Copies struct {
 	Wanted int `json:"wanted"`
 	// Inherited means that nobody chose Wanted: the stream had so many at the upgrade.
 	Inherited bool `json:"inherited,omitempty"`
-	// Placed means that only an operator moves the replicas between racks.
+	// Placed means that the cluster moves no replica to spread racks or bytes. OrderBalance ends that.
 	Placed bool `json:"placed,omitempty"`
 }
 

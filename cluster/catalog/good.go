@@ -103,10 +103,13 @@ func (s *State) CanShrink(stream *Stream, v Survey) error {
 	return nil
 }
 
-// Shrinking tries a command. It returns the state after it, and there the streams from which it
-// takes a voter.
-func (s *State) Shrinking(body Body) (after *State, streams []*Stream) {
-	after, _, _ = s.Do(Command{Body: body})
+// Shrinking tries commands. It returns the state after them, and there the streams from which they
+// take a voter.
+func (s *State) Shrinking(bodies ...Body) (after *State, streams []*Stream) {
+	after = s
+	for _, body := range bodies {
+		after, _, _ = after.Do(Command{Body: body})
+	}
 	for stream := range after.Streams() {
 		if before, ok := s.Incarnation(stream.Incarnation); ok && after.keeps(stream) < s.keeps(before) {
 			streams = append(streams, stream)

@@ -27,6 +27,8 @@ type snapshot struct {
 
 	Topics []*TopicPermission `json:"topic-permissions,omitempty" since:"5"`
 	Copied []Item             `json:"copied,omitempty" since:"5"`
+
+	Balancing Balancing `json:"balancing,omitzero" since:"5"`
 }
 
 type request struct {
@@ -56,6 +58,7 @@ func (s *State) snapshot() *snapshot {
 		Groups:      collect(s.groups),
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
+		Balancing:   s.balancing,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
@@ -97,7 +100,7 @@ func Restore(b []byte) (*State, error) {
 }
 
 func (shot *snapshot) state() (*State, error) {
-	e := &edit{State: State{agreed: shot.Format, version: shot.Version, gossipKey: shot.GossipKey}}
+	e := &edit{State: State{agreed: shot.Format, version: shot.Version, gossipKey: shot.GossipKey, balancing: shot.Balancing}}
 	if n := len(shot.GossipKey); n != 0 && n != gossipKeyBytes {
 		return nil, fmt.Errorf("%w: snapshot: a gossip key of %d bytes", ErrMalformed, n)
 	}

@@ -36,6 +36,7 @@ type State struct {
 	copied      tree[string, Item] // by Item.key
 	requests    memory
 	gossipKey   []byte
+	balancing   Balancing
 
 	// loads is derived from streams, so that placing one needs no walk.
 	loads tree[protocol.NodeID, Load]

@@ -179,6 +179,9 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 		return one(refuse(ErrOldMember, "not every node has version %s", ReleaseOf(c.To)))
 	}
 	e.agreed = max(e.agreed, c.To)
+	if e.nodes.len() == 0 && c.To >= Release04 { // a founder raises the version before it enters
+		e.balancing.ByDefault = true
+	}
 	e.unbindDeleted()
 	e.inheritCopies()
 	return one(nil)

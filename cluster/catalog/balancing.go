@@ -1,0 +1,47 @@
+package catalog
+
+// Balancing says whether the cluster evens out the replicas over its nodes. The sizes by which
+// it does so change all the time, so they are not in the catalog.
+type Balancing struct {
+	// ByDefault is set in a cluster that Release04 or a later one has founded. In an older
+	// cluster an operator must turn balancing on, because an upgrade copies nothing.
+	ByDefault bool `json:"by-default,omitempty"`
+	// Order numbers an operator's order to balance, until that is done. It is 0 without one.
+	Order uint64 `json:"order,omitempty"`
+}
+
+// Balancing returns whether replicas are evened out.
+func (s *State) Balancing() Balancing { return s.balancing }
+
+// OrderBalance has the coordinator even out the replicas once. It hands the streams that operators
+// have placed back to the cluster. A stream that is placed afterwards stays where it is.
+type OrderBalance struct{}
+
+func (*OrderBalance) kind() string { return "balance.order" }
+
+func (*OrderBalance) apply(e *edit) []Outcome {
+	e.balancing.Order = e.version + 1
+	before := e.State
+	for old := range before.Streams() {
+		if old.Copies.Placed {
+			s, _ := e.modify(old.Incarnation)
+			s.Copies.Placed = false
+			e.putStream(s)
+		}
+	}
+	return one(nil)
+}
+
+// EndBalance ends an order to balance. It leaves a later order alone.
+type EndBalance struct {
+	Order uint64 `json:"order"`
+}
+
+func (*EndBalance) kind() string { return "balance.end" }
+
+func (c *EndBalance) apply(e *edit) []Outcome {
+	if e.balancing.Order == c.Order {
+		e.balancing.Order = 0
+	}
+	return one(nil)
+}
