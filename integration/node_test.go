@@ -38,8 +38,8 @@ func TestNode_restoresABackup(t *testing.T) {
 	t.Parallel()
 	old, ledger := rig.StartWithOrders(t)
 	folder, fresh := t.TempDir(), harness.Start(t)
-	harness.Run(t, "backup", folder, "--addr", old.HTTP)
-	harness.Run(t, "restore", folder, "--addr", fresh.HTTP)
+	old.Run(t, "backup", folder).Want(0)
+	fresh.Run(t, "restore", folder).Want(0)
 	rig.CheckOrders(t, fresh, ledger, "after the restore")
 }
 

@@ -243,7 +243,7 @@ func (g *wireGroup) run(ctx context.Context) error {
 // describe is what `millrace stream describe` says.
 func (w *wireTest) describe() (s admin.Stream) {
 	w.t.Helper()
-	out := harness.Run(w.t, "stream", "describe", "orders", "--addr", w.node.HTTP, "-o", "json")
+	out := w.node.Run(w.t, "stream", "describe", "orders", "-o", "json").Want(0)
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
 		w.t.Fatalf("stream describe: %v\n%s", err, out)
 	}

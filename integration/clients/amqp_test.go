@@ -2,7 +2,6 @@ package clients
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -66,7 +65,7 @@ func resume(t *testing.T, p program) {
 func sameJSON(t *testing.T, got, want string) {
 	t.Helper()
 	var a, b any
-	must(t, json.Unmarshal([]byte(want), &b))
+	harness.Must(t, json.Unmarshal([]byte(want), &b))
 	if err := json.Unmarshal([]byte(got), &a); err != nil || !reflect.DeepEqual(a, b) {
 		t.Errorf("got %s\nwant %s", got, want)
 	}
@@ -87,14 +86,14 @@ func propertiesIn(t *testing.T, p program) {
 			}
 		},
 	})
-	must(t, err)
+	harness.Must(t, err)
 	message := <-messages
 	// amqp.Decode leaves the header out: durable, priority 5, a ttl of 60,000 ms, and first-acquirer.
 	if header := "005370c00a04415005700000ea6041"; fmt.Sprintf("%.15x", message) != header {
 		t.Errorf("the message is %x, and should begin with %s", message, header)
 	}
 	got, err := json.Marshal(amqp.Decode(message))
-	must(t, err)
+	harness.Must(t, err)
 	sameJSON(t, string(got), `{
 		"body": "body", "message_id": "m-1", "correlation_id": "c-1", "user_id": "guest", "reply_to": "/queues/my%20answers",
 		"content_type": "text/plain", "content_encoding": "identity", "creation_time_ms": 1700000000000, "group_id": "shop",
@@ -107,7 +106,7 @@ func propertiesOut(t *testing.T, p program) {
 	n := startWithAMQP(t)
 	conn := rig.Dial(t, n)
 	defer conn.Close()
-	must(t, conn.Create(t.Context(), stream, map[string]string{"max-age": "7D"}))
+	harness.Must(t, conn.Create(t.Context(), stream, map[string]string{"max-age": "7D"}))
 	message := []byte("\x00\x53\x70\xc0\x06\x03\x41\x50\x05\x52\xfa") // a header: durable, priority 5, ttl 250
 	message = amqp.AppendSection(message, amqp.SectionAnnotations, amqp.Map{
 		amqp.Symbol("x-basic-type"), "order", amqp.Symbol("x-list"), amqp.List{int64(1), "two"}, amqp.Symbol("x-table"), amqp.Map{"key", "value"},
@@ -119,10 +118,7 @@ func propertiesOut(t *testing.T, p program) {
 	message = amqp.AppendSection(message, amqp.SectionApplicationProperties, amqp.Map{
 		"text", "é", "long", int64(-1 << 40), "flag", true, "none", nil, "symbol", amqp.Symbol("s"), "time", amqp.Timestamp(1700000001000),
 	})
-	publisher, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream})
-	must(t, err)
-	_, err = publisher.Publish(amqp.AppendData(message, []byte("body")))
-	must(t, errors.Join(err, publisher.Drain(t.Context())))
+	n.Publish(t, stream, amqp.AppendData(message, []byte("body")))
 	sameJSON(t, p.play(t, "consume-properties", n.AMQP).next(), `{
 		"body": "body", "exchange": "", "routing_key": "numbers", "delivery_mode": 2, "priority": 5, "expiration": "250", "type": "order",
 		"message_id": "m-1", "correlation_id": "c-1", "user_id": "ada", "reply_to": "my answers", "content_type": "text/plain",

@@ -23,7 +23,7 @@ done`
 
 func portOf(t *testing.T, address string) string {
 	_, port, err := net.SplitHostPort(address)
-	must(t, err)
+	harness.Must(t, err)
 	return port
 }
 
@@ -80,13 +80,13 @@ func TestSpring(t *testing.T) {
 
 func expectHealthy(t *testing.T, address string) {
 	res, err := http.Get("http://" + address + "/actuator/health")
-	must(t, err)
+	harness.Must(t, err)
 	defer res.Body.Close()
 	var health struct {
 		Status     string
 		Components map[string]struct{ Status string }
 	}
-	must(t, json.NewDecoder(res.Body).Decode(&health))
+	harness.Must(t, json.NewDecoder(res.Body).Decode(&health))
 	if res.StatusCode != http.StatusOK || health.Status != "UP" || health.Components["rabbit"].Status != "UP" {
 		t.Errorf("the health is %d %+v", res.StatusCode, health)
 	}

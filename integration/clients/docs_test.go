@@ -13,7 +13,7 @@ import (
 func pythonOf(t *testing.T, page, address, with string) []string {
 	t.Helper()
 	text, err := os.ReadFile("../../" + page)
-	must(t, err)
+	harness.Must(t, err)
 	_, rest, _ := strings.Cut(string(text), "```python\n")
 	code, _, _ := strings.Cut(rest, "```")
 	if !strings.Contains(code, address) {

@@ -80,7 +80,7 @@ func subBatches(t *testing.T, p program) {
 			}
 		},
 	})
-	must(t, err)
+	harness.Must(t, err)
 	rig.Within(t, "a chunk with a sub-batch arrives", hangs, batched.Load)
 	sharedChunks(t, p, conn, consumer, 300)
 	if !p.batchOffsetsFromZero {
@@ -91,12 +91,12 @@ func subBatches(t *testing.T, p program) {
 // importedStream resumes a consumer inside a hole of a stream that RabbitMQ wrote.
 func importedStream(t *testing.T, p program) {
 	n := harness.Start(t)
-	harness.Run(t, "stream", "import", "../cases/backups/testdata/rabbitmq/whole", stream, "--addr", n.HTTP)
+	n.Run(t, "stream", "import", "../cases/backups/testdata/rabbitmq/whole", stream).Want(0)
 	conn := rig.Dial(t, n)
 	defer conn.Abort()
 	var want []string
 	var stored uint64 // the last offset before the first hole
-	must(t, rig.ReadRecords(t.Context(), conn, stream, wire.FromOffset(0), 150, func(r client.Record) error {
+	harness.Must(t, rig.ReadRecords(t.Context(), conn, stream, wire.FromOffset(0), 150, func(r client.Record) error {
 		if body, _ := amqp.Body(r.Message); uint64(r.Offset) > stored+1 {
 			want = append(want, fmt.Sprintf("message %s %d %s", stream, r.Offset, body))
 		} else {
@@ -104,9 +104,9 @@ func importedStream(t *testing.T, p program) {
 		}
 		return nil
 	}))
-	must(t, conn.StoreOffset("reader", stream, stored))
+	harness.Must(t, conn.StoreOffset("reader", stream, stored))
 	_, err := conn.QueryOffset(t.Context(), "reader", stream)
-	must(t, err)
+	harness.Must(t, err)
 	consumer := p.play(t, "consume-stored", n.Stream)
 	for _, line := range want[:round/2] { // some programs stop after 100 offsets, and holes count then
 		consumer.expect(line)
@@ -125,9 +125,9 @@ func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process,
 			}
 		},
 	})
-	must(t, err)
+	harness.Must(t, err)
 	publisher, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream, FrameMessages: 1000})
-	must(t, err)
+	harness.Must(t, err)
 	var want []string
 	number := first
 	next := func(offset int) []byte {
@@ -137,7 +137,7 @@ func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process,
 	}
 	for id := range uint64(200) {
 		if id%4 < 2 {
-			must(t, publisher.Send(id, next(number)))
+			harness.Must(t, publisher.Send(id, next(number)))
 			continue
 		}
 		var bodies [][]byte
@@ -147,9 +147,9 @@ func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process,
 			}
 			bodies = append(bodies, next(offset))
 		}
-		must(t, publisher.SendSubBatch(id, chunk.CompressionGzip, bodies...))
+		harness.Must(t, publisher.SendSubBatch(id, chunk.CompressionGzip, bodies...))
 	}
-	must(t, publisher.Drain(t.Context()))
+	harness.Must(t, publisher.Drain(t.Context()))
 	for _, line := range want {
 		consumer.expect(line)
 	}
@@ -225,7 +225,7 @@ func awaitGroups(t *testing.T, n *harness.Node, members int) {
 			Partition int
 			Members   []struct{ Role string }
 		}
-		must(t, n.Call(http.MethodGet, "/api/v1/groups", nil, &groups))
+		harness.Must(t, n.Call(http.MethodGet, "/api/v1/groups", nil, &groups))
 		for _, g := range groups {
 			if len(g.Members) != members || g.Members[g.Partition%members].Role != "active" {
 				return false
@@ -284,7 +284,7 @@ func overTLS(t *testing.T, p program) {
 func reconnection(t *testing.T, p program) {
 	c := harness.StartCluster(t, 3)
 	createStream(t, c.Nodes[0])
-	must(t, c.AwaitFollowed(stream))
+	harness.Must(t, c.AwaitFollowed(stream))
 	leader := c.Leader(stream)
 	seed := c.Others(leader)[0]
 	publisher := p.play(t, "publish-reconnecting", seed.Stream)
@@ -311,7 +311,7 @@ func consumerNode(t *testing.T, c *harness.Cluster, ask *harness.Node) *harness.
 	t.Helper()
 	var consumers struct{ Items []struct{ Node string } }
 	rig.Within(t, "the consumer is listed", hangs, func() bool {
-		must(t, ask.Call(http.MethodGet, "/api/v1/consumers", nil, &consumers))
+		harness.Must(t, ask.Call(http.MethodGet, "/api/v1/consumers", nil, &consumers))
 		return len(consumers.Items) > 0
 	})
 	return c.Named(consumers.Items[0].Node)
@@ -321,8 +321,8 @@ func consumerNode(t *testing.T, c *harness.Cluster, ask *harness.Node) *harness.
 func createStream(t *testing.T, n *harness.Node) *client.Conn {
 	t.Helper()
 	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream})
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(conn.Abort)
-	must(t, conn.Create(t.Context(), stream, nil))
+	harness.Must(t, conn.Create(t.Context(), stream, nil))
 	return conn
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
 )
 
 func (l language) install(t *testing.T) program {
@@ -22,29 +24,29 @@ func (l language) install(t *testing.T) program {
 func build(t *testing.T, folder, script string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
-	must(t, err)
+	harness.Must(t, err)
 	dir := filepath.Join(cache, "millrace", "clients", folder)
-	must(t, os.MkdirAll(dir, 0o755))
+	harness.Must(t, os.MkdirAll(dir, 0o755))
 	lock, err := os.Open(dir)
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(func() { _ = lock.Close() })
-	must(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+	harness.Must(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 
 	stamp, want := filepath.Join(dir, "built"), fingerprint(t, folder, script)
 	if got, err := os.ReadFile(stamp); err == nil && string(got) == want {
 		return dir
 	}
-	must(t, os.RemoveAll(stamp))
+	harness.Must(t, os.RemoveAll(stamp))
 	run(t, ".", "cp", "-R", folder+"/.", dir)
 	run(t, dir, "sh", "-c", script)
-	must(t, os.WriteFile(stamp, []byte(want), 0o644))
+	harness.Must(t, os.WriteFile(stamp, []byte(want), 0o644))
 	return dir
 }
 
 func fingerprint(t *testing.T, folder, script string) string {
 	t.Helper()
 	all := []byte(script)
-	must(t, filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
+	harness.Must(t, filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
@@ -65,11 +67,4 @@ func run(t *testing.T, dir string, line ...string) string {
 		t.Fatalf("%q: %v\n%s", line, err, out)
 	}
 	return string(out)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/integration/harness"
 )
 
 const (
@@ -43,7 +45,7 @@ type process struct {
 func (p program) play(t *testing.T, role, addr string) *process {
 	t.Helper()
 	_, port, err := net.SplitHostPort(addr)
-	must(t, err)
+	harness.Must(t, err)
 	started := p.start(t, role, "ROLE="+role, "PORT="+port, "STREAM="+stream)
 	if strings.HasPrefix(role, "publish") {
 		started.expect("ready")
@@ -58,10 +60,10 @@ func (p program) start(t *testing.T, name string, env ...string) *process {
 	command := exec.Command(p.command[0], p.command[1:]...)
 	command.Dir, command.Env, command.Stderr = p.dir, slices.Concat(os.Environ(), p.env, env), &stderr
 	input, err := command.StdinPipe()
-	must(t, err)
+	harness.Must(t, err)
 	output, err := command.StdoutPipe()
-	must(t, err)
-	must(t, command.Start())
+	harness.Must(t, err)
+	harness.Must(t, command.Start())
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
@@ -117,7 +119,7 @@ func (p *process) publish(first, end int) {
 func (p *process) startRound(first int) {
 	p.t.Helper()
 	_, err := fmt.Fprintln(p.input, first)
-	must(p.t, err)
+	harness.Must(p.t, err)
 }
 
 func (p *process) awaitConfirms() {

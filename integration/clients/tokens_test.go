@@ -32,7 +32,7 @@ func TestTokens_javaRenewsThem(t *testing.T) {
 	publisher.publish(0, round)
 	connections := func() string {
 		text, err := n.Get("/api/v1/connections")
-		must(t, err)
+		harness.Must(t, err)
 		return string(text)
 	}
 	before := connections()

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -55,7 +53,7 @@ func adminInspects(t *testing.T, dir string, js program) {
 	n := harness.Start(t)
 	admin := rabbitmqadmin{t, dir, n}
 	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream})
-	must(t, err)
+	harness.Must(t, err)
 	defer conn.Abort()
 	admin.run("close connection", "name="+strings.TrimSpace(admin.run("list connections name")))
 	rig.Within(t, "the connection is closed", hangs, func() bool { return conn.Err() != nil })
@@ -87,7 +85,7 @@ func adminExportsAndImports(t *testing.T, dir string) {
 	to.prints("list users name tags", "ann monitoring guest administrator")
 	to.prints("list vhost_limits vhost value", `shop {"max-queues": 5}`)
 	conn, err := client.Dial(t.Context(), client.Config{Addr: to.node.Stream, User: "ann", Password: "a-long-password", VirtualHost: "shop"})
-	must(t, err)
+	harness.Must(t, err)
 	defer conn.Abort()
 	if route, err := conn.Route(t.Context(), "orders", "eu"); !slices.Equal(route, []string{"orders-eu"}) {
 		t.Errorf("the imported super stream routes to %q; error: %v", route, err)
@@ -102,8 +100,8 @@ func netdataCollects(t *testing.T, dir string, js program) {
 
 	home := t.TempDir()
 	job := "{host: localhost, port: " + managementPort(t, n) + ", user: guest, pass: guest, collect_queues_metrics: yes}"
-	must(t, os.Mkdir(filepath.Join(home, "python.d"), 0o700))
-	must(t, os.WriteFile(filepath.Join(home, "python.d", "rabbitmq.conf"), []byte(job), 0o600))
+	harness.Must(t, os.Mkdir(filepath.Join(home, "python.d"), 0o700))
+	harness.Must(t, os.WriteFile(filepath.Join(home, "python.d", "rabbitmq.conf"), []byte(job), 0o600))
 	plugin := program{dir: dir}
 	plugin.command = []string{"python3", "-u", "usr/lib/netdata/plugins.d/python.d.plugin", "rabbitmq", "nolock"}
 	collector := plugin.start(t, "netdata", "PYTHONPATH=lib", "NETDATA_USER_CONFIG_DIR="+home, "NETDATA_LIB_DIR="+home)
@@ -141,7 +139,7 @@ func setUpStream(t *testing.T, js program) {
 		{"GET stream/consumers/%2F/", `"identifier":"program"`},
 	} {
 		var answer bytes.Buffer
-		must(t, json.Compact(&answer, manage(t, n, row.call, "")))
+		harness.Must(t, json.Compact(&answer, manage(t, n, row.call, "")))
 		if !strings.Contains(answer.String(), row.want) {
 			t.Errorf("%s lacks %s: %s", row.call, row.want, &answer)
 		}
@@ -170,24 +168,14 @@ const streamQueue = `{"durable":true,"auto_delete":false,"arguments":{"x-queue-t
 func manage(t *testing.T, n *harness.Node, call, body string) []byte {
 	t.Helper()
 	method, path, _ := strings.Cut(call, " ")
-	request, err := http.NewRequest(method, n.Management+"/api/"+path, strings.NewReader(body))
-	must(t, err)
-	request.SetBasicAuth("guest", "guest")
-	request.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: hangs}).Do(request)
-	must(t, err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	must(t, err)
-	if response.StatusCode/100 != 2 {
-		t.Fatalf("%s: %s: %s", call, response.Status, answer)
-	}
-	return answer
+	answer := n.Request(method, n.Management+"/api/"+path, body, harness.Header("Content-Type", "application/json"))
+	harness.Must(t, answer.Failure())
+	return []byte(answer.Body)
 }
 
 func managementPort(t *testing.T, n *harness.Node) string {
 	t.Helper()
 	address, err := url.Parse(n.Management)
-	must(t, err)
+	harness.Must(t, err)
 	return address.Port()
 }

@@ -2,7 +2,6 @@ package console
 
 import (
 	"encoding/json"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -31,7 +30,7 @@ func signIn(t *testing.T, n *harness.Node, user string) visitor {
 	t.Helper()
 	body, header := withPassword(t, n, user, user).want(200, "POST", "/console/session")
 	var answer struct{ Token string }
-	must(t, json.Unmarshal([]byte(body), &answer))
+	harness.Must(t, json.Unmarshal([]byte(body), &answer))
 	cookie, attributes, _ := strings.Cut(header.Get("Set-Cookie"), ";")
 	if !strings.Contains(attributes, "HttpOnly; SameSite=Strict") {
 		t.Errorf("the cookie has %q", attributes)
@@ -47,23 +46,16 @@ func (v visitor) with(name, value string) visitor {
 
 func (v visitor) want(status int, method, path string) (string, http.Header) {
 	v.t.Helper()
-	req, err := http.NewRequestWithContext(v.t.Context(), method, v.node.HTTP+path, nil)
-	must(v.t, err)
-	req.Header, req.Host = v.header, v.header.Get("Host")
-	res, err := http.DefaultClient.Do(req)
-	must(v.t, err)
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	must(v.t, err)
-	if res.StatusCode != status {
-		v.t.Errorf("%s %s: got %d, want %d: %.300s", method, path, res.StatusCode, status, body)
-	}
-	return string(body), res.Header
+	answer := v.node.Request(method, path, nil, func(r *http.Request, _ *http.Client) {
+		r.Header = v.header
+		r.Host = v.header.Get("Host")
+	})
+	return answer.Want(v.t, status), answer.Header
 }
 
 func addUser(t *testing.T, n *harness.Node, name string, tags ...string) {
 	t.Helper()
-	must(t, n.Call("POST", "/api/v1/users", admin.NewUser{Name: name, Tags: tags, Secret: admin.Secret{Password: name}}, nil))
+	harness.Must(t, n.Call("POST", "/api/v1/users", admin.NewUser{Name: name, Tags: tags, Secret: admin.Secret{Password: name}}, nil))
 }
 
 func TestSession_guards(t *testing.T) {
@@ -97,11 +89,13 @@ func TestSession_endsWithTheUsersRights(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	for user, change := range map[string]func(path string){
-		"password": func(path string) { must(t, n.Call("PUT", path+"/password", admin.Secret{Password: "other"}, nil)) },
-		"deleted":  func(path string) { must(t, n.Call("DELETE", path, nil, nil)) },
+		"password": func(path string) {
+			harness.Must(t, n.Call("PUT", path+"/password", admin.Secret{Password: "other"}, nil))
+		},
+		"deleted": func(path string) { harness.Must(t, n.Call("DELETE", path, nil, nil)) },
 		"tags-removed-and-restored": func(path string) {
-			must(t, n.Call("PUT", path+"/tags", admin.UserTags{}, nil))
-			must(t, n.Call("PUT", path+"/tags", admin.UserTags{Tags: []string{"monitoring"}}, nil))
+			harness.Must(t, n.Call("PUT", path+"/tags", admin.UserTags{}, nil))
+			harness.Must(t, n.Call("PUT", path+"/tags", admin.UserTags{Tags: []string{"monitoring"}}, nil))
 		},
 	} {
 		addUser(t, n, user, "monitoring")
@@ -118,10 +112,10 @@ func TestTenants_seeOnlyTheirOwn(t *testing.T) {
 	n := harness.Start(t)
 	addUser(t, n, "tenant", "management")
 	addUser(t, n, "monitor", "monitoring")
-	must(t, n.Call("POST", "/api/v1/vhosts", admin.NewVHost{Name: "own"}, nil))
-	must(t, n.Call("PUT", "/api/v1/permissions/own/tenant", admin.Patterns{Read: "^open$", Write: "^closed$"}, nil))
+	harness.Must(t, n.Call("POST", "/api/v1/vhosts", admin.NewVHost{Name: "own"}, nil))
+	harness.Must(t, n.Call("PUT", "/api/v1/permissions/own/tenant", admin.Patterns{Read: "^open$", Write: "^closed$"}, nil))
 	for stream, vhost := range map[string]string{"open": "own", "closed": "own", "secret": "/"} {
-		must(t, n.Call("POST", "/api/v1/streams", admin.CreateStream{VHost: vhost, Name: stream}, nil))
+		harness.Must(t, n.Call("POST", "/api/v1/streams", admin.CreateStream{VHost: vhost, Name: stream}, nil))
 	}
 	nobody, tenant, monitor := visitor{t, n, http.Header{}}, signIn(t, n, "tenant"), signIn(t, n, "monitor")
 	for path, status := range map[string][2]int{ // for the tenant and the monitor
@@ -150,6 +144,6 @@ func TestTenants_seeOnlyTheirOwn(t *testing.T) {
 	if body, _ := monitor.want(200, "GET", "/console/events"); strings.Contains(body, "tenant") {
 		t.Errorf("events name users to a monitor: %s", body)
 	}
-	must(t, n.Call("DELETE", "/api/v1/permissions/own/tenant", nil, nil))
+	harness.Must(t, n.Call("DELETE", "/api/v1/permissions/own/tenant", nil, nil))
 	tenant.want(404, "GET", "/console/stream/messages?vhost=own&stream=open")
 }

@@ -42,17 +42,17 @@ func startBrowser(t *testing.T) *browser {
 		t.Skip("set CONSOLE=1 to run the tests in Chromium")
 	}
 	chromium, err := install()
-	must(t, err)
+	harness.Must(t, err)
 	driver := exec.Command("node", "testdata/driver.js", chromium)
 	driver.Stderr = os.Stderr
 	in, err := driver.StdinPipe()
-	must(t, err)
+	harness.Must(t, err)
 	out, err := driver.StdoutPipe()
-	must(t, err)
-	must(t, driver.Start())
+	harness.Must(t, err)
+	harness.Must(t, driver.Start())
 	t.Cleanup(func() {
-		must(t, in.Close())
-		must(t, driver.Wait())
+		harness.Must(t, in.Close())
+		harness.Must(t, driver.Wait())
 	})
 	return &browser{t, json.NewEncoder(in), json.NewDecoder(out)}
 }
@@ -64,25 +64,18 @@ func (b *browser) do(step string, args ...any) []string {
 		Error  string
 		Result []string
 	}
-	must(b.t, b.requests.Encode(append([]any{step}, args...)))
-	must(b.t, b.answers.Decode(&answer))
+	harness.Must(b.t, b.requests.Encode(append([]any{step}, args...)))
+	harness.Must(b.t, b.answers.Decode(&answer))
 	if answer.Error != "" {
 		b.t.Errorf("%s: %s", step, answer.Error)
 	}
 	return answer.Result
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func dial(t *testing.T, n *harness.Node, name string) *client.Conn {
 	t.Helper()
 	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream, Name: name})
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(conn.Abort)
 	return conn
 }
@@ -91,12 +84,12 @@ func dial(t *testing.T, n *harness.Node, name string) *client.Conn {
 func publish(t *testing.T, conn *client.Conn, stream, reference string, messages ...[]byte) *client.Publisher {
 	t.Helper()
 	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream, Reference: reference})
-	must(t, err)
+	harness.Must(t, err)
 	for _, message := range messages {
 		_, err := pub.Publish(message)
-		must(t, err)
+		harness.Must(t, err)
 	}
-	must(t, pub.Drain(t.Context()))
+	harness.Must(t, pub.Drain(t.Context()))
 	return pub
 }
 

@@ -25,7 +25,7 @@ func agree(b *browser, n *harness.Node, verdict string, ready bool, kinds ...str
 			return fmt.Errorf("the page shows %q, want %s with %q", shown, verdict, kinds)
 		}
 		metrics, err := n.Get("/metrics")
-		must(b.t, err)
+		harness.Must(b.t, err)
 		var counted []string
 		for _, match := range problemMetric.FindAllStringSubmatch(string(metrics), -1) {
 			counted = append(counted, match[1])
@@ -33,8 +33,8 @@ func agree(b *browser, n *harness.Node, verdict string, ready bool, kinds ...str
 		if !slices.Equal(counted, kinds) || strings.Contains(string(metrics), "\nmillrace_ready 1") != ready {
 			return fmt.Errorf("the page shows %q, but the metrics have %q or the wrong readiness", shown, counted)
 		}
-		if code, why, err := n.Ask("GET", "/readyz"); err != nil || (code == 200) != ready {
-			return fmt.Errorf("the page shows %q, but /readyz answers %d %s", shown, code, why)
+		if answer := n.Request("GET", "/readyz", nil); answer.Err != nil || (answer.Status == 200) != ready {
+			return fmt.Errorf("the page shows %q, but %v", shown, answer)
 		}
 		status := harness.StartCommand(b.t, nil, "status", "--addr", n.HTTP)
 		exit := status.Wait(time.Minute)
@@ -51,7 +51,7 @@ func TestHealth_agrees(t *testing.T) {
 	b, c := startBrowser(t), harness.NewCluster(t, 3)
 	n := c.Nodes[0]
 	ready, err := n.Launch()
-	must(t, err)
+	harness.Must(t, err)
 	rig.Retry(t, time.Minute, func() error {
 		_, err := n.Get("/healthz")
 		return err
@@ -59,12 +59,12 @@ func TestHealth_agrees(t *testing.T) {
 	b.do("connect", n.HTTP)
 	agree(b, n, "Not ready", false, "node_waiting")
 	c.Restart(c.Others(n)...)
-	must(t, ready())
-	must(t, dial(t, n, "").Create(t.Context(), "orders", nil))
+	harness.Must(t, ready())
+	harness.Must(t, dial(t, n, "").Create(t.Context(), "orders", nil))
 	b.do("signIn", "guest", "guest")
 	agree(b, n, "Healthy", true)
 	var status admin.Status
-	must(t, n.Call("GET", "/api/v1/status", nil, &status))
+	harness.Must(t, n.Call("GET", "/api/v1/status", nil, &status))
 	c.Nodes[2].Kill()
 	agree(b, n, "Degraded", true, "node_down", "under_replicated")
 	c.Nodes[1].Kill()

@@ -21,13 +21,13 @@ func TestMessages_pages(t *testing.T) {
 	const path = "/console/stream/messages?vhost=/&stream=s&"
 	n := harness.Start(t)
 	conn := dial(t, n, "")
-	must(t, conn.Create(t.Context(), "s", nil))
+	harness.Must(t, conn.Create(t.Context(), "s", nil))
 	x := func(size int) []byte { return bytes.Repeat([]byte("x"), size) }
 	pub := publish(t, conn, "s", "", []byte("a"), x(16<<10), x(900<<10))
-	must(t, pub.SendSubBatch(10, chunk.CompressionGzip, []byte("b"), []byte("c"), []byte("d")))
-	must(t, pub.SendSubBatch(11, chunk.CompressionGzip, x(16<<20), x(1)))
-	must(t, pub.Send(12, []byte("e")))
-	must(t, pub.Drain(t.Context()))
+	harness.Must(t, pub.SendSubBatch(10, chunk.CompressionGzip, []byte("b"), []byte("c"), []byte("d")))
+	harness.Must(t, pub.SendSubBatch(11, chunk.CompressionGzip, x(16<<20), x(1)))
+	harness.Must(t, pub.Send(12, []byte("e")))
+	harness.Must(t, pub.Drain(t.Context()))
 	n.Stop()
 	n.Restart() // the chunks now come from files
 	for query, want := range map[string]string{
@@ -46,7 +46,7 @@ func TestMessages_pages(t *testing.T) {
 		"offset=2&whole=true":      "2:x next 3",
 	} {
 		var page console.MessagePage
-		must(t, n.Call("GET", path+query, nil, &page))
+		harness.Must(t, n.Call("GET", path+query, nil, &page))
 		got := ""
 		for _, m := range page.Messages {
 			got += fmt.Sprintf("%d:%.1s", m.Offset, m.Body)
@@ -83,7 +83,7 @@ func TestMessages_holes(t *testing.T) {
 		"offset=9&count=2": "2 cd 1", "offset=1000&count=1": "3 d 1", "offset=0&count=1": "0 a 4", "match=a": "0 a 0", "before=3": "0  5",
 	} {
 		var page console.MessagePage
-		must(t, site.Call("GET", "/console/stream/messages?vhost=/&stream=s&"+query, nil, &page))
+		harness.Must(t, site.Call("GET", "/console/stream/messages?vhost=/&stream=s&"+query, nil, &page))
 		bodies := ""
 		for _, m := range page.Messages {
 			bodies += string(m.Body)
@@ -101,9 +101,9 @@ func TestMessages_publish(t *testing.T) {
 	t.Parallel()
 	const path = "/console/stream/messages?vhost=/&stream=s"
 	n := harness.Start(t)
-	must(t, dial(t, n, "").Create(t.Context(), "s", nil))
+	harness.Must(t, dial(t, n, "").Create(t.Context(), "s", nil))
 	for _, region := range []string{"eu", "us"} {
-		must(t, n.Call("POST", path, console.NewMessage{Body: `{"to":"` + region + `"}`, Properties: [][2]string{{"subject", hostile}, {"region", region}}}, nil))
+		harness.Must(t, n.Call("POST", path, console.NewMessage{Body: `{"to":"` + region + `"}`, Properties: [][2]string{{"subject", hostile}, {"region", region}}}, nil))
 	}
 	for _, refused := range []console.NewMessage{{Properties: [][2]string{{"a", "1"}, {"a", "2"}}}, {Body: strings.Repeat("x", admin.BodyBytesMax)}} {
 		if n.Call("POST", path, refused, nil) == nil {
@@ -112,7 +112,7 @@ func TestMessages_publish(t *testing.T) {
 	}
 	for _, query := range []string{"field=to%3Deu", "property=region%3Deu+subject~owned"} {
 		var page console.MessagePage
-		must(t, n.Call("GET", path+"&"+query, nil, &page))
+		harness.Must(t, n.Call("GET", path+"&"+query, nil, &page))
 		if len(page.Messages) != 1 || string(page.Messages[0].Body) != `{"to":"eu"}` || page.End != 2 {
 			t.Errorf("%s: got %+v", query, page)
 		}
@@ -124,12 +124,12 @@ func TestMessages_namesStayNames(t *testing.T) {
 	n := harness.Start(t)
 	conn := dial(t, n, "")
 	for _, name := range []string{".", "..", "a/b", "a%2Fb", "a?b#c&stream=.", "a b+c", "messages", turned, strings.Repeat("x", 255)} {
-		must(t, conn.Create(t.Context(), name, nil))
+		harness.Must(t, conn.Create(t.Context(), name, nil))
 		publish(t, conn, name, "", []byte(name))
 		query := url.Values{"vhost": {"/"}, "stream": {name}}.Encode()
 		var page console.MessagePage
-		must(t, n.Call("GET", "/console/stream/history?"+query, nil, nil))
-		must(t, n.Call("GET", "/console/stream/messages?"+query, nil, &page))
+		harness.Must(t, n.Call("GET", "/console/stream/history?"+query, nil, nil))
+		harness.Must(t, n.Call("GET", "/console/stream/messages?"+query, nil, &page))
 		if len(page.Messages) != 1 || string(page.Messages[0].Body) != name {
 			t.Errorf("%q has %+v", name, page)
 		}
@@ -142,16 +142,16 @@ func TestStreams_keepTheWorstReaders(t *testing.T) {
 	n := harness.Start(t)
 	conn := dial(t, n, "")
 	for _, stream := range []string{"a", "b"} {
-		must(t, conn.Create(t.Context(), stream, nil))
+		harness.Must(t, conn.Create(t.Context(), stream, nil))
 		publish(t, conn, stream, "", numbered(3)...)
 		for i := range 5000 {
-			must(t, conn.StoreOffset(fmt.Sprint(i), stream, 2))
+			harness.Must(t, conn.StoreOffset(fmt.Sprint(i), stream, 2))
 		}
-		must(t, conn.StoreOffset("worst", stream, 0))
+		harness.Must(t, conn.StoreOffset("worst", stream, 0))
 	}
 	rig.Retry(t, time.Minute, func() error {
 		var list admin.Across[struct{ Readers []admin.Reference }]
-		must(t, n.Call("GET", "/console/streams", nil, &list))
+		harness.Must(t, n.Call("GET", "/console/streams", nil, &list))
 		for _, s := range list.Items {
 			if len(s.Readers) != 5000 || s.Readers[0].Reference != "worst" {
 				return fmt.Errorf("a stream has %d readers, or lacks the worst", len(s.Readers))

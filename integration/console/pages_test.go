@@ -31,25 +31,25 @@ func furnish(t *testing.T, n *harness.Node) {
 	t.Helper()
 	conn, ctx := dial(t, n, "checkout"), t.Context()
 	partitions := []string{"invoices-eu", "invoices-us", "invoices-asia"}
-	must(t, conn.CreateSuperStream(ctx, "invoices", partitions, []string{"eu", "us", "asia"}, nil))
+	harness.Must(t, conn.CreateSuperStream(ctx, "invoices", partitions, []string{"eu", "us", "asia"}, nil))
 	names := []string{"orders", "clicks", "..", turned, strings.Repeat("long", 40)}
 	for len(names)+len(partitions) < furnished {
 		names = append(names, fmt.Sprint("sensor-", len(names)))
 	}
 	for _, name := range names {
-		must(t, conn.Create(ctx, name, map[string]string{"max-age": "7D", "stream-max-segment-size-bytes": "20000"}))
+		harness.Must(t, conn.Create(ctx, name, map[string]string{"max-age": "7D", "stream-max-segment-size-bytes": "20000"}))
 	}
-	must(t, (&harness.Node{HTTP: n.Management}).Call("POST", "/api/bindings/%2F/e/amq.topic/q/orders", map[string]any{"routing_key": "order.#"}, nil))
+	harness.Must(t, (&harness.Node{HTTP: n.Management}).Call("POST", "/api/bindings/%2F/e/amq.topic/q/orders", map[string]any{"routing_key": "order.#"}, nil))
 	for i, name := range partitions {
 		publish(t, conn, name, "", numbered(300-90*i)...)
 	}
 	for range 4 {
-		must(t, publish(t, conn, "sensor-5", "", numbered(600)...).Close(ctx)) // fills more than one segment
+		harness.Must(t, publish(t, conn, "sensor-5", "", numbered(600)...).Close(ctx)) // fills more than one segment
 	}
 	described := amqp.AppendSection(nil, amqp.SectionApplicationProperties, amqp.Map{"region", "eu", "customer", int64(1<<53 + 1)})
 	publish(t, conn, "orders", "shop", append(numbered(1998), []byte("\xde\xad\xbe\xef"), amqp.AppendData(described, []byte("last order")))...)
 	for reference, offset := range map[string]uint64{"billing": 499, "shipping": 1900, "bytes\xff": 1200} {
-		must(t, conn.StoreOffset(reference, "orders", offset))
+		harness.Must(t, conn.StoreOffset(reference, "orders", offset))
 	}
 	for _, name := range []string{"worker-1", "worker-2"} {
 		subscribe(t, dial(t, n, name), "orders", map[string]string{"name": "shipping", "single-active-consumer": "true"})
@@ -59,7 +59,7 @@ func furnish(t *testing.T, n *harness.Node) {
 	stranger := dial(t, n, hostile)
 	publish(t, stranger, turned, hostile, []byte(hostile), []byte(hostile))
 	subscribe(t, stranger, turned, map[string]string{"name": hostile})
-	must(t, stranger.StoreOffset(hostile, turned, 0))
+	harness.Must(t, stranger.StoreOffset(hostile, turned, 0))
 
 	clicks := publish(t, conn, "clicks", "")
 	go func() {
@@ -76,7 +76,7 @@ func subscribe(t *testing.T, conn *client.Conn, stream string, properties map[st
 	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
 		Stream: stream, Offset: first, Properties: properties, Deliver: func(*client.Delivery) {}, Update: func(bool) wire.OffsetSpec { return first },
 	})
-	must(t, err)
+	harness.Must(t, err)
 }
 
 // TestPages visits every page while the node that led a stream is dead.
@@ -84,10 +84,10 @@ func TestPages(t *testing.T) {
 	t.Parallel()
 	b, c := startBrowser(t), harness.StartCluster(t, 3)
 	furnish(t, c.Nodes[0])
-	must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
-	harness.Run(t, "policy", "set", "month", "^invoices-", "--max-age", "30d", "--yes", "--addr", c.Nodes[0].HTTP)
-	must(t, dial(t, c.Nodes[1], "").Create(t.Context(), "scratch", nil))
-	must(t, c.Nodes[1].Call("DELETE", "/api/v1/streams/%2F/scratch", nil, nil))
+	harness.Must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
+	c.Nodes[0].Run(t, "policy", "set", "month", "^invoices-", "--max-age", "30d", "--yes").Want(0)
+	harness.Must(t, dial(t, c.Nodes[1], "").Create(t.Context(), "scratch", nil))
+	harness.Must(t, c.Nodes[1].Call("DELETE", "/api/v1/streams/%2F/scratch", nil, nil))
 	c.Nodes[2].Kill()
 	b.do("connect", c.Nodes[1].HTTP)
 	b.do("auditSignIn")
@@ -154,7 +154,7 @@ func TestPages_manyStreams(t *testing.T) {
 		}()
 	}
 	for range workers {
-		must(t, <-results)
+		harness.Must(t, <-results)
 	}
 	b.do("connect", c.Nodes[1].HTTP)
 	b.do("signIn", "guest", "guest")

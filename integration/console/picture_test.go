@@ -26,19 +26,19 @@ func TestPicture(t *testing.T) {
 	}
 	b, c := startBrowser(t), harness.StartCluster(t, 3)
 	conn := dial(t, c.Nodes[0], "shop")
-	must(t, conn.Create(t.Context(), "orders", nil))
+	harness.Must(t, conn.Create(t.Context(), "orders", nil))
 	pub := publish(t, conn, "orders", "")
 	const orders = 48_000
 	for i := range orders {
 		_, err := pub.Publish(order(i))
-		must(t, err)
+		harness.Must(t, err)
 		if i > orders-200 {
-			must(t, pub.Drain(t.Context())) // the orders in the picture get their own times
+			harness.Must(t, pub.Drain(t.Context())) // the orders in the picture get their own times
 		}
 	}
 	addUser(t, c.Nodes[0], "ada", "administrator")
-	must(t, c.Nodes[0].Call("PUT", "/api/v1/permissions/%2F/ada", admin.Patterns{Read: ".*", Write: ".*"}, nil))
-	must(t, c.Nodes[0].Call("DELETE", "/api/v1/users/guest", nil, nil)) // as the console would advise
+	harness.Must(t, c.Nodes[0].Call("PUT", "/api/v1/permissions/%2F/ada", admin.Patterns{Read: ".*", Write: ".*"}, nil))
+	harness.Must(t, c.Nodes[0].Call("DELETE", "/api/v1/users/guest", nil, nil)) // as the console would advise
 	b.do("connect", c.Nodes[0].HTTP)
 	b.do("signIn", "ada", "ada")
 	b.do("picture", path)
@@ -56,9 +56,9 @@ func order(i int) []byte {
 // shrink rewrites a PNG with its 256 most frequent colours, which takes a third of the bytes.
 func shrink(t *testing.T, path string) {
 	file, err := os.ReadFile(path)
-	must(t, err)
+	harness.Must(t, err)
 	full, err := png.Decode(bytes.NewReader(file))
-	must(t, err)
+	harness.Must(t, err)
 	uses, bounds := map[color.Color]int{}, full.Bounds()
 	for i := range bounds.Dx() * bounds.Dy() {
 		uses[full.At(i%bounds.Dx(), i/bounds.Dx())]++
@@ -67,6 +67,6 @@ func shrink(t *testing.T, path string) {
 	small := image.NewPaletted(bounds, palette[:min(len(palette), 256)])
 	draw.Draw(small, bounds, full, image.Point{}, draw.Src)
 	var out bytes.Buffer
-	must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, small))
-	must(t, os.WriteFile(path, out.Bytes(), 0o644))
+	harness.Must(t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, small))
+	harness.Must(t, os.WriteFile(path, out.Bytes(), 0o644))
 }

@@ -3,7 +3,6 @@ package goclient
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"reflect"
 	"slices"
 	"strconv"
@@ -40,29 +39,22 @@ func openAMQPAt(t *testing.T, url string, config amqp091.Config) amqpChannel {
 	t.Cleanup(func() { _ = conn.Close() }) // the node may be gone already
 	c := amqpChannel{t: t, conn: conn}
 	c.Channel, err = conn.Channel()
-	c.must(err)
-	c.must(c.Confirm(false))
+	harness.Must(t, err)
+	harness.Must(t, c.Confirm(false))
 	return c
-}
-
-func (c amqpChannel) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 func (c amqpChannel) declare(name string) amqp091.Queue {
 	c.t.Helper()
 	queue, err := c.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-queue-type": "stream"})
-	c.must(err)
+	harness.Must(c.t, err)
 	return queue
 }
 
 func (c amqpChannel) publish(exchange, key string, m amqp091.Publishing) {
 	c.t.Helper()
 	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
-	c.must(err)
+	harness.Must(c.t, err)
 	if await(c.t, confirm.Done(), "a confirm"); !confirm.Acked() {
 		c.t.Fatal("the message is refused")
 	}
@@ -71,9 +63,9 @@ func (c amqpChannel) publish(exchange, key string, m amqp091.Publishing) {
 // consume reads from the first message, or after the tag's stored offset.
 func (c amqpChannel) consume(name, tag string) <-chan amqp091.Delivery {
 	c.t.Helper()
-	c.must(c.Qos(100, 0, false))
+	harness.Must(c.t, c.Qos(100, 0, false))
 	deliveries, err := c.Consume(name, tag, false, false, false, false, amqp091.Table{"x-stream-offset": "first", "x-stream-automatic-offset-tracking": true})
-	c.must(err)
+	harness.Must(c.t, err)
 	return deliveries
 }
 
@@ -88,8 +80,8 @@ func TestAMQP_oneNode(t *testing.T) {
 func amqpResumes(t *testing.T, n *harness.Node) {
 	c := openAMQP(t, n)
 	c.declare("orders")
-	c.must(c.ExchangeDeclare("shop", "topic", true, false, false, false, nil))
-	c.must(c.QueueBind("orders", "order.#", "shop", false, nil))
+	harness.Must(t, c.ExchangeDeclare("shop", "topic", true, false, false, false, nil))
+	harness.Must(t, c.QueueBind("orders", "order.#", "shop", false, nil))
 	for i := range 10 {
 		c.publish("shop", "order.new", amqp091.Publishing{Body: body(i)})
 	}
@@ -105,9 +97,9 @@ func amqpResumes(t *testing.T, n *harness.Node) {
 			if d.Headers["x-stream-offset"] != int64(i) || string(d.Body) != string(body(i)) {
 				t.Fatalf("got %q with %v, want message %d", d.Body, d.Headers, i)
 			}
-			c.must(d.Ack(false))
+			harness.Must(t, d.Ack(false))
 		}
-		c.must(c.conn.Close())
+		harness.Must(t, c.conn.Close())
 	}
 	if offset, err := environment(t, n).QueryOffset("billing", "orders"); offset != 7 {
 		t.Errorf("a stream client finds the offset %d, %v", offset, err)
@@ -141,7 +133,7 @@ func amqpToStream(t *testing.T, n *harness.Node) {
 	messages := make(chan *amqp.Message, 1)
 	_, err := environment(t, n).NewConsumer("out", func(_ stream.ConsumerContext, m *amqp.Message) { messages <- m },
 		stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()))
-	c.must(err)
+	harness.Must(t, err)
 	m := await(t, messages, "a message")
 	p, h := m.Properties, m.Header
 	got := fmt.Sprintln(p.MessageID, p.CorrelationID, p.ReplyTo, p.ContentType, p.ContentEncoding, p.CreationTime.Unix(), string(p.UserID), p.GroupID,
@@ -199,20 +191,18 @@ func amqpIsManaged(t *testing.T, n *harness.SecureNode) {
 		"/api/connections": `"protocol":"AMQP 0-9-1"`, "/api/consumers": `"consumer_tag":"watched"`, "/api/stream/consumers": "[]", "/api/stream/connections": "[]",
 		"/api/health/checks/protocol-listener/amqp": `"ok"`,
 	} {
-		if _, got, err := n.Manage(http.MethodGet, path); err != nil || !strings.Contains(string(got), want) {
-			t.Errorf("%s answers %s, %v; want %s", path, got, err, want)
-		}
+		n.Request("GET", n.Management+path, nil).Want(t, 200, want)
 	}
 	if channels, err := n.Metric("/metrics", "millrace_amqp_channels"); channels != 1 {
 		t.Errorf("the metrics count %v channels: %v", channels, err)
 	}
 	var list []struct{ Name, Protocol, Mechanism string }
-	c.must(json.Unmarshal([]byte(harness.Run(t, "connection", "list", "--addr", n.HTTP, "-o", "json")), &list))
+	harness.Must(t, json.Unmarshal([]byte(n.Run(t, "connection", "list", "-o", "json").Want(0)), &list))
 	if len(list) != 1 || list[0].Protocol != "amqp" || list[0].Mechanism != "EXTERNAL" {
 		t.Fatalf("connection list has %+v", list)
 	}
 	closed := c.conn.NotifyClose(make(chan *amqp091.Error, 1))
-	harness.Run(t, "connection", "close", list[0].Name, "--addr", n.HTTP)
+	n.Run(t, "connection", "close", list[0].Name).Want(0)
 	if err := await(t, closed, "the close"); err == nil || err.Code != amqp091.ConnectionForced {
 		t.Errorf("the client hears %v", err)
 	}
@@ -229,7 +219,7 @@ func amqpHandsOver(t *testing.T, cluster *harness.Cluster) {
 	c := openAMQP(t, cluster.Named("n1"))
 	c.declare("moving")
 	plain, err := c.conn.Channel()
-	c.must(err)
+	harness.Must(t, err)
 	stop, sent := make(chan struct{}), make(chan int)
 	go func() {
 		i := 0
@@ -244,7 +234,7 @@ func amqpHandsOver(t *testing.T, cluster *harness.Cluster) {
 		}
 	}()
 	for _, to := range []string{"n2", "n1", "n3", "n2"} {
-		harness.Run(t, "replica", "transfer", "moving", to, "--addr", cluster.Named("n1").HTTP)
+		cluster.Named("n1").Run(t, "replica", "transfer", "moving", to).Want(0)
 	}
 	close(stop)
 	count := await(t, sent, "the publisher")
@@ -255,7 +245,7 @@ func amqpHandsOver(t *testing.T, cluster *harness.Cluster) {
 		if string(d.Body) != string(body(i)) {
 			t.Fatalf("got %q, want message %d of %d", d.Body, i, count)
 		}
-		c.must(d.Ack(false))
+		harness.Must(t, d.Ack(false))
 	}
 }
 
@@ -268,7 +258,7 @@ func amqpLeaderDies(t *testing.T, cluster *harness.Cluster) {
 	var pending []*amqp091.DeferredConfirmation
 	for i, killedAt := 0, -1; killedAt < 0 || len(acked) < killedAt+5*window; i++ {
 		confirm, err := c.PublishWithDeferredConfirm("", "s", false, false, amqp091.Publishing{Body: []byte(strconv.Itoa(i))})
-		c.must(err) // so the channel is open
+		harness.Must(t, err) // so the channel is open
 		if pending = append(pending, confirm); i >= window {
 			if await(t, pending[i-window].Done(), "a confirm"); pending[i-window].Acked() {
 				acked = append(acked, i-window)
@@ -290,7 +280,7 @@ func amqpLeaderDies(t *testing.T, cluster *harness.Cluster) {
 			t.Fatalf("message %d follows %d", number, stored[len(stored)-1])
 		}
 		stored = append(stored, number)
-		c.must(d.Ack(false))
+		harness.Must(t, d.Ack(false))
 	}
 	for _, number := range acked {
 		if _, found := slices.BinarySearch(stored, number); !found {

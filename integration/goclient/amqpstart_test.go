@@ -19,9 +19,9 @@ import (
 // consumeNext starts a consumer of "orders" at next, unless its reference has a place.
 func (c amqpChannel) consumeNext(reference string) <-chan amqp091.Delivery {
 	c.t.Helper()
-	c.must(c.Qos(100, 0, false))
+	harness.Must(c.t, c.Qos(100, 0, false))
 	deliveries, err := c.Consume("orders", "", false, false, false, false, amqp091.Table{"x-stream-offset-reference": reference})
-	c.must(err)
+	harness.Must(c.t, err)
 	return deliveries
 }
 
@@ -31,7 +31,7 @@ func wantResumeAt(t *testing.T, n *harness.Node, reference string, offset int64)
 	if got := await(t, c.consumeNext(reference), "a delivery to "+reference).Headers["x-stream-offset"]; got != offset {
 		t.Errorf("%s resumes at %v, want %d", reference, got, offset)
 	}
-	c.must(c.conn.Close())
+	harness.Must(t, c.conn.Close())
 }
 
 // "early" starts in an empty stream, and "late" after two messages. Neither ever acks.

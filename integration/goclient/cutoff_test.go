@@ -39,10 +39,10 @@ func TestCutOff_clientsGoOn(t *testing.T) {
 	}
 	publisher, consumer := openAMQP(t, victim), openAMQP(t, victim)
 	publisher.declare("amqp")
-	harness.Run(t, "replica", "transfer", "amqp", victim.Name, "--addr", victim.HTTP)
+	victim.Run(t, "replica", "transfer", "amqp", victim.Name).Want(0)
 	publisher.publish("", "amqp", amqp091.Publishing{Body: []byte("0")})
 	first := await(t, consumer.consume("amqp", "c"), "a delivery")
-	consumer.must(first.Ack(false))
+	harness.Must(t, first.Ack(false))
 	cancelled := consumer.NotifyCancel(make(chan string, 1))
 
 	for _, n := range others {
@@ -50,7 +50,7 @@ func TestCutOff_clientsGoOn(t *testing.T) {
 	}
 	cutAt := time.Now()
 	waiting, err := publisher.PublishWithDeferredConfirm("", "amqp", false, false, amqp091.Publishing{Body: []byte("1")})
-	publisher.must(err)
+	harness.Must(t, err)
 	awaitTold(t, cutAt, map[string]func() bool{
 		"the Go producer":    func() bool { return leading.producer.GetStatus() != ha.StatusOpen },
 		"the Go consumer":    func() bool { return following.consumer.GetStatus() != ha.StatusOpen },
@@ -125,7 +125,7 @@ func wantCutOff(t *testing.T, n *harness.Node, streams ...string) {
 	if err == nil || !strings.Contains(err.Error(), "no majority confirms") {
 		t.Errorf("publishing over HTTP: %v", err)
 	}
-	if got := harness.Run(t, "consume", "leading", "--offset", "first", "--count", "20", "--stream", n.Stream); strings.Count(got, "\n") != 20 {
+	if got := n.Run(t, "consume", "leading", "--offset", "first", "--count", "20").Want(0); strings.Count(got, "\n") != 20 {
 		t.Errorf("consume prints %q", got)
 	}
 }

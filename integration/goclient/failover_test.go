@@ -84,9 +84,9 @@ func TestFailover_runningConsumersMissNoNewMessage(t *testing.T) {
 	b.Restart()
 
 	channel := openAMQP(t, b.Node)
-	channel.must(channel.Qos(200, 0, false))
+	harness.Must(t, channel.Qos(200, 0, false))
 	deliveries, err := channel.Consume("orders", "", false, false, false, false, amqp091.Table{"x-stream-offset": 1000})
-	channel.must(err)
+	harness.Must(t, err)
 	publish(b, 200)
 	awaitAll()
 	if d := <-deliveries; string(d.Body) != sent[1000] || d.Headers["x-stream-offset"] != int64(1e12) {

@@ -2,7 +2,6 @@ package goclient
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -18,18 +17,13 @@ func TestManagement_publishesAMQP(t *testing.T) {
 	env := environment(t, n)
 	declare(t, env, "orders")
 	payload := strings.Repeat("long", 100)
-	address := strings.Replace(n.Management, "//", "//guest:guest@", 1) + "/api/exchanges/%2f/amq.default/publish"
-	res, err := http.Post(address, "application/json", strings.NewReader(`{
+	n.Request("POST", n.Management+"/api/exchanges/%2f/amq.default/publish", `{
 		"routing_key": "orders", "payload": "`+payload+`", "payload_encoding": "string",
 		"properties": {"message_id": "a-17", "correlation_id": "c", "content_type": "text/plain", "timestamp": 1700000000,
-			"headers": {"region": "eu", "count": -3, "share": 0.5, "paid": true, "x-stream-filter-value": "f"}}}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	res.Body.Close()
+			"headers": {"region": "eu", "count": -3, "share": 0.5, "paid": true, "x-stream-filter-value": "f"}}}`).Want(t, 200)
 	messages := make(chan *amqp.Message, 1)
 	filter := stream.NewConsumerFilter([]string{"f"}, false, func(*amqp.Message) bool { return true })
-	_, err = env.NewConsumer("orders", func(_ stream.ConsumerContext, m *amqp.Message) { messages <- m },
+	_, err := env.NewConsumer("orders", func(_ stream.ConsumerContext, m *amqp.Message) { messages <- m },
 		stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()).SetFilter(filter))
 	if err != nil {
 		t.Fatal(err)

@@ -57,9 +57,7 @@ func TestNext_endedBeforeAnything(t *testing.T) {
 	for _, c := range list.Items {
 		if c.Properties["connection_name"] == name {
 			found++
-			if status, body, err := n.Manage("DELETE", "/api/connections/"+url.PathEscape(c.Name)); err != nil || status >= 300 {
-				t.Fatalf("close %s: %d, %v: %s", c.Name, status, err, body)
-			}
+			harness.Must(t, n.Request("DELETE", n.Management+"/api/connections/"+url.PathEscape(c.Name), nil).Failure())
 		}
 	}
 	if found != 1 {

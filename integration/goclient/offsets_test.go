@@ -220,7 +220,7 @@ func TestStoredOffset(t *testing.T) {
 func TestOffsets_ofAnImportedStream(t *testing.T) {
 	const folder = "../cases/backups/testdata/rabbitmq/whole"
 	n := harness.Start(t)
-	harness.Run(t, "stream", "import", folder, "moved", "--addr", n.HTTP)
+	n.Run(t, "stream", "import", folder, "moved").Want(0)
 	var offsets []int64
 	for line := range strings.Lines(string(must(os.ReadFile(folder + ".txt")))) {
 		if offset, err := strconv.ParseInt(strings.Fields(line)[0], 10, 64); err == nil {

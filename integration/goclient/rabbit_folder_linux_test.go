@@ -114,7 +114,7 @@ func TestRabbitMQ_foldersAreImported(t *testing.T) {
 	defer ours.Abort()
 	for _, s := range streams {
 		folder := must(filepath.Glob(filepath.Join(peer.dir, "rabbit@localhost", "stream", "__"+s.name+"_*")))[0]
-		t.Log(folder, "\n", harness.Run(t, "stream", "import", folder, s.name, "--addr", n.HTTP))
+		t.Log(folder, "\n", n.Run(t, "stream", "import", folder, s.name).Want(0))
 		if got := rig.Portrait(t, ours, s.name, s.end, folderPublishers, folderConsumers(s.name)); got != s.portrait {
 			t.Errorf("%s differs:\n%.2000s\nRabbitMQ gave:\n%.2000s", s.name, got, s.portrait)
 		}

@@ -229,7 +229,7 @@ func TestRabbitMQ_givesTheSameLimits(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	must(0, os.WriteFile(file, peer.get("definitions"), 0o600))
-	harness.Run(t, "import", "definitions", file, "--addr", imported.HTTP)
+	imported.Run(t, "import", "definitions", file).Want(0)
 
 	want, kinds := peer.limits(), map[limits]bool{}
 	for stream, theirs := range want {

@@ -90,7 +90,7 @@ func TestRabbitHole_readsBackWhatItWrote(t *testing.T) {
 	m := newManager(t, n.Management)
 	m.write()
 	m.readBack()
-	harness.Run(t, "stream", "retention", "orders", "--vhost", "shop", "--set", "max-age=14d", "--set", "max-bytes=none", "--addr", n.HTTP)
+	n.Run(t, "stream", "retention", "orders", "--vhost", "shop", "--set", "max-age=14d", "--set", "max-bytes=none").Want(0)
 	m.readBack()
 	m.write() // a second apply
 	m.readBack()

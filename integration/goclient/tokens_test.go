@@ -2,9 +2,7 @@ package goclient
 
 import (
 	"errors"
-	"io"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -116,11 +114,10 @@ func (n tokenNode) scopes(t *testing.T) {
 
 func (n tokenNode) management(t *testing.T) {
 	call := func(method, path, body string) string {
-		request := must(http.NewRequest(method, n.Management+"/api/"+path, strings.NewReader(body)))
-		request.Header.Set("Authorization", "Bearer "+n.issuer.Token("ann", "write:*/* tag:monitoring"))
-		answer := must(http.DefaultClient.Do(request))
-		defer answer.Body.Close()
-		return string(must(io.ReadAll(answer.Body)))
+		login := harness.Header("Authorization", "Bearer "+n.issuer.Token("ann", "write:*/* tag:monitoring"))
+		answer := n.Request(method, n.Management+"/api/"+path, body, login)
+		harness.Must(t, answer.Err)
+		return answer.Body
 	}
 	for user, routed := range map[string]bool{"ann": true, "oauth:ann": true, "bob": false} {
 		message := `{"routing_key": "a", "payload": "", "payload_encoding": "string", "properties": {"user_id": "` + user + `"}}`

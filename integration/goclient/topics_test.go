@@ -1,8 +1,6 @@
 package goclient
 
 import (
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -53,16 +51,8 @@ func (n tenantNode) dial(vhost string) *amqp.Connection {
 func (n tenantNode) manage(status int, login, call, body string) string {
 	n.t.Helper()
 	method, path, _ := strings.Cut(call, " ")
-	request := must(http.NewRequest(method, n.Management+"/api/"+path, strings.NewReader(body)))
 	user, password, _ := strings.Cut(login, ":")
-	request.SetBasicAuth(user, password)
-	answer := must(http.DefaultClient.Do(request))
-	defer answer.Body.Close()
-	text := string(must(io.ReadAll(answer.Body)))
-	if answer.StatusCode != status {
-		n.t.Errorf("%s %s as %s: %d %s, want %d", call, body, user, answer.StatusCode, text, status)
-	}
-	return text
+	return n.Request(method, n.Management+"/api/"+path, body, harness.As(user, password)).Want(n.t, status)
 }
 
 // wantConfined tries each way to use a key, with the tenant's own key and with another's.

@@ -157,21 +157,3 @@ func (n *Node) Metric(path, series string) (float64, error) {
 	}
 	return 0, fmt.Errorf("%s has no series %s", path, series)
 }
-
-// Send is Request with its result in three values. Put, Post, Ask and Manage are forms of it.
-func (n *Node) Send(method, path string, body any) (status int, answer []byte, err error) {
-	if body != nil {
-		if body, err = json.Marshal(body); err != nil {
-			return 0, nil, err
-		}
-	}
-	a := n.Request(method, path, body)
-	return a.Status, []byte(a.Body), a.Err
-}
-
-func (n *Node) Put(path string, body any) (int, []byte, error) { return n.Send("PUT", path, body) }
-func (n *Node) Post(path string) (int, []byte, error)          { return n.Send("POST", path, nil) }
-func (n *Node) Ask(method, path string) (int, []byte, error)   { return n.Send(method, path, nil) }
-func (n *Node) Manage(method, path string) (int, []byte, error) {
-	return n.Send(method, n.Management+path, nil)
-}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -76,13 +77,6 @@ func newWorld(t testing.TB, compactRate int64) *world {
 	return w
 }
 
-func (w *world) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
-
 // elapsed is how long the world has existed.
 func (w *world) elapsed() time.Duration { return w.clock.Now().Sub(time.Unix(epoch0, 0)) }
 
@@ -90,7 +84,7 @@ func (w *world) start() {
 	w.t.Helper()
 	var err error
 	w.store, err = segstore.NewStore(segstore.Options{FS: w.disk, Dir: "data", Syncer: vfs.NewInlineSyncer(), CacheBytes: 1 << 20})
-	w.must(err)
+	harness.Must(w.t, err)
 	w.node = replication.NewNode(replication.Config{
 		ID: "n1", Store: w.store, Scheduler: w.turns, Clock: w.clock, CompactBytesPerSecond: w.rate,
 		Lost: func(_ chunk.Incarnation, err error) { w.t.Errorf("a run was lost: %v", err) },
@@ -109,7 +103,7 @@ func (w *world) stop() {
 		s.rolls += st.Rolls
 	}
 	w.await(func() error { return w.node.Close(context.Background()) })
-	w.must(w.store.Close())
+	harness.Must(w.t, w.store.Close())
 	w.node, w.clock.timers = nil, nil
 }
 
@@ -124,7 +118,7 @@ func (w *world) await(call func() error) {
 		select {
 		case err := <-ended:
 			w.turns.drain()
-			w.must(err)
+			harness.Must(w.t, err)
 			return
 		case <-w.turns.signal:
 		case <-hang:
@@ -187,7 +181,7 @@ func (s *stream) open(isNew bool) {
 	s.t.Helper()
 	var err error
 	s.replica, err = s.node.Open(s.about, isNew)
-	s.must(err)
+	harness.Must(s.t, err)
 	s.turns.drain()
 }
 
@@ -319,7 +313,7 @@ func (s *stream) segmentBytes() (n int64) {
 	s.t.Helper()
 	dir := fmt.Sprintf("data/streams/%s-%s", segfile.Hash(s.about.Name), s.about.Incarnation)
 	entries, err := s.disk.List(dir)
-	s.must(err)
+	harness.Must(s.t, err)
 	for _, e := range entries {
 		if path.Ext(e.Name) == ".seg" {
 			n += e.Size
@@ -336,7 +330,7 @@ func (s *stream) count() uint64 { return s.replica.Stats().Log.Records }
 func (s *stream) verify() (first uint64) {
 	s.t.Helper()
 	r, err := s.replica.Attach(segstore.Spec{Kind: segstore.First})
-	s.must(err)
+	harness.Must(s.t, err)
 	defer r.Close()
 	commit, _ := s.replica.Committed()
 	first = uint64(r.Offset())
@@ -383,7 +377,7 @@ func (s *stream) verifyChunk(v *segstore.View, next uint64) uint64 {
 		}
 		next++
 	}
-	s.must(it.Err())
+	harness.Must(s.t, it.Err())
 	return next
 }
 

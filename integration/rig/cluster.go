@@ -207,9 +207,7 @@ func (c *LoadedCluster) Move(s *LoadedStream, to *harness.Node) {
 
 func (c *LoadedCluster) MoveBy(asked *harness.Node, s *LoadedStream, to *harness.Node) {
 	c.T.Helper()
-	if status, body, err := asked.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}); err != nil || status != 200 {
-		c.T.Fatalf("move %s to %s: %d, %v: %s", s.Name, to.Name, status, err, body)
-	}
+	asked.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}).Want(c.T, 200)
 }
 
 // Figures describes a node's replica of a stream.

@@ -52,17 +52,17 @@ func NewLowDisk(t *testing.T, args ...string) *LowDisk {
 func (d *LowDisk) Leave(bytes int64) {
 	d.T.Helper()
 	var st syscall.Statfs_t
-	d.Must(syscall.Statfs(d.Disk, &st))
+	harness.Must(d.T, syscall.Statfs(d.Disk, &st))
 	name := filepath.Join(d.Disk, "ballast")
 	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
-	d.Must(err)
+	harness.Must(d.T, err)
 	defer file.Close()
 	info, err := file.Stat()
-	d.Must(err)
+	harness.Must(d.T, err)
 	size := info.Size() + int64(st.Bavail)*st.Bsize - bytes
 	if size <= info.Size() {
-		d.Must(file.Truncate(max(size, 0)))
+		harness.Must(d.T, file.Truncate(max(size, 0)))
 		return
 	}
-	d.Must(syscall.Fallocate(int(file.Fd()), 0, 0, size))
+	harness.Must(d.T, syscall.Fallocate(int(file.Fd()), 0, 0, size))
 }

@@ -30,13 +30,14 @@ type Site struct {
 // Expect runs a command, and checks its exit code and a part of its output.
 func (s Site) Expect(code int, part, line string, args ...string) string {
 	s.T.Helper()
-	environment := []string{"MILLRACE_ADDR=" + s.HTTP, "MILLRACE_FROM_PASSWORD=" + SourcePassword, "MILLRACE_NEW_PASSWORD=" + SourcePassword}
-	c := harness.StartCommand(s.T, nil, slices.Concat(environment, strings.Fields(line), args)...)
-	got := c.Wait(10 * mirrorPatience)
-	if output := c.Out() + c.Err(); got != code || !strings.Contains(output, part) || strings.Contains(output, SourcePassword) {
-		s.T.Fatalf("millrace %s %q: want exit code %d and %q, got %d:\n%s", line, args, code, part, got, output)
+	passwords := []string{"MILLRACE_FROM_PASSWORD=" + SourcePassword, "MILLRACE_NEW_PASSWORD=" + SourcePassword}
+	c := s.StartCommand(s.T, nil, slices.Concat(passwords, strings.Fields(line), args)...)
+	c.Wait(10 * mirrorPatience) // a promotion may wait for a large copy
+	outcome := c.Finish()
+	if strings.Contains(outcome.Text(), SourcePassword) {
+		s.T.Fatalf("the command prints the password: %v", outcome)
 	}
-	return c.Out()
+	return outcome.Want(code, part)
 }
 
 // Run runs a command that must succeed.

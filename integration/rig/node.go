@@ -140,31 +140,22 @@ func Dial(t *testing.T, n *harness.Node) *client.Conn {
 // PublishOrders publishes and confirms messages as a producer of its own.
 func PublishOrders(t *testing.T, conn *client.Conn, ledger *harness.Ledger, producer uint32, messages uint64) {
 	t.Helper()
-	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{
-		Stream: "orders",
-		Confirmed: func(ids []uint64) {
-			for _, id := range ids {
-				ledger.Confirmed(producer, id)
-			}
-		},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for counter := uint64(1); counter <= messages; counter++ {
-		ledger.Sent(producer, counter)
-		if err := pub.Send(counter, harness.AppendMessage(nil, producer, counter, 100)); err != nil {
-			t.Fatal(err)
+	PublishNoted(t, conn, client.PublisherConfig{Stream: "orders"}, ledger, producer, int(messages), 100)
+}
+
+// PublishNoted publishes messages of a size, and notes them and their confirms in a ledger.
+func PublishNoted(t *testing.T, conn *client.Conn, config client.PublisherConfig, ledger *harness.Ledger, producer uint32, count, size int) {
+	t.Helper()
+	config.Confirmed = func(ids []uint64) {
+		for _, id := range ids {
+			ledger.Confirmed(producer, id)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), UsableWithin)
-	defer cancel()
-	if err := pub.Drain(ctx); err != nil {
-		t.Fatalf("publish: %v", err)
-	}
-	if err := pub.Close(ctx); err != nil {
-		t.Fatal(err)
-	}
+	messages := harness.Messages(count, func(i int) []byte {
+		ledger.Sent(producer, uint64(i+1))
+		return harness.AppendMessage(nil, producer, uint64(i+1), size)
+	})
+	harness.Must(t, harness.Publish(t.Context(), conn, config, messages...))
 }
 
 // CheckOrders compares the stream "orders" with the ledger.

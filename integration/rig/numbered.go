@@ -53,13 +53,6 @@ func (r *NumberedNode) Context() context.Context {
 	return ctx
 }
 
-func (r *NumberedNode) Must(err error) {
-	r.T.Helper()
-	if err != nil {
-		r.T.Fatal(err)
-	}
-}
-
 // Create makes a stream of small segments; pairs are its other arguments.
 func (r *NumberedNode) Create(stream string, pairs ...string) {
 	r.T.Helper()
@@ -67,7 +60,7 @@ func (r *NumberedNode) Create(stream string, pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		arguments[pairs[i]] = pairs[i+1]
 	}
-	r.Must(r.Conn.Create(r.Context(), stream, arguments))
+	harness.Must(r.T, r.Conn.Create(r.Context(), stream, arguments))
 }
 
 // NumberedMessage is what the record at an offset holds.
@@ -78,24 +71,18 @@ func NumberedMessage(offset int) []byte {
 // Publish writes messages and has them confirmed.
 func (r *NumberedNode) Publish(stream string, count int) {
 	r.T.Helper()
-	r.Must(r.TryPublish(r.Context(), stream, count))
+	harness.Must(r.T, r.TryPublish(r.Context(), stream, count))
 }
 
 func (r *NumberedNode) TryPublish(ctx context.Context, stream string, count int) error {
-	pub, err := r.Conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: stream})
-	if err != nil {
-		return err
-	}
-	for range count {
-		if _, err := pub.Publish(NumberedMessage(r.Next[stream])); err != nil {
-			return err
-		}
-		r.Next[stream]++
-	}
-	if err := pub.Drain(ctx); err != nil {
-		return err
-	}
-	return pub.Close(ctx)
+	return harness.Publish(ctx, r.Conn, client.PublisherConfig{Stream: stream}, nextNumbered(r.Next, stream, count)...)
+}
+
+// nextNumbered returns the next messages of a stream, and counts them in next.
+func nextNumbered(next map[string]int, stream string, count int) [][]byte {
+	first := next[stream]
+	next[stream] += count
+	return harness.Messages(count, func(i int) []byte { return NumberedMessage(first + i) })
 }
 
 // Units writes whole units, one after the other.
@@ -111,7 +98,7 @@ func (r *NumberedNode) Units(stream string, count int) {
 func (r *NumberedNode) Stats(stream string) (first, next int) {
 	r.T.Helper()
 	stats, err := r.Conn.Stats(r.Context(), stream)
-	r.Must(err)
+	harness.Must(r.T, err)
 	if stats["first_chunk_id"] < 0 {
 		s := r.Describe(stream)
 		return int(s.FirstOffset), int(s.NextOffset)
@@ -121,7 +108,7 @@ func (r *NumberedNode) Stats(stream string) (first, next int) {
 
 func (r *NumberedNode) Describe(stream string) (s admin.Stream) {
 	r.T.Helper()
-	r.Must(r.Node.Call("GET", "/api/v1/streams/%2F/"+stream, nil, &s))
+	harness.Must(r.T, r.Node.Call("GET", "/api/v1/streams/%2F/"+stream, nil, &s))
 	return s
 }
 
@@ -129,7 +116,7 @@ func (r *NumberedNode) Describe(stream string) (s admin.Stream) {
 func (r *NumberedNode) Read(stream string, from wire.OffsetSpec) (first int) {
 	r.T.Helper()
 	first, err := ReadNumbered(r.Context(), r.Conn, stream, from, r.Next[stream])
-	r.Must(err)
+	harness.Must(r.T, err)
 	return first
 }
 

@@ -53,7 +53,7 @@ func WantFilled(t *testing.T, n *harness.Node, stream string, count uint64) {
 	if offset, err := conn.QueryOffset(t.Context(), "reader", stream); err != nil || offset != 42 {
 		t.Errorf("the stored offset is %d (%v), want 42", offset, err)
 	}
-	got := strings.Fields(harness.Run(t, "consume", stream, "--offset", "first", "--count", fmt.Sprint(count), "-f", "--stream", n.Stream))
+	got := strings.Fields(n.Run(t, "consume", stream, "--offset", "first", "--count", fmt.Sprint(count), "-f").Want(0))
 	for i := range int(count) {
 		if i >= len(got) || got[i] != fmt.Sprint(i+1) {
 			t.Fatalf("message %d is wrong or missing among %d", i+1, len(got))
@@ -64,8 +64,7 @@ func WantFilled(t *testing.T, n *harness.Node, stream string, count uint64) {
 // RefusesUndelete checks that an undelete fails with the given reason.
 func RefusesUndelete(t *testing.T, n *harness.Node, stream, why string) {
 	t.Helper()
-	c := harness.StartCommand(t, nil, "stream", "undelete", stream, "--addr", n.HTTP)
-	if code := c.Wait(UsableWithin); code == 0 || !strings.Contains(c.Err(), why) {
-		t.Fatalf("undelete: exit %d, want a refusal with %q: %s", code, why, c.Err())
+	if outcome := n.Run(t, "stream", "undelete", stream); outcome.Code == 0 || !strings.Contains(outcome.Err, why) {
+		t.Fatalf("want a refusal with %q: %v", why, outcome)
 	}
 }

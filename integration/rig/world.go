@@ -1,10 +1,8 @@
 package rig
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -36,14 +34,14 @@ const replaced = "\ufffd"
 func NewWorld(t testing.TB, node *harness.Node) *World {
 	t.Helper()
 	w := &World{T: t, Node: node}
-	w.released = strings.HasPrefix(Fetch[admin.Cluster](w, "/api/v1/cluster").Members[0].Version, "0.1.")
-	w.Must("POST", "/api/v1/vhosts", admin.NewVHost{Name: "shop"})
-	w.Must("POST", "/api/v1/users", admin.NewUser{Name: "bob", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "bobs"}})
-	w.Must("PUT", "/api/v1/permissions/shop/bob", admin.Patterns{Read: "orders"})
+	w.released = strings.HasPrefix(GetJSON[admin.Cluster](w.T, w.Node, "/api/v1/cluster").Members[0].Version, "0.1.")
+	w.Change("POST", "/api/v1/vhosts", admin.NewVHost{Name: "shop"})
+	w.Change("POST", "/api/v1/users", admin.NewUser{Name: "bob", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "bobs"}})
+	w.Change("PUT", "/api/v1/permissions/shop/bob", admin.Patterns{Read: "orders"})
 	for _, vhost := range []string{"/", "shop"} {
-		w.Must("POST", "/api/v1/streams", admin.CreateStream{VHost: vhost, Name: "orders"})
+		w.Change("POST", "/api/v1/streams", admin.CreateStream{VHost: vhost, Name: "orders"})
 		w.Run("hello\nthere\n", "publish", "orders", "--vhost", vhost)
-		w.Must("PUT", "/api/v1/streams/"+url.PathEscape(vhost)+"/orders/tracking/app", admin.SetOffset{Offset: new(uint64)})
+		w.Change("PUT", "/api/v1/streams/"+url.PathEscape(vhost)+"/orders/tracking/app", admin.SetOffset{Offset: new(uint64)})
 	}
 	w.Add(w.Contents(), replaced)
 	return w
@@ -54,17 +52,17 @@ func InPath(name string) string {
 	return strings.ReplaceAll(url.PathEscape(name), ".", "%2E")
 }
 
-func (w *World) Must(method, path string, body any) {
+// Change sends a request that has to succeed.
+func (w *World) Change(method, path string, body any) {
 	w.T.Helper()
-	if status, answer, err := w.Node.Send(method, path, body); err != nil || status >= 300 {
-		w.T.Fatalf("%s %s: %d %s, %v", method, path, status, answer, err)
-	}
+	harness.Must(w.T, w.Node.Call(method, path, body, nil))
 }
 
-// Run runs a command with the node's addresses and returns its exit code and output.
+// Run runs a command with an input, and returns its exit code and all its output.
 func (w *World) Run(in string, args ...string) (int, string) {
 	w.T.Helper()
-	return commandWithInput(w.T, w.Node, in, args...)
+	outcome := w.Node.StartCommand(w.T, strings.NewReader(in), args...).Finish()
+	return outcome.Code, outcome.Text()
 }
 
 // Add creates what the world lacks for each name: a virtual host, a user with a permission in shop,
@@ -80,25 +78,25 @@ func (w *World) Add(is map[string]string, names ...string) map[string]string {
 	}
 	for _, name := range names {
 		if lacks("offset", "shop", "orders", name) {
-			w.Must("PUT", "/api/v1/streams/shop/orders/tracking/"+InPath(name), admin.SetOffset{Offset: new(uint64)})
+			w.Change("PUT", "/api/v1/streams/shop/orders/tracking/"+InPath(name), admin.SetOffset{Offset: new(uint64)})
 		}
 		if !ValidName(name) {
 			continue
 		}
 		if lacks("vhost", name) {
-			w.Must("POST", "/api/v1/vhosts", admin.NewVHost{Name: name})
+			w.Change("POST", "/api/v1/vhosts", admin.NewVHost{Name: name})
 		}
 		if lacks("user", name) {
-			w.Must("POST", "/api/v1/users", admin.NewUser{Name: name, Tags: []string{}, Secret: admin.Secret{Password: "odd"}})
+			w.Change("POST", "/api/v1/users", admin.NewUser{Name: name, Tags: []string{}, Secret: admin.Secret{Password: "odd"}})
 		}
 		if lacks("permission", "shop", name) {
-			w.Must("PUT", "/api/v1/permissions/shop/"+InPath(name), admin.Patterns{Read: "x"})
+			w.Change("PUT", "/api/v1/permissions/shop/"+InPath(name), admin.Patterns{Read: "x"})
 		}
 		if !w.released && lacks("super", "shop", name) {
-			w.Must("POST", "/api/v1/super-streams", map[string]any{"vhost": "shop", "name": name, "partitions": 1})
+			w.Change("POST", "/api/v1/super-streams", map[string]any{"vhost": "shop", "name": name, "partitions": 1})
 		}
 		if lacks("stream", "shop", name) {
-			w.Must("POST", "/api/v1/streams", admin.CreateStream{VHost: "shop", Name: name})
+			w.Change("POST", "/api/v1/streams", admin.CreateStream{VHost: "shop", Name: name})
 		}
 	}
 	if added {
@@ -114,46 +112,38 @@ func EntryKey(parts ...string) string { return fmt.Sprintf("%q", parts) }
 func (w *World) Contents() map[string]string {
 	w.T.Helper()
 	is := map[string]string{}
-	for _, v := range Fetch[[]admin.VHost](w, "/api/v1/vhosts") {
+	for _, v := range GetJSON[[]admin.VHost](w.T, w.Node, "/api/v1/vhosts") {
 		is[EntryKey("vhost", v.Name)] = fmt.Sprint(v.Created, v.Limits)
 	}
-	for _, u := range Fetch[[]admin.User](w, "/api/v1/users") {
+	for _, u := range GetJSON[[]admin.User](w.T, w.Node, "/api/v1/users") {
 		is[EntryKey("user", u.Name)] = fmt.Sprint(u.Tags, u.Password, u.Limits)
 	}
-	for _, p := range Fetch[[]admin.Permission](w, "/api/v1/permissions") {
+	for _, p := range GetJSON[[]admin.Permission](w.T, w.Node, "/api/v1/permissions") {
 		is[EntryKey("permission", p.VHost, p.User)] = fmt.Sprint(p.Configure, " ", p.Write, " ", p.Read)
 	}
-	for _, s := range Fetch[[]admin.Stream](w, "/api/v1/streams") {
+	for _, s := range GetJSON[[]admin.Stream](w.T, w.Node, "/api/v1/streams") {
 		is[EntryKey("stream", s.VHost, s.Name)] = fmt.Sprint(s.Incarnation, s.FirstOffset, s.NextOffset, s.Arguments)
 		if s.StoredOffsets+s.Sequences == 0 {
 			continue
 		}
-		for _, r := range Fetch[[]reference](w, "/api/v1/streams/"+InPath(s.VHost)+"/"+InPath(s.Name)+"/tracking") {
+		for _, r := range GetJSON[[]reference](w.T, w.Node, "/api/v1/streams/"+InPath(s.VHost)+"/"+InPath(s.Name)+"/tracking") {
 			is[EntryKey(r.Kind, s.VHost, s.Name, admin.Exact(r.Reference, r.Base64))] = fmt.Sprint(r.Value)
 		}
 	}
 	if !w.released {
-		for _, s := range Fetch[[]admin.SuperStream](w, "/api/v1/super-streams") {
+		for _, s := range GetJSON[[]admin.SuperStream](w.T, w.Node, "/api/v1/super-streams") {
 			is[EntryKey("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
 		}
 	}
-	for _, m := range Fetch[admin.Cluster](w, "/api/v1/cluster").Members {
+	for _, m := range GetJSON[admin.Cluster](w.T, w.Node, "/api/v1/cluster").Members {
 		is[EntryKey("node", m.Node)] = fmt.Sprint(m.State, m.Draining, m.Leaving)
 	}
-	for _, c := range Fetch[admin.Across[admin.Connection]](w, "/api/v1/connections").Items {
+	for _, c := range GetJSON[admin.Across[admin.Connection]](w.T, w.Node, "/api/v1/connections").Items {
 		is[EntryKey("connection", c.Name)] = c.Node
 	}
-	req, err := http.NewRequest("GET", w.Node.HTTP+"/api/v1/status", nil)
-	if err != nil {
-		w.T.Fatal(err)
-	}
-	req.SetBasicAuth("bob", "bobs")
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		w.T.Fatal(err)
-	}
-	res.Body.Close()
-	is[EntryKey("password", "bob")] = res.Status
+	login := w.Node.Request("GET", "/api/v1/status", nil, harness.As("bob", "bobs"))
+	harness.Must(w.T, login.Err)
+	is[EntryKey("password", "bob")] = fmt.Sprint(login.Status)
 	return is
 }
 
@@ -163,18 +153,6 @@ type reference struct {
 	Base64    []byte `json:"reference_base64"`
 	Kind      string `json:"kind"`
 	Value     uint64 `json:"value"`
-}
-
-func Fetch[T any](w *World, path string) (v T) {
-	w.T.Helper()
-	body, err := w.Node.Get(path)
-	if err != nil {
-		w.T.Fatal(err)
-	}
-	if err := json.Unmarshal(body, &v); err != nil {
-		w.T.Fatalf("%v in %s", err, body)
-	}
-	return v
 }
 
 // Changed lists what differs between two contents, by key.

@@ -21,7 +21,7 @@ import (
 func (o operator) load(stream string) (stop func()) {
 	conn := o.connect()
 	p, err := conn.DeclarePublisher(o.t.Context(), client.PublisherConfig{Stream: stream, Reference: filler, Window: 20, FrameMessages: 5})
-	must(o.t, err)
+	harness.Must(o.t, err)
 	ctx, cancel := context.WithCancel(o.t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -32,7 +32,7 @@ func (o operator) load(stream string) (stop func()) {
 	}()
 	return func() {
 		cancel()
-		must(o.t, <-ended)
+		harness.Must(o.t, <-ended)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 	t.Parallel()
 	old, folder := operator{t, harness.Start(t)}, t.TempDir()
 	declared := map[string]string{"stream-max-segment-size-bytes": "500000", "stream-filter-size-bytes": "32"}
-	must(t, old.connect().Create(t.Context(), "orders", declared))
+	harness.Must(t, old.connect().Create(t.Context(), "orders", declared))
 	old.fill("orders", 61, 256<<10)
 	for _, line := range []string{
 		"stream trim orders --before 10 --yes", "stream retention orders --set max-age=7d", "tracking set orders billing 33",
@@ -175,7 +175,7 @@ func TestBackup_waitsForTheUpgrade(t *testing.T) {
 			o.expect(4, "upgrade that node", "backup", folder)
 		}
 		n.Stop()
-		must(t, n.TryUpgrade())
+		harness.Must(t, n.TryUpgrade())
 	}
 	rig.Retry(t, patience, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
 	o.run("backup", folder)

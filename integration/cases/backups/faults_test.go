@@ -25,7 +25,7 @@ func TestBackup_skipsNamedStreams(t *testing.T) {
 	t.Parallel()
 	c, folder := harness.StartCluster(t, 3), t.TempDir()
 	o := operator{t, c.Nodes[0]}
-	must(t, o.connect().Create(t.Context(), "lost", map[string]string{"initial-cluster-size": "1"}))
+	harness.Must(t, o.connect().Create(t.Context(), "lost", map[string]string{"initial-cluster-size": "1"}))
 	holder := c.Leader("lost")
 	o.Node = c.Others(holder)[0]
 	for _, line := range []string{"vhost add shop", "stream create lost --vhost shop", "stream create secret --vhost shop"} {
@@ -43,7 +43,7 @@ func TestBackup_skipsNamedStreams(t *testing.T) {
 func TestBackup_retriesAfterAProxyFails(t *testing.T) {
 	o, folder := withOrders(t, 1, 100)
 	target, err := url.Parse(o.HTTP)
-	must(t, err)
+	harness.Must(t, err)
 	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	for name, fail := range map[string]func(http.ResponseWriter){
 		"502":          func(w http.ResponseWriter) { w.WriteHeader(http.StatusBadGateway) },
@@ -89,7 +89,7 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	t.Parallel()
 	c, file := harness.StartCluster(t, 2), filepath.Join(t.TempDir(), "file")
 	o := operator{t, c.Nodes[0]}
-	must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "3000000"}))
+	harness.Must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "3000000"}))
 	o.fill("orders", 14, 256<<10)
 	for _, n := range c.Nodes { // a restart empties the caches
 		n.Stop()
@@ -99,9 +99,9 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	o.Node = c.Leader("orders")
 	segment := o.Segments()[0]
 	f, err := os.OpenFile(segment, os.O_WRONLY, 0)
-	must(t, err)
+	harness.Must(t, err)
 	_, err = f.WriteAt([]byte("damage"), 1400<<10)
-	must(t, errors.Join(err, f.Close()))
+	harness.Must(t, errors.Join(err, f.Close()))
 
 	o.expect(terminal.Failed, "damaged", "stream export --overwrite orders", file)
 	rig.Retry(t, patience, func() error {
@@ -123,7 +123,7 @@ func TestImport_refillsAnEmptiedReplica(t *testing.T) {
 	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
 	emptied := c.Leader("orders")
 	emptied.Kill()
-	must(t, os.RemoveAll(emptied.DataDir))
+	harness.Must(t, os.RemoveAll(emptied.DataDir))
 	c.Restart(emptied)
 	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
 	same(t, "chunks", operator{t, emptied}.consume("orders", saved.Next, nil), old.consume("orders", saved.Next, nil))

@@ -5,7 +5,6 @@ package backups
 import (
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/client"
@@ -50,7 +49,5 @@ func TestInitialOffset_survivesAKillAnUndeleteAndAnExport(t *testing.T) {
 
 	o.run("super create parts --partitions 2 --initial-offset", fmt.Sprint(highest))
 	want("parts-1", 0)
-	if _, queue, err := o.Manage("GET", "/api/queues/%2F/s"); !strings.Contains(string(queue), fmt.Sprint(`"x-stream-initial-offset":`, highest)) {
-		t.Errorf("the management API shows %s: %v", queue, err)
-	}
+	o.Request("GET", o.Management+"/api/queues/%2F/s", nil).Want(t, 200, fmt.Sprint(`"x-stream-initial-offset":`, highest))
 }

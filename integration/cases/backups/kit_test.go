@@ -27,13 +27,6 @@ import (
 // patience bounds every wait, so that a test fails instead of hanging.
 const patience = 90 * time.Second
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // operator uses the command line and a client against one node.
 type operator struct {
 	t *testing.T
@@ -65,11 +58,7 @@ func start(t *testing.T, addr, line string, args ...string) *harness.Command {
 // expect runs a command, and checks its exit code and a part of its output.
 func (o operator) expect(code int, part, line string, args ...string) string {
 	o.t.Helper()
-	c := start(o.t, o.HTTP, line, args...)
-	if got := c.Wait(patience); got != code || !strings.Contains(c.Out()+c.Err(), part) {
-		o.t.Fatalf("millrace %s %q: want exit code %d and %q, got %d:\n%s%s", line, args, code, part, got, c.Out(), c.Err())
-	}
-	return c.Out()
+	return start(o.t, o.HTTP, line, args...).Finish().Want(code, part)
 }
 
 func (o operator) run(line string, args ...string) string {
@@ -84,17 +73,14 @@ func (o operator) report(line string, args ...string) report {
 
 func reportOf(t *testing.T, c *harness.Command) (r report) {
 	t.Helper()
-	if code := c.Wait(patience); code != 0 {
-		t.Fatalf("exit code %d: %s", code, c.Err())
-	}
-	must(t, json.Unmarshal([]byte(c.Out()), &r))
+	harness.Must(t, json.Unmarshal([]byte(c.Finish().Want(0)), &r))
 	return r
 }
 
 // proxy returns an address of the node at which a hook runs before each call of one kind.
 func (o operator) proxy(call string, before func(nth int)) string {
 	target, err := url.Parse(o.HTTP)
-	must(o.t, err)
+	harness.Must(o.t, err)
 	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	var calls atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -140,14 +126,14 @@ func (o operator) killAt(call string, nth int, line string, args ...string) {
 func (o operator) connect() *client.Conn {
 	o.t.Helper()
 	conn, err := client.Dial(o.t.Context(), client.Config{Addr: o.Stream, FrameMax: wire.FrameMaxCeiling})
-	must(o.t, err)
+	harness.Must(o.t, err)
 	o.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
 func (o operator) describe(stream string) (s admin.Stream) {
 	o.t.Helper()
-	must(o.t, o.Call("GET", "/api/v1/streams/%2F/"+stream, nil, &s))
+	harness.Must(o.t, o.Call("GET", "/api/v1/streams/%2F/"+stream, nil, &s))
 	return s
 }
 
@@ -160,20 +146,20 @@ func (o operator) fill(stream string, chunks, size int) {
 	o.t.Helper()
 	ctx := o.t.Context()
 	p, err := o.connect().DeclarePublisher(ctx, client.PublisherConfig{Stream: stream, Reference: filler})
-	must(o.t, err)
+	harness.Must(o.t, err)
 	id := p.Last()
 	for i := range chunks {
 		id++
 		body := harness.AppendMessage(nil, 1, id, size)
 		if i%3 == 2 {
 			id++
-			must(o.t, p.SendSubBatch(id, 0, body, []byte("second")))
+			harness.Must(o.t, p.SendSubBatch(id, 0, body, []byte("second")))
 		} else {
-			must(o.t, p.SendFiltered(id, []string{"eu", "us"}[i%3], body))
+			harness.Must(o.t, p.SendFiltered(id, []string{"eu", "us"}[i%3], body))
 		}
-		must(o.t, p.Drain(ctx))
+		harness.Must(o.t, p.Drain(ctx))
 	}
-	must(o.t, p.Close(ctx))
+	harness.Must(o.t, p.Close(ctx))
 }
 
 // seen is a chunk as a consumer gets it.
@@ -227,7 +213,7 @@ func (o operator) sequence(stream string) (sequence uint64) {
 func (o operator) storedOffset(stream, reference string) uint64 {
 	o.t.Helper()
 	offset, err := o.connect().QueryOffset(o.t.Context(), reference, stream)
-	must(o.t, err)
+	harness.Must(o.t, err)
 	return offset
 }
 

@@ -26,7 +26,7 @@ import (
 func withOrders(t *testing.T, chunks, size int) (operator, string) {
 	t.Parallel()
 	o := operator{t, harness.Start(t)}
-	must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "500000"}))
+	harness.Must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "500000"}))
 	o.fill("orders", chunks, size)
 	return o, filepath.Join(t.TempDir(), "saved")
 }
@@ -130,11 +130,11 @@ func writeOld(t *testing.T, path string, messages int, maxAge string, end archiv
 	var file bytes.Buffer
 	w := archive.NewWriter(&file, archive.Version1, 1, 100)
 	for range messages {
-		must(t, w.Add(new(oldChunk(w.Next()))))
+		harness.Must(t, w.Add(new(oldChunk(w.Next()))))
 	}
 	end.Description = &archive.Description{Arguments: map[string]string{"max-age": maxAge}}
 	_, err := w.Finish(&end)
-	must(t, errors.Join(err, os.WriteFile(path, file.Bytes(), 0o600)))
+	harness.Must(t, errors.Join(err, os.WriteFile(path, file.Bytes(), 0o600)))
 }
 
 func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
@@ -168,7 +168,7 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 func TestImport_manyReferences(t *testing.T) {
 	t.Parallel()
 	settings := filepath.Join(t.TempDir(), "millrace.toml")
-	must(t, os.WriteFile(settings, []byte("[tracking]\npublishers = 10\n"), 0o600))
+	harness.Must(t, os.WriteFile(settings, []byte("[tracking]\npublishers = 10\n"), 0o600))
 	c := harness.StartCluster(t, 2, "--config", settings)
 	o, file := operator{t, c.Nodes[0]}, filepath.Join(t.TempDir(), "saved")
 	var end archive.Batch
@@ -184,7 +184,7 @@ func TestImport_manyReferences(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
-	must(t, os.WriteFile(settings, nil, 0o600))
+	harness.Must(t, os.WriteFile(settings, nil, 0o600))
 	c.Restart(c.Nodes...)
 	o.run("stream import", file, "many")
 	o.expect(0, "10,000 stored offsets, 20,000 publisher sequences", "stream export many --overwrite", file)
@@ -194,11 +194,11 @@ func TestBackup_names(t *testing.T) {
 	o, folder := withOrders(t, 1, 100)
 	names := []string{".", "..", "../../x", "/", "ORDERS", "MANIFEST", "-o", "a b+c?d#e&f=%2F,g", "日本\\:*", strings.Repeat("é", 127)}
 	for i, name := range names {
-		must(t, o.connect().Create(t.Context(), name, nil))
+		harness.Must(t, o.connect().Create(t.Context(), name, nil))
 		o.fill(name, 1, 100+i)
 	}
 	saved, files := o.report("backup", folder), 0
-	must(t, filepath.Walk(folder, func(path string, info fs.FileInfo, err error) error {
+	harness.Must(t, filepath.Walk(folder, func(path string, info fs.FileInfo, err error) error {
 		if filepath.Dir(path) == saved.Backup {
 			files++
 		}
@@ -233,19 +233,19 @@ func TestRestore_refusesDamage(t *testing.T) {
 	o, folder := withOrders(t, 3, 1000)
 	saved := o.report("backup", folder)
 	files, err := filepath.Glob(filepath.Join(saved.Backup, "*"))
-	must(t, err)
+	harness.Must(t, err)
 	const restore = "restore --only orders --into-vhost new"
 	for _, file := range files {
 		good, err := os.ReadFile(file)
-		must(t, err)
+		harness.Must(t, err)
 		half := len(good) / 2
 		for _, bad := range [][]byte{nil, good[:half], slices.Concat(good[:half], []byte{^good[half]}, good[half+1:])} {
-			must(t, os.WriteFile(file, bad, 0o600))
+			harness.Must(t, os.WriteFile(file, bad, 0o600))
 			o.expect(1, file+", byte ", restore, folder)
 		}
-		must(t, os.Remove(file))
+		harness.Must(t, os.Remove(file))
 		o.expect(3, file, restore, folder)
-		must(t, os.WriteFile(file, good, 0o600))
+		harness.Must(t, os.WriteFile(file, good, 0o600))
 	}
 	o.run("stream export orders --overwrite", files[1])
 	o.expect(1, "does not belong", restore, folder)
@@ -259,15 +259,13 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 		method, name, _ := strings.Cut(call, " ")
 		name, query, _ := strings.Cut(name, "?")
 		address := o.HTTP + "/api/backup/" + name + "?" + query + "&from=0&to=1&incarnation=" + o.describe(stream).Incarnation
-		req, err := http.NewRequest(method, address, bytes.NewReader(body))
-		must(t, err)
+		login := harness.Anonymous
 		if user != "" {
-			req.SetBasicAuth(user, "secret")
+			login = harness.As(user, "secret")
 		}
-		res, err := http.DefaultClient.Do(req)
-		must(t, err)
-		res.Body.Close()
-		same(t, user+" "+call, res.StatusCode, status)
+		answer := o.Request(method, address, body, login)
+		harness.Must(t, answer.Err)
+		same(t, user+" "+call, answer.Status, status)
 	}
 	for _, line := range []string{"user add ada", "user tags ada monitoring", "permission set ada / --read .*", "user add root", "user tags root administrator"} {
 		o.run(line)

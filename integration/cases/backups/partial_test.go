@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
 
@@ -61,9 +62,9 @@ func TestRestore_skipsDamagedFiles(t *testing.T) {
 	o.run("super create sales --partitions 4")
 	o.run("user add ada")
 	files, err := filepath.Glob(filepath.Join(o.report("backup", folder).Backup, "sales*"))
-	must(t, err)
-	must(t, os.Truncate(files[0], 20))
-	must(t, os.Rename(files[1], files[2])) // one is missing, and one is another stream's
+	harness.Must(t, err)
+	harness.Must(t, os.Truncate(files[0], 20))
+	harness.Must(t, os.Rename(files[1], files[2])) // one is missing, and one is another stream's
 	o.run("user delete ada --yes")
 	o.run("super delete sales --yes")
 	o.run("stream delete orders --yes")

@@ -27,7 +27,7 @@ import (
 func TestRestore_whateverTheClusterAccepted(t *testing.T) {
 	t.Parallel()
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("RESTORE_SEEDS"), "2"))
-	must(t, err)
+	harness.Must(t, err)
 	for seed := 1; seed <= seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			nodes := 1
@@ -208,7 +208,7 @@ func (g *generator) key() string {
 
 func (o operator) connectTo(vhost string) *client.Conn {
 	conn, err := client.Dial(o.t.Context(), client.Config{Addr: o.Stream, VirtualHost: vhost})
-	must(o.t, err)
+	harness.Must(o.t, err)
 	o.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -265,7 +265,7 @@ func (g *generator) reference() string {
 
 func (g *generator) addMessages(ctx context.Context, conn *client.Conn, stream string) {
 	p, err := conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: stream, Reference: pick(g, "", g.reference())})
-	must(g.t, err)
+	harness.Must(g.t, err)
 	id := pick[uint64](g, 0, 1<<53, math.MaxUint64-20)
 	for range 1 + g.IntN(8) {
 		id++
@@ -282,24 +282,24 @@ func (g *generator) addMessages(ctx context.Context, conn *client.Conn, stream s
 			err = p.Send(id, body)
 		}
 		if g.count("message", err) && g.IntN(2) == 0 {
-			must(g.t, p.Drain(ctx))
+			harness.Must(g.t, p.Drain(ctx))
 		}
 	}
-	must(g.t, p.Drain(ctx))
-	must(g.t, p.Close(ctx))
+	harness.Must(g.t, p.Drain(ctx))
+	harness.Must(g.t, p.Close(ctx))
 }
 
 func (g *generator) addOffsets(ctx context.Context, conn *client.Conn, stream string) {
 	for range g.IntN(3) {
 		reference := g.reference()
-		must(g.t, conn.StoreOffset(reference, stream, pick[uint64](g, 0, 3, 1<<53+1, math.MaxInt64, math.MaxUint64)))
+		harness.Must(g.t, conn.StoreOffset(reference, stream, pick[uint64](g, 0, 3, 1<<53+1, math.MaxInt64, math.MaxUint64)))
 		_, err := conn.QueryOffset(ctx, reference, stream) // a store has no answer of its own
 		g.count("stored offset", err)
 	}
 }
 
 func (o operator) streams() (list []admin.Stream) {
-	must(o.t, o.Call("GET", "/api/v1/streams", nil, &list))
+	harness.Must(o.t, o.Call("GET", "/api/v1/streams", nil, &list))
 	return list
 }
 
@@ -307,7 +307,7 @@ func (o operator) streams() (list []admin.Stream) {
 func (o operator) contents() map[string]string {
 	all := map[string]string{}
 	var sections map[string]json.RawMessage
-	must(o.t, (&harness.Node{HTTP: o.Management}).Call("GET", "/api/definitions", nil, &sections))
+	harness.Must(o.t, (&harness.Node{HTTP: o.Management}).Call("GET", "/api/definitions", nil, &sections))
 	for section, text := range sections {
 		var entries []json.RawMessage
 		_ = json.Unmarshal(text, &entries) // the headers are no lists
@@ -321,18 +321,18 @@ func (o operator) contents() map[string]string {
 		name := fmt.Sprintf("%q in %q", s.Name, s.VHost)
 		all["figures of "+name] = fmt.Sprint(s.Arguments, s.WantedReplicas, s.FirstOffset, s.NextOffset)
 		var limits admin.Retention
-		must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/retention", s.VHost, s.Name)), nil, &limits))
+		harness.Must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/retention", s.VHost, s.Name)), nil, &limits))
 		all["limits of "+name] = fmt.Sprint(limits.MaxBytes, limits.MaxAgeMS)
 		var references []admin.Reference
-		must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/tracking", s.VHost, s.Name)), nil, &references))
+		harness.Must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/tracking", s.VHost, s.Name)), nil, &references))
 		for _, r := range references {
 			all[fmt.Sprintf("%s %q of %s", r.Kind, admin.Exact(r.Reference, r.ReferenceBase64), name)] = fmt.Sprint(r.Value)
 		}
 		if s.Messages > 0 {
 			conn, err := client.DialLeader(o.t.Context(), client.Config{Addr: o.Stream, VirtualHost: s.VHost}, s.Name)
-			must(o.t, err)
+			harness.Must(o.t, err)
 			all["messages of "+name] = fmt.Sprint(o.consumeOn(conn, s.Name, s.NextOffset, nil))
-			must(o.t, conn.Close())
+			harness.Must(o.t, conn.Close())
 		}
 	}
 	return all

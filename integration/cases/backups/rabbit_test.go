@@ -29,7 +29,7 @@ type recorded struct {
 func readRecorded(t *testing.T, name string) *recorded {
 	r := &recorded{name: name, folder: filepath.Join("testdata", "rabbitmq", name), references: map[string][]string{}}
 	text, err := os.ReadFile(r.folder + ".txt")
-	must(t, err)
+	harness.Must(t, err)
 	r.portrait = string(text)
 	for line := range strings.Lines(r.portrait) {
 		var offset uint64
@@ -69,7 +69,7 @@ func (o operator) wantRecorded(r *recorded) {
 	same(t, r.name, rig.Portrait(t, conn, r.name, r.end(), r.references["publisher"], r.references["consumer"]), r.portrait)
 	inHole, next := r.hole(t)
 	var first []uint64
-	must(t, rig.ReadRecords(t.Context(), conn, r.name, wire.FromOffset(inHole), 0, func(record client.Record) error {
+	harness.Must(t, rig.ReadRecords(t.Context(), conn, r.name, wire.FromOffset(inHole), 0, func(record client.Record) error {
 		first = append(first, uint64(record.Offset))
 		return nil
 	}))
@@ -98,7 +98,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 
 	leader := c.Leader(whole.name)
 	var slow admin.Reference
-	must(t, o.Call("GET", "/api/v1/streams/%2F/whole/tracking/slow", nil, &slow))
+	harness.Must(t, o.Call("GET", "/api/v1/streams/%2F/whole/tracking/slow", nil, &slow))
 	same(t, "lag", *slow.Lag, whole.after(0))
 	rig.Eventually(t, "the metrics have the exact lag", func() bool {
 		metrics, _ := leader.Get("/metrics/streams")
@@ -114,7 +114,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 		Stream: whole.name, Offset: wire.FromOffset(0), Credit: 1, ManualCredit: true,
 		Deliver: func(d *client.Delivery) { paused <- uint64(d.Header.Next()) - 1 },
 	})
-	must(t, err)
+	harness.Must(t, err)
 	o.expect(0, fmt.Sprint(`"lag_messages": `, whole.after(<-paused)), "consumer list -o json")
 
 	leader.Kill()
@@ -128,11 +128,11 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	}
 
 	p, err := other.connect().DeclarePublisher(t.Context(), client.PublisherConfig{Stream: whole.name, Reference: "plain"})
-	must(t, err)
+	harness.Must(t, err)
 	last := p.Last()
-	must(t, p.Send(last, []byte("resent")))
-	must(t, p.Send(last+1, []byte("new")))
-	must(t, p.Drain(t.Context()))
+	harness.Must(t, p.Send(last, []byte("resent")))
+	harness.Must(t, p.Send(last+1, []byte("new")))
+	harness.Must(t, p.Drain(t.Context()))
 	after := other.describe(whole.name)
 	same(t, "after a resent and a new message", []uint64{after.Messages, after.NextOffset}, []uint64{uint64(len(whole.offsets)) + 1, whole.end() + 1})
 }
@@ -140,13 +140,13 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 func TestImport_damagedFolderOfRabbitMQ(t *testing.T) {
 	t.Parallel()
 	o, r, folder := operator{t, harness.Start(t)}, readRecorded(t, "whole"), t.TempDir()
-	must(t, os.CopyFS(folder, os.DirFS(r.folder)))
+	harness.Must(t, os.CopyFS(folder, os.DirFS(r.folder)))
 	files, err := filepath.Glob(filepath.Join(folder, "*.segment"))
-	must(t, err)
+	harness.Must(t, err)
 	edit := func(file string, change func([]byte) []byte) {
 		b, err := os.ReadFile(file)
-		must(t, err)
-		must(t, os.WriteFile(file, change(b), 0o600))
+		harness.Must(t, err)
+		harness.Must(t, os.WriteFile(file, change(b), 0o600))
 	}
 	flip := func(b []byte) []byte { b[8+48+5] ^= 1; return b }
 	edit(files[1], flip)

@@ -24,7 +24,7 @@ func TestRecover_asRootKeepsTheOwner(t *testing.T) {
 	o.run("stream create orders")
 	o.Stop()
 	o.run("cluster recover --i-understand-data-loss --data-dir", dir)
-	must(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+	harness.Must(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && info.Sys().(*syscall.Stat_t).Uid != user {
 			t.Errorf("%s has lost its owner", path)
 		}
@@ -32,7 +32,7 @@ func TestRecover_asRootKeepsTheOwner(t *testing.T) {
 	}))
 
 	// A node that can't read its files must not send the operator away from them.
-	must(t, os.Chown(filepath.Join(dir, "node.json"), 0, 0))
+	harness.Must(t, os.Chown(filepath.Join(dir, "node.json"), 0, 0))
 	if err := o.TryRestart(); err == nil || !strings.Contains(o.Log(), "chown -R") || strings.Contains(o.Log(), "ELSEWHERE") {
 		t.Fatalf("the start gives %v:\n%s", err, o.LogSinceStart())
 	}

@@ -42,9 +42,7 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	remedy := rig.AwaitProblem(t, o.Node, "stream_restoring")
 	remedy.Names("restore")
 	o.expect(2, "until its restore or import has finished", "check stream sales-0")
-	_, queue, err := o.Manage("GET", "/api/queues/%2F/sales-0")
-	must(t, err)
-	same(t, "the management API calls it down", strings.Contains(string(queue), `"state":"down"`), true)
+	o.Request("GET", o.Management+"/api/queues/%2F/sales-0", nil).Want(t, 200, `"state":"down"`)
 
 	o.expect(terminal.Degraded, "the backup lacks", "backup", folder)
 	o.expect(0, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
@@ -62,14 +60,14 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 
 func newestIn(t *testing.T, folder string) string {
 	paths, err := filepath.Glob(filepath.Join(folder, "0*"))
-	must(t, err)
+	harness.Must(t, err)
 	return paths[len(paths)-1]
 }
 
 func TestRestore_longAndAlikeBindings(t *testing.T) {
 	o, folder := withOrders(t, 0, 0)
 	conn, long := o.connect(), strings.Repeat("k", 256)
-	must(t, conn.CreateSuperStream(t.Context(), "sales", []string{"long", "a (b", "a"}, []string{long, "c", "b (c"}, nil))
+	harness.Must(t, conn.CreateSuperStream(t.Context(), "sales", []string{"long", "a (b", "a"}, []string{long, "c", "b (c"}, nil))
 	o.run("backup", folder)
 	o.run("restore --only sales --into-vhost new", folder)
 	o.expect(0, "long\na (b\na\n", "super describe sales --vhost new -o name")
@@ -136,7 +134,7 @@ func TestRestore_namesUsers(t *testing.T) {
 // behindProxy returns the node as it is seen through a proxy that limits bodies, as nginx does.
 func (o operator) behindProxy(bodyBytesMax int64) operator {
 	target, err := url.Parse(o.HTTP)
-	must(o.t, err)
+	harness.Must(o.t, err)
 	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength <= bodyBytesMax {
@@ -219,13 +217,13 @@ func TestChanges_sayWhatStays(t *testing.T) {
 	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
 		Stream: "orders", Offset: wire.FromOffset(0), Properties: map[string]string{"name": "billing"}, Deliver: func(*client.Delivery) {},
 	})
-	must(t, err)
+	harness.Must(t, err)
 	for _, line := range []string{"tracking set orders billing 0", "tracking delete orders billing --dry-run"} {
 		o.expect(0, "its next store undoes this change", line)
 	}
 	o.fill("orders", 1, 100)
 	_, err = conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: filler})
-	must(t, err)
+	harness.Must(t, err)
 	o.expect(terminal.Conflict, "close the publisher", "tracking delete orders --kind writer --dry-run", filler)
 
 	o.run("user add ada --tags monitoring")

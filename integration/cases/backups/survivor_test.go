@@ -18,7 +18,7 @@ import (
 // incomplete runs a command that must exit with 8 and print a part.
 func (o operator) incomplete(part, line string, args ...string) (r report) {
 	o.t.Helper()
-	must(o.t, json.Unmarshal([]byte(o.expect(terminal.Degraded, part, line+" -o json", args...)), &r))
+	harness.Must(o.t, json.Unmarshal([]byte(o.expect(terminal.Degraded, part, line+" -o json", args...)), &r))
 	return r
 }
 
@@ -28,7 +28,7 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 	c, folder, file := harness.StartCluster(t, 3), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	dead := operator{t, c.Nodes[0]}
 	for name, size := range map[string]string{"one": "1", "two": "2", "three": "3"} {
-		must(t, dead.connect().Create(t.Context(), name, map[string]string{"initial-cluster-size": size, "queue-leader-locator": "client-local"}))
+		harness.Must(t, dead.connect().Create(t.Context(), name, map[string]string{"initial-cluster-size": size, "queue-leader-locator": "client-local"}))
 		dead.fill(name, 5, 100)
 		dead.run("tracking set", name, "billing", "3")
 	}
@@ -79,11 +79,11 @@ func TestBackup_readsADamagedSoleReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			o, folder := operator{t, harness.Start(t)}, t.TempDir()
-			must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "180000"}))
+			harness.Must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "180000"}))
 			o.fill("orders", 8, size)
 			before := o.consume("orders", o.sequence("orders"), nil)
 			o.Stop()
-			must(t, row.spoil(o.Segments()))
+			harness.Must(t, row.spoil(o.Segments()))
 			o.Restart()
 			o.run("stream create healthy")
 			saved := o.incomplete(row.says, "backup", folder)

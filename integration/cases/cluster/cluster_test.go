@@ -79,8 +79,7 @@ func TestCluster_movesWithoutData(t *testing.T) {
 		from := c.Cluster.Leader(s.Name)
 		to := c.Cluster.Others(from)[i%2]
 		rig.Eventually(c.T, "the leader moves", func() bool {
-			status, _, err := c.Cluster.Nodes[i%3].Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name})
-			return err == nil && status == 200
+			return c.Cluster.Nodes[i%3].Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}).Status == 200
 		})
 		if i%3 == 2 {
 			from.Kill()
@@ -111,9 +110,7 @@ func TestCluster_transferToHungNode(t *testing.T) {
 	to.Pause()
 	var move sync.WaitGroup
 	move.Go(func() {
-		if status, body, err := from.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}); err != nil || status != 200 {
-			t.Errorf("the move ends with status %d, %v: %s", status, err, body)
-		}
+		from.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}).Want(t, 200)
 	})
 	pass(7 * time.Second) // a transfer waits five seconds for its target
 	if leader, gap := c.Cluster.Leader(s.Name), s.Traffic.Gap(); leader != from || gap > rig.GapMax {

@@ -57,7 +57,7 @@ func lagging(t *testing.T, fromAll bool) (c *rig.LoadedCluster, network *harness
 		c.Move(s, n1)
 	}
 	rig.Eventually(c.T, "n2 leads the metadata", func() bool {
-		_, _, _ = n1.Post("/api/v1/cluster/transfer?to=" + n2.Name)
+		n1.Request("POST", "/api/v1/cluster/transfer?to="+n2.Name, nil)
 		return cluster.MetaLeader() == n2
 	})
 	for producer := range uint32(10) {

@@ -34,8 +34,7 @@ func TestLostDisk_inACluster(t *testing.T) {
 		}
 	}
 	rig.Eventually(c.T, "the node says that it has no disk", func() bool {
-		status, _, err := victim.Ask("GET", "/readyz")
-		return err == nil && status == 503
+		return victim.Request("GET", "/readyz", nil).Status == 503
 	})
 	told := time.Since(now)
 	c.Flows()

@@ -91,8 +91,7 @@ func TestOldCopy_ofEveryNode(t *testing.T) {
 		rig.CheckOrders(t, n, s.Ledger, "on "+n.Name)
 	}
 	rig.Eventually(t, "status finds no problem", func() bool {
-		exit, _ := rig.Command(t, nodes[0], "status")
-		return exit == 0
+		return nodes[0].Run(t, "status").Code == 0
 	})
 }
 

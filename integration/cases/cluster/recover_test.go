@@ -59,8 +59,8 @@ func awaitStranded(t *testing.T, asked *harness.Node) *rig.Remedy {
 func awaitPlan(t *testing.T, asked *harness.Node, part string) {
 	t.Helper()
 	rig.Retry(t, rig.FollowWithin, func() error {
-		if exit, out := rig.Command(t, asked, "stream", "recover", "orders", "--dry-run"); exit != 0 || !strings.Contains(out, part) {
-			return fmt.Errorf("the dry run exits with %d, and lacks %q:\n%s", exit, part, out)
+		if plan := asked.Run(t, "stream", "recover", "orders", "--dry-run"); plan.Code != 0 || !strings.Contains(plan.Text(), part) {
+			return fmt.Errorf("want a plan with %q: %v", part, plan)
 		}
 		return nil
 	})
@@ -127,9 +127,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 	remedy := awaitStranded(t, asked)
 	awaitPlan(t, asked, "would continue from the copy on "+survivor.Name)
 	rig.WantCommand(t, asked, "stream recover --all", 2, "messages from offset 100 on may be lost; new ones begin at offset 1000000000000")
-	if status, body, err := asked.Send("POST", "/api/v1/cluster/recover-streams", admin.Recover{All: true, Plan: "another"}); err != nil || status != 412 {
-		t.Errorf("with another plan: %d %s, %v", status, body, err)
-	}
+	asked.Request("POST", "/api/v1/cluster/recover-streams", admin.Recover{All: true, Plan: "another"}).Want(t, 412)
 	awaitStranded(t, asked)
 	remedy.Run("stream recover --all --yes", "orders: continues from the copy on "+survivor.Name)
 	remedy.Ends()

@@ -228,13 +228,10 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	c.Cluster.Restart(victim)
 	c.Level(s)
 	rig.Eventually(c.T, "the damaged replica leads", func() bool {
-		status, _, err := victim.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name})
-		return err == nil && status == 200
+		return victim.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name}).Status == 200
 	})
 	readDamaged(c, victim, s)
-	if status, body, err := victim.Post("/api/v1/streams/%2F/" + s.Name + "/verify"); err != nil || status != 200 {
-		t.Fatalf("verify: %d, %v: %s", status, err, body)
-	}
+	victim.Request("POST", "/api/v1/streams/%2F/"+s.Name+"/verify", nil).Want(t, 200)
 	rig.Eventually(c.T, "all three are fetched", func() bool {
 		return strings.Count(victim.Log(), mendedLine) == 3 && c.Figures(victim, s).DamagedSegments == 0
 	})
@@ -279,8 +276,8 @@ func TestReplicaCases_journal(t *testing.T) {
 		// That it counts the catalog says before it has heard of the damage; to lead
 		// it must have entered anew.
 		rig.Eventually(c.T, "journal "+damage.name+": the replica leads", func() bool {
-			status, _, err := victim.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name})
-			return err == nil && status == 200 && c.Cluster.Leader(s.Name) == victim
+			answer := victim.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name})
+			return answer.Status == 200 && c.Cluster.Leader(s.Name) == victim
 		})
 		for _, idle := range all[1:] { // it has lost what these promised too
 			c.Level(idle)

@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -24,35 +23,15 @@ func fill(c *rig.LoadedCluster, s *rig.LoadedStream, bytes int) {
 	c.T.Helper()
 	conn := c.Dial(c.Cluster.Leader(s.Name))
 	defer conn.Close()
-	pub, err := conn.DeclarePublisher(c.T.Context(), client.PublisherConfig{
-		Stream: s.Name, Window: 1024, Confirmed: func(ids []uint64) {
-			for _, id := range ids {
-				s.Ledger.Confirmed(rig.FillProducer, id)
-			}
-		},
-	})
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	for id := range uint64(bytes / rig.FillBytes) {
-		s.Ledger.Sent(rig.FillProducer, id+1)
-		if err := pub.Send(id+1, harness.AppendMessage(nil, rig.FillProducer, id+1, rig.FillBytes)); err != nil {
-			c.T.Fatal(err)
-		}
-	}
-	if err := pub.Drain(c.T.Context()); err != nil {
-		c.T.Fatal(err)
-	}
+	rig.PublishNoted(c.T, conn, client.PublisherConfig{Stream: s.Name, Window: 1024}, s.Ledger, rig.FillProducer, bytes/rig.FillBytes, rig.FillBytes)
 }
 
 // changeReplicas asks for a change of replicas and returns the answer.
 func changeReplicas(c *rig.LoadedCluster, asked *harness.Node, method string, s *rig.LoadedStream, path string) (int, string) {
 	c.T.Helper()
-	status, body, err := asked.Ask(method, "/api/v1/streams/%2F/"+s.Name+"/replicas/"+path)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	return status, string(body)
+	answer := asked.Request(method, "/api/v1/streams/%2F/"+s.Name+"/replicas/"+path, nil)
+	harness.Must(c.T, answer.Err)
+	return answer.Status, answer.Body
 }
 
 // mustChange is changeReplicas for a change that must be accepted.
@@ -127,13 +106,7 @@ func TestReplicas_balance(t *testing.T) {
 		c.Move(s, first)
 	}
 	ask := func(query string) (b admin.Balance) {
-		status, body, err := c.Cluster.Nodes[1].Ask("POST", "/api/v1/cluster/balance"+query)
-		if err != nil || status != http.StatusOK {
-			t.Fatalf("balance: %d, %v: %s", status, err, body)
-		}
-		if err := json.Unmarshal(body, &b); err != nil {
-			t.Fatal(err)
-		}
+		harness.Must(t, c.Cluster.Nodes[1].Call("POST", "/api/v1/cluster/balance"+query, nil, &b))
 		return b
 	}
 	if plan := ask("?dry_run=true"); len(plan.Leaders) != 2 || !plan.DryRun {

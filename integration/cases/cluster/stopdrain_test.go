@@ -28,7 +28,7 @@ func TestStop_drainsUntilTheRestart(t *testing.T) {
 	awaitDraining(t, other, n, false)
 
 	n.Stop()
-	harness.Run(t, "node", "drain", n.Name, "--addr", other.HTTP)
+	other.Run(t, "node", "drain", n.Name).Want(0)
 	c.Cluster.Restart(n)
 	n.Stop()
 	c.Cluster.Restart(n)
@@ -42,8 +42,8 @@ func TestStop_waitsForQuorum(t *testing.T) {
 	t.Parallel()
 	c, _ := orders(t, "--stop-drain-timeout", "10m", "--stop-quorum-timeout", "10m")
 	n, down := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
-	harness.Run(t, "stream", "create", "single", "--replicas", "1", "--addr", n.HTTP)
-	harness.Run(t, "stream", "create", "elsewhere", "--addr", c.Cluster.Nodes[1].HTTP)
+	n.Run(t, "stream", "create", "single", "--replicas", "1").Want(0)
+	c.Cluster.Nodes[1].Run(t, "stream", "create", "elsewhere").Want(0)
 	down.Kill()
 	if err := syscall.Kill(n.PID(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)

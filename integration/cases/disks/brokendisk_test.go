@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
 
@@ -44,11 +45,11 @@ func noDescriptors() hindrance {
 	var was unix.Rlimit
 	return hindrance{
 		begin: func(d *lostDisk) {
-			d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, nil, &was))
+			harness.Must(d.T, unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, nil, &was))
 			// With a limit of 0, a descriptor that the node closes later can't be used again either.
-			d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 0, Max: was.Max}, nil))
+			harness.Must(d.T, unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 0, Max: was.Max}, nil))
 		},
-		end:  func(d *lostDisk) { d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &was, nil)) },
+		end:  func(d *lostDisk) { harness.Must(d.T, unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &was, nil)) },
 		says: "too many open files",
 	}
 }
@@ -58,16 +59,16 @@ func noInodes() hindrance {
 	ballast := func(d *lostDisk) string { return filepath.Join(filepath.Dir(d.Node.DataDir), "ballast") }
 	return hindrance{
 		begin: func(d *lostDisk) {
-			d.Must(os.Mkdir(ballast(d), 0o700))
+			harness.Must(d.T, os.Mkdir(ballast(d), 0o700))
 			for i := 0; ; i++ {
 				f, err := os.Create(filepath.Join(ballast(d), fmt.Sprint(i)))
 				if err != nil {
 					return
 				}
-				d.Must(f.Close())
+				harness.Must(d.T, f.Close())
 			}
 		},
-		end:  func(d *lostDisk) { d.Must(os.RemoveAll(ballast(d))) },
+		end:  func(d *lostDisk) { harness.Must(d.T, os.RemoveAll(ballast(d))) },
 		says: "no space left on device",
 	}
 }
@@ -96,10 +97,10 @@ func TestBrokenDisk(t *testing.T) {
 				t.Errorf("%d messages are there, %d were confirmed", next, least)
 			}
 			pub, err := d.Conn.DeclarePublisher(d.Context(), client.PublisherConfig{Stream: "orders"})
-			d.Must(err)
+			harness.Must(t, err)
 			_, err = pub.Publish(rig.NumberedMessage(next))
-			d.Must(err)
-			d.Must(pub.Drain(d.Context()))
+			harness.Must(t, err)
+			harness.Must(t, pub.Drain(d.Context()))
 		})
 	}
 }

@@ -46,7 +46,7 @@ func (r *tail) harm(where func(end []int64) int64, do func(file string, at int64
 		}
 	}
 	r.torn = mark <= last
-	r.must(do(file, from))
+	harness.Must(r.t, do(file, from))
 }
 
 // wantTorn checks that only the damaged chunks are gone, and that the stream takes new
@@ -109,7 +109,7 @@ func wantTails(n *harness.Node, other *damagedStream, all []*tail) {
 	size := map[*tail]int64{}
 	for _, r := range all {
 		info, err := os.Stat(r.files(".seg")[0])
-		r.must(err)
+		harness.Must(r.t, err)
 		size[r] = info.Size()
 	}
 	var lostMu sync.Mutex // guards lost
@@ -184,10 +184,10 @@ func TestDamage_sharedLogRestores(t *testing.T) {
 	cut.publish(3, 100)
 	gone.publish(3, 100)
 	n.Kill()
-	cut.must(harness.Cut(cut.files(".seg")[0], 5))
-	gone.must(os.RemoveAll(gone.dir()))
+	harness.Must(t, harness.Cut(cut.files(".seg")[0], 5))
+	harness.Must(t, os.RemoveAll(gone.dir()))
 	program, err := harness.Binary()
-	cut.must(err)
+	harness.Must(t, err)
 	said, _ := exec.Command(program, "segment", "verify", "--all", "--data-dir", n.DataDir).CombinedOutput()
 	if !strings.Contains(string(said), "the newest chunks of 2 streams are only in the node's shared log") {
 		t.Errorf("segment verify does not name the shared log:\n%s", said)
@@ -204,7 +204,7 @@ func TestDamage_sharedLogMissing(t *testing.T) {
 	r := newDamagedStream(t, n, "orders")
 	r.publish(3, 100)
 	n.Kill()
-	r.must(os.Remove(filepath.Join(n.DataDir, "journal/WAL.0")))
+	harness.Must(t, os.Remove(filepath.Join(n.DataDir, "journal/WAL.0")))
 	n.Restart()
 	if log := n.LogSinceStart(); !strings.Contains(log, "a file of the shared log is missing") {
 		t.Errorf("the log does not name the loss:\n%s", log)
@@ -252,11 +252,11 @@ func TestDamage_indexes(t *testing.T) {
 	if len(index) < 4 {
 		t.Fatalf("%d indexes", len(index))
 	}
-	r.must(os.Remove(index[0]))
-	r.must(harness.Cut(index[1], 5))
-	r.must(os.Truncate(index[2], 0))
-	r.must(harness.Flip(index[3], 8*20))
-	r.must(os.WriteFile(filepath.Join(r.dir(), "00000000000000000002.0.idx"), []byte("stray"), 0o600))
+	harness.Must(t, os.Remove(index[0]))
+	harness.Must(t, harness.Cut(index[1], 5))
+	harness.Must(t, os.Truncate(index[2], 0))
+	harness.Must(t, harness.Flip(index[3], 8*20))
+	harness.Must(t, os.WriteFile(filepath.Join(r.dir(), "00000000000000000002.0.idx"), []byte("stray"), 0o600))
 	n.Restart()
 	t.Logf("ready after %v, clean %v", n.Ready, clean)
 	r.wantAll()
@@ -291,10 +291,10 @@ func TestDamage_missingFiles(t *testing.T) {
 	other.publish(2, 100)
 	middle.stop()
 	r := middle.files(".seg")
-	middle.must(os.Remove(r[1]))
+	harness.Must(t, os.Remove(r[1]))
 	all := newest.files(".seg")
-	middle.must(os.Remove(all[len(all)-1]))
-	middle.must(os.Remove(only.files(".seg")[0]))
+	harness.Must(t, os.Remove(all[len(all)-1]))
+	harness.Must(t, os.Remove(only.files(".seg")[0]))
 	for _, refused := range []*damagedStream{newest, only} { // each takes a while to be refused
 		n.Restart()
 		refused.wantRefused(other)
@@ -323,7 +323,7 @@ func TestDamage_foreignFiles(t *testing.T) {
 	r.publish(20, 1000)
 	r.stop()
 	outside := filepath.Join(t.TempDir(), "outside")
-	r.must(os.WriteFile(outside, []byte("not ours"), 0o600))
+	harness.Must(t, os.WriteFile(outside, []byte("not ours"), 0o600))
 	put := map[string]func(path string) error{
 		".nfs0000000001":             func(p string) error { return os.WriteFile(p, []byte("nfs"), 0) },
 		"lost+found":                 func(p string) error { return os.Mkdir(p, 0o700) },
@@ -335,14 +335,14 @@ func TestDamage_foreignFiles(t *testing.T) {
 		"MANIFEST.tmp":               func(p string) error { return os.WriteFile(p, []byte("crash"), 0o600) },
 	}
 	for name, make := range put {
-		r.must(make(filepath.Join(r.dir(), name)))
+		harness.Must(t, make(filepath.Join(r.dir(), name)))
 	}
 	n.Restart()
 	r.wantAll()
 	r.publish(2, 100)
 	r.wantAll()
 	kept, err := os.ReadDir(filepath.Join(n.DataDir, "quarantine"))
-	r.must(err)
+	harness.Must(t, err)
 	if len(kept) != len(put)-1 { // all but what a crash of ours leaves
 		t.Errorf("quarantine holds %d of %d: %v", len(kept), len(put)-1, kept)
 	}
@@ -368,7 +368,7 @@ func TestDamage_flips(t *testing.T) {
 	data.stop()
 	flip := func(r *damagedStream, bit int64) {
 		t.Helper()
-		r.must(harness.Flip(r.files(".seg")[1], bit))
+		harness.Must(r.t, harness.Flip(r.files(".seg")[1], bit))
 	}
 	first := func(r *damagedStream) int64 { return 8 * r.chunks(r.files(".seg")[1])[0].end } // behind the snapshot
 	flip(data, first(data)+8*3000)
@@ -417,7 +417,7 @@ func TestDamage_metadata(t *testing.T) {
 	r.publish(4, 100)
 	r.stop()
 	var raft string
-	r.must(filepath.WalkDir(filepath.Join(n.DataDir, "raft"), func(path string, d os.DirEntry, err error) error {
+	harness.Must(t, filepath.WalkDir(filepath.Join(n.DataDir, "raft"), func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && strings.HasSuffix(path, ".db") {
 			raft = path
 		}
@@ -427,7 +427,7 @@ func TestDamage_metadata(t *testing.T) {
 		t.Fatal("no metadata file")
 	}
 	good, err := os.ReadFile(raft)
-	r.must(err)
+	harness.Must(t, err)
 	streams := filepath.Join(n.DataDir, "streams")
 	before := hashed(t, streams)
 	for _, damage := range []struct {
@@ -438,7 +438,7 @@ func TestDamage_metadata(t *testing.T) {
 		{"cut", func() error { return os.WriteFile(raft, good[:3*4096], 0o600) }},
 		{"garbage", func() error { return os.WriteFile(raft, bytes.Repeat([]byte("x"), len(good)), 0o600) }},
 	} {
-		r.must(damage.do())
+		harness.Must(t, damage.do())
 		said := strings.Count(n.Log(), "does not start")
 		err := n.TryRestart()
 		if err == nil {
@@ -451,7 +451,7 @@ func TestDamage_metadata(t *testing.T) {
 			t.Errorf("%s: the stream's data was touched", damage.name)
 		}
 	}
-	r.must(os.WriteFile(raft, good, 0o600))
+	harness.Must(t, os.WriteFile(raft, good, 0o600))
 	n.Restart()
 	r.wantAll()
 }

@@ -52,9 +52,7 @@ func TestDamage_metadataSnapshot(t *testing.T) {
 	r := newDamagedStream(t, n, "orders")
 	r.publish(2, 100)
 	for i := range 300 { // enough for a snapshot at the stop
-		if status, body, err := n.Manage("PUT", fmt.Sprintf("/api/vhosts/v%d", i)); err != nil || status >= 300 {
-			t.Fatalf("make a virtual host: %d %s %v", status, body, err)
-		}
+		harness.Must(t, n.Request("PUT", n.Management+fmt.Sprintf("/api/vhosts/v%d", i), nil).Failure())
 	}
 	r.stop()
 	list, err := filepath.Glob(filepath.Join(n.DataDir, "raft/snapshots/*-*-*"))
@@ -63,17 +61,17 @@ func TestDamage_metadataSnapshot(t *testing.T) {
 	}
 	state, log := filepath.Join(list[0], "state.bin"), filepath.Join(n.DataDir, "raft/raft.db")
 	streams, whole, entries := hashed(t, filepath.Join(n.DataDir, "streams")), rig.ReadFile(t, state), rig.ReadFile(t, log)
-	r.must(harness.Flip(state, 8000))
+	harness.Must(t, harness.Flip(state, 8000))
 
 	// Without the log, the snapshot was all there is.
-	r.must(os.Remove(log))
+	harness.Must(t, os.Remove(log))
 	if err := n.TryRestart(); err == nil || n.ExitCode() != rig.ExitFailed || !strings.Contains(n.LogSinceStart(), list[0]) || !strings.Contains(n.LogSinceStart(), "backup") {
 		t.Errorf("start with nothing that is whole: %v", err)
 	}
 	if hashed(t, filepath.Join(n.DataDir, "streams")) != streams {
 		t.Error("streams were touched")
 	}
-	r.must(os.WriteFile(log, entries, 0o600))
+	harness.Must(t, os.WriteFile(log, entries, 0o600))
 	n.Restart()
 	if !strings.Contains(n.LogSinceStart(), "damaged and not used") {
 		t.Error("the damage is not told")
@@ -98,13 +96,13 @@ func TestDamage_wrongKinds(t *testing.T) {
 	for _, name := range []string{".", "node.json", "streams", "journal", "raft", "raft/raft.db"} {
 		path := filepath.Join(dir, name)
 		info, err := os.Stat(path)
-		r.must(err)
+		harness.Must(t, err)
 		kept := filepath.Join(filepath.Dir(dir), "kept")
-		r.must(os.Rename(path, kept))
+		harness.Must(t, os.Rename(path, kept))
 		if info.IsDir() {
-			r.must(os.WriteFile(path, []byte("x"), 0o600))
+			harness.Must(t, os.WriteFile(path, []byte("x"), 0o600))
 		} else {
-			r.must(os.Mkdir(path, 0o700))
+			harness.Must(t, os.Mkdir(path, 0o700))
 		}
 		before, away := hashed(t, dir), hashed(t, kept)
 		err = n.TryRestart()
@@ -115,8 +113,8 @@ func TestDamage_wrongKinds(t *testing.T) {
 		if hashed(t, dir) != before || hashed(t, kept) != away {
 			t.Errorf("%s: files were\n%s\nand are\n%s", name, before, hashed(t, dir))
 		}
-		r.must(os.RemoveAll(path))
-		r.must(os.Rename(kept, path))
+		harness.Must(t, os.RemoveAll(path))
+		harness.Must(t, os.Rename(kept, path))
 	}
 	n.Restart()
 	r.wantAll()

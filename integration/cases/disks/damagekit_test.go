@@ -140,13 +140,6 @@ func (r *damagedStream) files(suffix string) []string {
 	return found
 }
 
-func (r *damagedStream) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 // stop shuts the node down cleanly.
 func (r *damagedStream) stop() {
 	r.t.Helper()
@@ -187,7 +180,7 @@ type fileChunk struct {
 // chunks lists a file's chunks.
 func (r *damagedStream) chunks(file string) (list []fileChunk) {
 	r.t.Helper()
-	r.must(offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
+	harness.Must(r.t, offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
 		if d.Err != nil {
 			return d.Err
 		}
@@ -211,17 +204,17 @@ func (r *damagedStream) mark() chunk.LSN {
 	r.t.Helper()
 	const name = "journal/JOURNAL"
 	b, err := os.ReadFile(filepath.Join(r.node.DataDir, name))
-	r.must(err)
+	harness.Must(r.t, err)
 	dir := r.t.TempDir()
-	r.must(os.Mkdir(filepath.Join(dir, "journal"), 0o700))
-	r.must(os.WriteFile(filepath.Join(dir, name), b, 0o600))
+	harness.Must(r.t, os.Mkdir(filepath.Join(dir, "journal"), 0o700))
+	harness.Must(r.t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 	store, err := segstore.NewStore(segstore.Options{Dir: dir})
-	r.must(err)
+	harness.Must(r.t, err)
 	state, ok := store.Journal().State(r.incarnation())
 	if err := store.Journal().Lost(); err != nil || !ok {
 		r.t.Fatalf("the journal knows nothing of %s: %v", r.stream, err)
 	}
-	r.must(store.Close())
+	harness.Must(r.t, store.Close())
 	return state.Mark
 }
 
@@ -232,9 +225,9 @@ func (r *damagedStream) checkpoint() {
 	file := filepath.Join(r.node.DataDir, "journal/JOURNAL")
 	journal := rig.ReadFile(r.t, file)
 	store, err := segstore.NewStore(segstore.Options{Dir: r.node.DataDir})
-	r.must(err)
-	r.must(store.Close())
-	r.must(os.WriteFile(file, journal, 0o600))
+	harness.Must(r.t, err)
+	harness.Must(r.t, store.Close())
+	harness.Must(r.t, os.WriteFile(file, journal, 0o600))
 }
 
 // waitForMark waits until the journal covers all that was published, as it does

@@ -23,7 +23,7 @@ func TestDamage_leaderAhead(t *testing.T) {
 	r := newDamagedStream(t, c.Nodes[0], "ahead")
 	r.node = c.Leader(r.stream)
 	r.publish(3, 100)
-	r.must(c.AwaitLevel(r.stream))
+	harness.Must(t, c.AwaitLevel(r.stream))
 	followers := c.Others(r.node)
 	for _, n := range followers {
 		n.Kill()
@@ -35,7 +35,7 @@ func TestDamage_leaderAhead(t *testing.T) {
 	r.publishUntil(func() bool { return r.proven(file) > last.lsn })
 	r.node.Kill()
 	r.checkpoint()
-	r.must(harness.Flip(file, 8*(last.end-50)))
+	harness.Must(t, harness.Flip(file, 8*(last.end-50)))
 
 	c.Restart(r.node, followers[0])
 	c.Restart(followers[1])
@@ -46,8 +46,8 @@ func TestDamage_leaderAhead(t *testing.T) {
 	}
 	r.publish(2, 100)
 	r.wantAll(lost...)
-	r.must(c.AwaitLevel(r.stream))
-	r.must(c.SameReplicas())
+	harness.Must(t, c.AwaitLevel(r.stream))
+	harness.Must(t, c.SameReplicas())
 }
 
 // publishUntil publishes without waiting for confirms.
@@ -58,11 +58,11 @@ func (r *damagedStream) publishUntil(done func() bool) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), rig.UsableWithin)
 	defer cancel()
 	pub, err := r.declare(ctx, conn)
-	r.must(err)
+	harness.Must(r.t, err)
 	for tick := time.NewTicker(10 * time.Millisecond); !done(); {
 		r.sent++
-		r.must(pub.Send(r.sent, harness.AppendMessage(nil, 1, r.sent, 100)))
-		r.must(pub.Flush())
+		harness.Must(r.t, pub.Send(r.sent, harness.AppendMessage(nil, 1, r.sent, 100)))
+		harness.Must(r.t, pub.Flush())
 		select {
 		case <-ctx.Done():
 			r.t.Fatalf("publish to %s: %v", r.stream, ctx.Err())

@@ -44,7 +44,7 @@ func TestDamageRemedy_soleReplica(t *testing.T) {
 			problem.Run(named[1]+" --yes", "")
 			problem.Ends()
 			last, err := strconv.Atoi(named[2])
-			s.must(err)
+			harness.Must(t, err)
 			var lost []uint64
 			for offset := range last + 1 {
 				lost = append(lost, uint64(offset+1))
@@ -79,7 +79,7 @@ func TestDamageRemedy_goodCopyIsDown(t *testing.T) {
 	rig.WantCommand(t, s.node, "cluster remove n3 --yes", exitUnsafe, "n1 (damaged), n2 (damaged)")
 
 	c.Restart(n3)
-	s.must(c.AwaitLevel("s"))
+	harness.Must(t, c.AwaitLevel("s"))
 	problem.Names("replica repair s")
 	insist(t, s.node, "replica repair s") // it may meet the node's own attempt
 	problem.Ends()
@@ -94,12 +94,12 @@ func TestDamageRemedy_repairAndRemove(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	s := newCopiedStream(t, c, "s")
 	obstacle := filepath.Join(s.node.DataDir, "quarantine")
-	s.must(os.RemoveAll(obstacle))
-	s.must(os.WriteFile(obstacle, nil, 0o600))
+	harness.Must(t, os.RemoveAll(obstacle))
+	harness.Must(t, os.WriteFile(obstacle, nil, 0o600))
 	s.rot(1)
 	rig.WantCommand(t, s.node, "segment verify s", exitDegraded, "")
 	problem := rig.AwaitProblem(t, s.node, "replica_damaged")
-	s.must(os.Remove(obstacle))
+	harness.Must(t, os.Remove(obstacle))
 	problem.Names("replica repair s")
 	insist(t, s.node, "replica repair s") // it may meet the node's own attempt
 	problem.Ends()

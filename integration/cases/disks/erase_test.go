@@ -65,7 +65,7 @@ func TestErase_commandsWait(t *testing.T) {
 		}
 		run(row.create)
 		secret := "the secret of " + row.publish
-		if publish := rig.CommandAt(t, n, secret+"\n", strings.Fields("publish "+row.publish)...); publish.Wait(rig.UsableWithin) != 0 {
+		if publish := n.StartCommand(t, strings.NewReader(secret+"\n"), strings.Fields("publish "+row.publish)...); publish.Wait(rig.UsableWithin) != 0 {
 			t.Fatal(publish.Err())
 		}
 		stays.publish(1, 100)

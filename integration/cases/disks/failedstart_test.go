@@ -41,7 +41,7 @@ func TestFailedStart_remedies(t *testing.T) {
 	for _, step := range []func(){
 		func() {
 			taken, err := net.Listen("tcp", n.Stream)
-			r.must(err)
+			harness.Must(t, err)
 			t.Cleanup(func() { _ = taken.Close() })
 			n.AddArgs(strings.Fields(remedyOf(t, n, `(--stream-addr .*) +take free ports`)[0])...)
 		},
@@ -71,8 +71,8 @@ func TestFailedStart_twoFolders(t *testing.T) {
 			r.publish(1, 100)
 			n.Kill()
 			if name == "out of date" {
-				r.must(os.CopyFS(chosen, os.DirFS(n.DataDir)))
-				r.must(os.Chtimes(filepath.Join(chosen, "raft/raft.db"), time.Time{}, time.Now().Add(-time.Hour)))
+				harness.Must(t, os.CopyFS(chosen, os.DirFS(n.DataDir)))
+				harness.Must(t, os.Chtimes(filepath.Join(chosen, "raft/raft.db"), time.Time{}, time.Now().Add(-time.Hour)))
 			}
 			start := func() *harness.Command { // the harness would pass a flag, which turns the check off
 				return harness.StartCommand(t, nil, "MILLRACE_DEFAULT_DATA__DIR="+n.DataDir, "MILLRACE_DATA__DIR="+chosen, "dev", "--amqp-addr=",
@@ -82,7 +82,7 @@ func TestFailedStart_twoFolders(t *testing.T) {
 			if refused.Wait(rig.UsableWithin) == 0 || !strings.Contains(refused.Err(), want) {
 				t.Fatalf("the start does not say %q:\n%s", want, refused.Err())
 			}
-			r.must(errors.Join(os.RemoveAll(chosen), os.Rename(n.DataDir, chosen), os.Mkdir(n.DataDir, 0o700)))
+			harness.Must(t, errors.Join(os.RemoveAll(chosen), os.Rename(n.DataDir, chosen), os.Mkdir(n.DataDir, 0o700)))
 			started := start()
 			rig.Eventually(t, "the node is ready", func() bool { return strings.Contains(started.Out(), "ready after") })
 			started.Signal(syscall.SIGTERM)
@@ -119,12 +119,12 @@ func TestFailedStart_otherOwner(t *testing.T) {
 	}
 	n := harness.StartAs(t, user, dir)
 	r := losePower(t, n, true, 2, "orders")[0]
-	r.must(os.Chown(filepath.Join(dir, "journal/WAL.0"), 0, 0))
+	harness.Must(t, os.Chown(filepath.Join(dir, "journal/WAL.0"), 0, 0))
 	owner := remedyOf(t, n, fmt.Sprintf(`sudo chown -R (\d+) %s `, regexp.QuoteMeta(dir)))[0]
 	if strings.Contains(n.LogSinceStart(), "move that file away") {
 		t.Errorf("the start advises a loss:\n%s", n.LogSinceStart())
 	}
-	r.must(exec.Command("chown", "-R", owner, dir).Run())
+	harness.Must(t, exec.Command("chown", "-R", owner, dir).Run())
 	n.Restart()
 	wantHealthy(t, n, r)
 }
@@ -137,7 +137,7 @@ func TestFailedStart_withoutTheStreams(t *testing.T) {
 	r.publish(2, 100)
 	n.Kill()
 	for _, name := range []string{"node.json", "node.json.copy", "raft"} {
-		r.must(os.RemoveAll(filepath.Join(n.DataDir, name)))
+		harness.Must(t, os.RemoveAll(filepath.Join(n.DataDir, name)))
 	}
 	away := filepath.Join(t.TempDir(), "streams")
 	move(t, remedyOf(t, n, `to begin without these streams, move (\S+) away`)[0], away)

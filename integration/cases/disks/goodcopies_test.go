@@ -3,6 +3,7 @@
 package disks
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,7 +24,7 @@ func newCopiedStream(t *testing.T, c *harness.Cluster, name string) *damagedStre
 	s := newDamagedStream(t, c.Nodes[0], name)
 	rig.WantCommand(t, s.node, "replica transfer "+name+" n1", 0, "")
 	s.publish(30, 1000)
-	s.must(c.AwaitLevel(name))
+	harness.Must(t, c.AwaitLevel(name))
 	return s
 }
 
@@ -39,7 +40,7 @@ func (r *damagedStream) rot(segment int) {
 	r.t.Helper()
 	file := r.files(".seg")[segment]
 	chunks := r.chunks(file)
-	r.must(harness.Flip(file, (chunks[len(chunks)/2].end-100)*8))
+	harness.Must(r.t, harness.Flip(file, (chunks[len(chunks)/2].end-100)*8))
 }
 
 func (r *damagedStream) holders() (nodes []string) {
@@ -56,8 +57,8 @@ func (r *damagedStream) awaitHolders(nodes ...string) {
 func insist(t *testing.T, n *harness.Node, line string) {
 	t.Helper()
 	rig.Retry(t, rig.UsableWithin, func() error {
-		if exit, output := rig.Command(t, n, strings.Fields(line)...); exit != 0 {
-			return fmt.Errorf("%s: exit code %d: %s", line, exit, output)
+		if outcome := n.Run(t, strings.Fields(line)...); outcome.Code != 0 {
+			return errors.New(outcome.String())
 		}
 		return nil
 	})
@@ -78,8 +79,8 @@ func TestGoodCopies_oneIsBehind(t *testing.T) {
 	})
 
 	refused := []*harness.Command{
-		rig.CommandAt(t, s.node, "", "replica", "remove", "s", "n2", "--yes"),
-		rig.CommandAt(t, s.node, "", "cluster", "remove", "n2", "--yes"),
+		s.node.StartCommand(t, nil, "replica", "remove", "s", "n2", "--yes"),
+		s.node.StartCommand(t, nil, "cluster", "remove", "n2", "--yes"),
 	}
 	for _, command := range refused {
 		if exit := command.Wait(rig.UsableWithin); exit != exitUnsafe {
@@ -100,7 +101,7 @@ func TestGoodCopies_theLastIsVerified(t *testing.T) {
 	rig.WantCommand(t, counted.node, "replica count counted 1 --yes", 0, "")
 	rig.WantCommand(t, removed.node, "replica remove removed n3 --yes --wait", 0, "")
 	removed = removed.on(c.Nodes[1])
-	removed.must(os.Remove(removed.files(".seg")[2]))
+	harness.Must(t, os.Remove(removed.files(".seg")[2]))
 	rig.WantCommand(t, removed.node, "replica remove removed n1 --yes --wait", 0, "")
 	for _, s := range []*damagedStream{counted, removed} {
 		rig.Eventually(t, "one replica is left", func() bool { return len(s.holders()) == 1 })

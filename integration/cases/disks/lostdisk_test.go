@@ -37,7 +37,7 @@ func newLostDisk(t *testing.T, dir string, args ...string) *lostDisk {
 	d.pub, err = d.Conn.DeclarePublisher(d.Context(), client.PublisherConfig{
 		Stream: "orders", Confirmed: func(ids []uint64) { d.confirmed.Add(int64(len(ids))) },
 	})
-	d.Must(err)
+	harness.Must(t, err)
 	return d
 }
 
@@ -58,19 +58,19 @@ func (d *lostDisk) wantFailed(words string) {
 	d.T.Helper()
 	begin := time.Now()
 	rig.Eventually(d.T, "the node is not ready", func() bool {
-		status, body, err := d.Node.Ask("GET", "/readyz")
-		return err == nil && status == 503 && strings.Contains(string(body), words)
+		answer := d.Node.Request("GET", "/readyz", nil)
+		return answer.Status == 503 && strings.Contains(answer.Body, words)
 	})
 	d.T.Logf("FIGURE lost disk: not ready after %d ms; goal 2000 ms", time.Since(begin).Milliseconds())
 	var s admin.Status
-	d.Must(d.Node.Call("GET", "/api/v1/status", nil, &s))
+	harness.Must(d.T, d.Node.Call("GET", "/api/v1/status", nil, &s))
 	if !strings.Contains(s.Disk.Failed, words) {
 		d.T.Errorf("status says of the disk: %q, want %q", s.Disk.Failed, words)
 	}
 	wantMetric(d.NumberedNode, "millrace_disk_failed", 1)
 	for _, args := range [][]string{{"status"}, {"check", "disk"}, {"check", "cluster"}} {
-		if code, said := rig.Command(d.T, d.Node, args...); code == 0 || !strings.Contains(said, words) {
-			d.T.Errorf("millrace %v: exit %d: %s", args, code, said)
+		if outcome := d.Node.Run(d.T, args...); outcome.Code == 0 || !strings.Contains(outcome.Text(), words) {
+			d.T.Errorf("want a failure with %q: %v", words, outcome)
 		}
 	}
 	if !d.logged("the disk has failed", words) {
@@ -88,8 +88,7 @@ func (d *lostDisk) logged(words ...string) bool {
 func (d *lostDisk) wantWell() {
 	d.T.Helper()
 	rig.Eventually(d.T, "the node is ready", func() bool {
-		status, _, err := d.Node.Ask("GET", "/readyz")
-		return err == nil && status == 200
+		return d.Node.Request("GET", "/readyz", nil).Status == 200
 	})
 	wantMetric(d.NumberedNode, "millrace_disk_failed", 0)
 }
@@ -110,7 +109,7 @@ func removed(pattern string) func(*lostDisk) {
 			d.T.Fatalf("nothing is at %s: %v", pattern, err)
 		}
 		for _, name := range found {
-			d.Must(os.RemoveAll(name))
+			harness.Must(d.T, os.RemoveAll(name))
 		}
 	}
 }
@@ -126,9 +125,9 @@ func moved(pattern, says string) loss {
 				d.T.Fatalf("at %s are %v: %v", pattern, found, err)
 			}
 			from, to = found[0], d.Node.DataDir+".away"
-			d.Must(os.Rename(from, to))
+			harness.Must(d.T, os.Rename(from, to))
 		},
-		back: func(d *lostDisk) { d.Must(os.Rename(to, from)) },
+		back: func(d *lostDisk) { harness.Must(d.T, os.Rename(to, from)) },
 		says: says,
 	}
 }
@@ -142,7 +141,7 @@ func covered() loss {
 			}
 			d.T.Cleanup(func() { _ = exec.Command("umount", "-l", d.Node.DataDir).Run() })
 		},
-		back: func(d *lostDisk) { d.Must(exec.Command("umount", d.Node.DataDir).Run()) },
+		back: func(d *lostDisk) { harness.Must(d.T, exec.Command("umount", d.Node.DataDir).Run()) },
 		says: "data directory",
 	}
 }
@@ -153,10 +152,10 @@ func copied() loss {
 	return loss{
 		lose: func(d *lostDisk) {
 			away.lose(d)
-			d.Must(exec.Command("cp", "-a", d.Node.DataDir+".away", d.Node.DataDir).Run())
+			harness.Must(d.T, exec.Command("cp", "-a", d.Node.DataDir+".away", d.Node.DataDir).Run())
 		},
 		back: func(d *lostDisk) {
-			d.Must(os.RemoveAll(d.Node.DataDir))
+			harness.Must(d.T, os.RemoveAll(d.Node.DataDir))
 			away.back(d)
 		},
 		says: away.says,
@@ -243,10 +242,10 @@ func TestLostDisk_beginsAnew(t *testing.T) {
 	d.Restart(func() { d.Node.Stop() })
 	wantEmpty := func(want bool) {
 		t.Helper()
-		code, said := rig.Command(d.T, d.Node, "status")
+		status := d.Node.Run(t, "status")
 		logged := strings.Contains(d.Node.LogSinceStart(), "the node begins anew")
-		if told := strings.Contains(said, "empty when the node started"); code != 0 || told != want || logged != want {
-			t.Errorf("status: exit %d: %s; logged: %v", code, said, logged)
+		if told := strings.Contains(status.Text(), "empty when the node started"); status.Code != 0 || told != want || logged != want {
+			t.Errorf("logged: %v; %v", logged, status)
 		}
 	}
 	wantEmpty(false)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
@@ -15,7 +16,7 @@ import (
 func level(d *rig.LowDisk) string {
 	d.T.Helper()
 	var s admin.Status
-	d.Must(d.Node.Call("GET", "/api/v1/status", nil, &s))
+	harness.Must(d.T, d.Node.Call("GET", "/api/v1/status", nil, &s))
 	return s.Disk.Level
 }
 
@@ -28,13 +29,13 @@ func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 	const size = 900 << 10
 	d.Create("s", "max-age", "1s")
 	pub, err := d.Conn.DeclarePublisher(d.Context(), client.PublisherConfig{Stream: "s"})
-	d.Must(err)
+	harness.Must(t, err)
 	_, err = pub.Publish(make([]byte, size))
-	d.Must(err)
-	d.Must(pub.Drain(d.Context()))
+	harness.Must(t, err)
+	harness.Must(t, pub.Drain(d.Context()))
 	rig.Eventually(t, "the message is too old", func() bool {
 		var r admin.Retention
-		d.Must(d.Node.Call("GET", "/api/v1/streams/%2F/s/retention", nil, &r))
+		harness.Must(t, d.Node.Call("GET", "/api/v1/streams/%2F/s/retention", nil, &r))
 		last := r.Units[0].LastTime
 		return !r.ClockDoubted && last != nil && r.Now.Sub(*last).Milliseconds() > r.MaxAgeMS
 	})
@@ -61,7 +62,7 @@ func TestLowDisk_alarm(t *testing.T) {
 	d.Units("s", 5)
 	d.Units("doomed", 120)
 	pub, err := d.Conn.DeclarePublisher(d.Context(), client.PublisherConfig{Stream: "s"})
-	d.Must(err)
+	harness.Must(t, err)
 	d.Leave(rig.AlarmBelow - rig.MiB)
 	rig.Eventually(t, "the alarm is there", func() bool { return level(d) == "alarm" })
 	wantMetric(d.NumberedNode, "millrace_disk_alarm", 1)
@@ -75,12 +76,12 @@ func TestLowDisk_alarm(t *testing.T) {
 		t.Errorf("declared during the alarm: %v", err)
 	}
 	_, err = pub.Publish(rig.NumberedMessage(d.Next["s"]))
-	d.Must(err)
-	d.Must(pub.Flush())
+	harness.Must(t, err)
+	harness.Must(t, pub.Flush())
 	d.Next["s"]++
 	rig.Eventually(t, "the publisher's connection is blocked", func() bool {
 		n, err := d.Node.Metric("/metrics", "millrace_blocked_connections")
-		d.Must(err)
+		harness.Must(t, err)
 		return n == 1
 	})
 	if _, next := (&rig.NumberedNode{T: t, Node: d.Node, Conn: other}).Stats("s"); next != d.Next["s"]-1 || pub.Unconfirmed() != 1 {
@@ -91,16 +92,16 @@ func TestLowDisk_alarm(t *testing.T) {
 	if first, err := rig.ReadNumbered(d.Context(), other, "s", rig.FromFirst, d.Next["s"]-1); err != nil || first != 0 {
 		t.Errorf("read from %d: %v", first, err)
 	}
-	d.Must(other.StoreOffset("r", "s", 7))
+	harness.Must(t, other.StoreOffset("r", "s", 7))
 	if stored, err := other.QueryOffset(d.Context(), "r", "s"); err != nil || stored != 7 {
 		t.Errorf("stored offset %d: %v", stored, err)
 	}
-	d.Must(other.Create(d.Context(), "new", nil))
-	d.Must(other.Delete(d.Context(), "new"))
+	harness.Must(t, other.Create(d.Context(), "new", nil))
+	harness.Must(t, other.Delete(d.Context(), "new"))
 
-	d.Must(other.Delete(d.Context(), "doomed")) // 8 MB
+	harness.Must(t, other.Delete(d.Context(), "doomed")) // 8 MB
 	rig.Eventually(t, "the alarm is over", func() bool { return level(d) == "ok" })
-	d.Must(pub.Drain(d.Context()))
+	harness.Must(t, pub.Drain(d.Context()))
 	d.Publish("s", 10)
 	d.Read("s", rig.FromFirst)
 	wantMetric(d.NumberedNode, "millrace_disk_alarm", 0)
@@ -125,12 +126,12 @@ func TestLowDisk_restart(t *testing.T) {
 	blocked := rig.Dial(t, d.Node)
 	defer blocked.Abort()
 	pub, err := blocked.DeclarePublisher(d.Context(), client.PublisherConfig{Stream: "s"})
-	d.Must(err)
+	harness.Must(t, err)
 	d.Leave(rig.AlarmBelow - rig.MiB)
 	rig.Eventually(t, "the alarm is there", func() bool { return level(d) == "alarm" })
 	_, err = pub.Publish(rig.NumberedMessage(d.Next["s"])) // which the node does not read
-	d.Must(err)
-	d.Must(pub.Flush())
+	harness.Must(t, err)
+	harness.Must(t, pub.Flush())
 	d.Restart(func() {
 		if code := d.Node.Stop(); code != 0 {
 			t.Errorf("stopped with %d", code)

@@ -34,8 +34,8 @@ func TestPlacement_avoidsAFullDisk(t *testing.T) {
 	}
 	conn, one := rig.Dial(t, full), map[string]string{"initial-cluster-size": "1"}
 	defer conn.Close()
-	saved.must(conn.Create(t.Context(), "by-client", one))
-	saved.must(full.Call("POST", "/api/v1/streams", admin.CreateStream{Name: "by-http", Arguments: one}, nil))
+	harness.Must(t, conn.Create(t.Context(), "by-client", one))
+	harness.Must(t, full.Call("POST", "/api/v1/streams", admin.CreateStream{Name: "by-http", Arguments: one}, nil))
 	rig.WantCommand(t, full, "super create super --partitions 3 --replicas 2", 0, "")
 	rig.WantCommand(t, full, "restore --only saved "+file, 0, "")
 

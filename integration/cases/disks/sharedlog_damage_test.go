@@ -25,7 +25,7 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 		"one wrong bit": func(t *testing.T, n *harness.Node, streams []*damagedStream) {
 			log := filepath.Join(n.DataDir, "journal/WAL.0")
 			at := bytes.Index(rig.ReadFile(t, log), beginningOf(115))
-			streams[0].must(harness.Flip(log, 8*int64(at)))
+			harness.Must(streams[0].t, harness.Flip(log, 8*int64(at)))
 			streams[0].sent = 110
 			n.Restart()
 			for _, r := range streams[1:] {
@@ -34,8 +34,8 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 		},
 		"an unreadable file": func(t *testing.T, n *harness.Node, streams []*damagedStream) {
 			log := filepath.Join(n.DataDir, "journal/WAL.0")
-			streams[0].must(os.Remove(log))
-			streams[0].must(os.Mkdir(log, 0o700))
+			harness.Must(streams[0].t, os.Remove(log))
+			harness.Must(streams[0].t, os.Mkdir(log, 0o700))
 			named := remedyOf(t, n, `open (\S+): .*move that file away, which loses the newest messages`)[0]
 			move(t, named, t.TempDir())
 			for _, r := range streams {
@@ -86,7 +86,7 @@ func TestSharedLog_folderThatNeverReturns(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	r := losePower(t, n, false, 1, "orders")[0]
-	r.must(os.RemoveAll(r.dir()))
+	harness.Must(t, os.RemoveAll(r.dir()))
 	n.Restart()
 	missing := rig.AwaitProblem(t, n, "folder_missing")
 	waiting := func() []string { return filesWith(t, []*harness.Node{n}, string(beginningOf(105))) }

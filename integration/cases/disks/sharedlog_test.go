@@ -4,7 +4,7 @@ package disks
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,7 +22,7 @@ func losePower(t *testing.T, n *harness.Node, zeros bool, chunks int, names ...s
 	for _, name := range names {
 		r := &damagedStream{t: t, node: n, stream: name}
 		conn := rig.Dial(t, n)
-		r.must(conn.Create(t.Context(), name, nil))
+		harness.Must(t, conn.Create(t.Context(), name, nil))
 		conn.Close()
 		r.publish(10, 1000)
 		streams = append(streams, r)
@@ -43,9 +43,9 @@ func losePower(t *testing.T, n *harness.Node, zeros bool, chunks int, names ...s
 	n.Kill()
 	for file, was := range synced {
 		written := len(rig.ReadFile(t, file))
-		streams[0].must(os.Truncate(file, int64(len(was))))
+		harness.Must(streams[0].t, os.Truncate(file, int64(len(was))))
 		if zeros {
-			streams[0].must(os.Truncate(file, int64(written)))
+			harness.Must(streams[0].t, os.Truncate(file, int64(written)))
 		}
 	}
 	return streams
@@ -63,8 +63,8 @@ func move(t *testing.T, from, to string) {
 func wantHealthy(t *testing.T, n *harness.Node, streams ...*damagedStream) {
 	t.Helper()
 	rig.Retry(t, rig.UsableWithin, func() error {
-		if code, said := rig.Command(t, n, "status"); code != 0 {
-			return fmt.Errorf("status exits with %d: %s", code, said)
+		if status := n.Run(t, "status"); status.Code != 0 {
+			return errors.New(status.String())
 		}
 		return nil
 	})
@@ -84,7 +84,7 @@ func TestSharedLog_streamWaitsForSpace(t *testing.T) {
 	orders := losePower(t, n, false, 20, "orders")[0]
 	f := &fullDisk{t: t, node: n, disk: disk}
 	f.fill()
-	orders.must(harness.Cut(f.ballast(), 100<<10))
+	harness.Must(t, harness.Cut(f.ballast(), 100<<10))
 	n.Restart()
 	stopped := rig.AwaitProblem(t, n, "replica_stopped")
 	if !strings.Contains(stopped.Text, "orders") || !strings.Contains(stopped.Text, "bytes of free space") {
@@ -104,7 +104,7 @@ func TestSharedLog_streamWaitsForItsFolder(t *testing.T) {
 	other.publish(1, 100)
 	orders := losePower(t, n, false, 5, "orders")[0]
 	log := filepath.Join(n.DataDir, "journal/WAL.0") // the start would get by with the room in there
-	orders.must(os.Truncate(log, int64(len(bytes.TrimRight(rig.ReadFile(t, log), "\x00"))+100)))
+	harness.Must(t, os.Truncate(log, int64(len(bytes.TrimRight(rig.ReadFile(t, log), "\x00"))+100)))
 	f := &fullDisk{t: t, node: n, disk: disk}
 	f.fill()
 	if err := n.TryRestart(); err == nil || !strings.Contains(n.LogSinceStart(), "move a stream's folder off the disk") {
@@ -130,21 +130,21 @@ func TestSharedLog_replicaIsFilledAgain(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	r := newDamagedStream(t, c.Nodes[0], "orders")
 	r.publish(1, 100)
-	r.must(c.AwaitLevel("orders"))
+	harness.Must(t, c.AwaitLevel("orders"))
 	lost := *r
 	lost.node = c.Others(c.Leader("orders"))[1]
 	lost.stop()
 	lost.node.Restart()
 	r.publish(3, 100)
-	r.must(c.AwaitLevel("orders"))
+	harness.Must(t, c.AwaitLevel("orders"))
 	lost.node.Kill()
-	r.must(os.RemoveAll(lost.dir()))
+	harness.Must(t, os.RemoveAll(lost.dir()))
 	lost.node.Restart()
 	if !strings.Contains(lost.node.LogSinceStart(), "these streams wait") {
 		t.Fatal("the shared log had no record of the stream")
 	}
 	wantHealthy(t, r.node, r)
-	r.must(c.AwaitLevel("orders"))
+	harness.Must(t, c.AwaitLevel("orders"))
 	if shelves, _ := filepath.Glob(filepath.Join(lost.node.DataDir, "journal/waiting.*")); len(shelves) > 0 {
 		t.Errorf("old records are left in %v", shelves)
 	}

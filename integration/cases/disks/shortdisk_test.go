@@ -38,7 +38,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 	first, second := followers[0], followers[1]
 	replicaOf := func(n *harness.Node) admin.Replica {
-		for _, r := range rig.Parsed[[]admin.Replica](o, o.Must(second.Node, "replica", "list", "s", "-o", "json")) {
+		for _, r := range rig.Parsed[[]admin.Replica](o, second.Node.Run(t, "replica", "list", "s", "-o", "json").Want(0)) {
 			if r.Node == n.Name {
 				return r
 			}
@@ -68,11 +68,11 @@ func TestOperators_lowDisks(t *testing.T) {
 	if behind(first.Node) == 0 || behind(second.Node) > 5 {
 		t.Errorf("metrics have the full one %v chunks behind, the other %v", behind(first.Node), behind(second.Node))
 	}
-	if s := o.Run(second.Node, "status"); s.Code != 8 || !strings.Contains(s.Err, first.Node.Name+": disk alarm") {
+	if s := second.Node.Run(t, "status"); s.Code != 8 || !strings.Contains(s.Err, first.Node.Name+": disk alarm") {
 		t.Errorf("status: exit %d: %s", s.Code, s.Err)
 	}
 
-	if s := o.Run(leader, "check", "quorum", second.Node.Name); s.Code != 2 || !strings.Contains(s.Out, first.Node.Name+": its disk is nearly full") {
+	if s := leader.Run(t, "check", "quorum", second.Node.Name); s.Code != 2 || !strings.Contains(s.Out, first.Node.Name+": its disk is nearly full") {
 		t.Errorf("may %s stop? exit %d: %s%s", second.Node.Name, s.Code, s.Out, s.Err)
 	}
 
@@ -81,7 +81,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	if !strings.Contains(leader.Log(), "disks of other nodes are low") {
 		t.Error("the leader's log does not say why")
 	}
-	s := rig.Parsed[admin.Stream](o, o.Must(first.Node, "stream", "describe", "s", "-o", "json"))
+	s := rig.Parsed[admin.Stream](o, first.Node.Run(t, "stream", "describe", "s", "-o", "json").Want(0))
 	if !s.PublishersStopped || s.Messages != 2500 {
 		t.Errorf("described as %+v", s)
 	}
@@ -94,7 +94,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 
 	for _, f := range followers {
-		f.Must(os.Remove(filepath.Join(f.Disk, "ballast")))
+		harness.Must(t, os.Remove(filepath.Join(f.Disk, "ballast")))
 	}
 	rig.Eventually(o.T, "publishers go on", func() bool { return !refused(o, leader) })
 	o.Publish("s", 500)

@@ -103,8 +103,8 @@ func TestCluster_sickDisks(t *testing.T) {
 func (s *sickDisks) leadAll() (leader, other, third *harness.Node) {
 	s.T.Helper()
 	leader = s.Cluster.Leader("s")
-	s.Must(leader, "replica", "transfer", "s", leader.Name)
-	s.Must(leader, "cluster", "transfer", leader.Name)
+	leader.Run(s.T, "replica", "transfer", "s", leader.Name).Want(0)
+	leader.Run(s.T, "cluster", "transfer", leader.Name).Want(0)
 	others := s.Cluster.Others(leader)
 	return leader, others[0], others[1]
 }
@@ -126,7 +126,7 @@ func (s *sickDisks) served(fault string) {
 
 func (s *sickDisks) says(at *harness.Node, code int, text string, args ...string) {
 	s.T.Helper()
-	if got := s.Run(at, args...); got.Code != code || !strings.Contains(got.Out+got.Err, text) {
+	if got := at.Run(s.T, args...); got.Code != code || !strings.Contains(got.Out+got.Err, text) {
 		s.T.Errorf("millrace %s at %s: exit %d, want %d and %q:\n%s%s", strings.Join(args, " "), at.Name, got.Code, code, text, got.Out, got.Err)
 	}
 }
@@ -153,7 +153,7 @@ func (s *sickDisks) oneFills() {
 	})
 	s.says(other, 8, sick.Name+": disk alarm", "status")
 	rig.Eventually(s.T, "the full node forwards publishers", func() bool { return !refused(s.Operators, sick) })
-	disk.Must(os.Remove(filepath.Join(disk.Disk, "ballast")))
+	harness.Must(disk.T, os.Remove(filepath.Join(disk.Disk, "ballast")))
 	rig.Eventually(s.T, "the alarm is over", func() bool { return len(s.kinds(other)) == 0 })
 }
 
@@ -169,7 +169,7 @@ func (s *sickDisks) oneHangs() {
 	case <-time.After(servedWithin):
 		s.T.Error("the node keeps its clients")
 	}
-	s.Must(other, "stream", "create", "meanwhile")
+	other.Run(s.T, "stream", "create", "meanwhile").Want(0)
 
 	const cause = "its disk has stalled"
 	for _, n := range []*harness.Node{sick, other} {

@@ -86,9 +86,7 @@ var limitsOfClients = map[string]func(*limit){
 			l.below(conn.Create(l.Context(), fmt.Sprint("s", i), nil))
 		}
 		l.refused(wire.CodePreconditionFailed, func() error { return conn.Create(l.Context(), "more", nil) })
-		if status, answer, err := n.Send("POST", "/api/v1/streams", admin.CreateStream{Name: "more"}); err != nil || status != 201 {
-			l.Errorf("an operator creates a stream beyond the limit of clients: %d %s %v", status, answer, err)
-		}
+		n.Request("POST", "/api/v1/streams", admin.CreateStream{Name: "more"}).Want(l.T, 201)
 	},
 	"stored offsets of a stream": func(l *limit) {
 		n := l.at(fmt.Sprint(few))

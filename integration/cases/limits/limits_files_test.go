@@ -4,12 +4,9 @@ package limits
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/integration/harness"
 )
@@ -78,26 +75,9 @@ var limitsOfFiles = map[string]func(*limit){
 // request sends a request with a body and a header of its own.
 func (l *limit) request(method, path, body, header string) (int, string) {
 	l.Helper()
-	req, err := http.NewRequestWithContext(l.Context(), method, l.common.HTTP+path, strings.NewReader(body))
-	if err != nil {
-		l.Fatal(err)
-	}
-	req.SetBasicAuth("guest", "guest")
-	req.Header.Set("X-Header", header)
-	begin := time.Now()
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		l.Fatal(err)
-	}
-	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
-	if err != nil {
-		l.Fatal(err)
-	}
-	if took := time.Since(begin); took > 5*refusedWithin {
-		l.Errorf("the answer took %v, want %v", took, refusedWithin)
-	}
-	return res.StatusCode, string(answer)
+	answer := l.common.Request(method, path, body, harness.Header("X-Header", header), harness.Within(5*refusedWithin))
+	harness.Must(l.T, answer.Err)
+	return answer.Status, answer.Body
 }
 
 // file has a command read a file of the largest size, and one that is a byte longer. within

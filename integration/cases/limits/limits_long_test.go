@@ -33,11 +33,7 @@ var multitudes = []multitude{
 	}},
 	{"users", 300, "/api/v1/users", func(t *testing.T, n *harness.Node, from, to int) {
 		together(t, n, from, to, func(_ *client.Conn, i int) error {
-			status, answer, err := n.Send("POST", "/api/v1/users", admin.NewUser{Name: fmt.Sprint("u", i), Secret: admin.Secret{Hash: hashOfNobody}})
-			if err == nil && status != 201 {
-				err = fmt.Errorf("%d %s", status, answer)
-			}
-			return err
+			return n.Call("POST", "/api/v1/users", admin.NewUser{Name: fmt.Sprint("u", i), Secret: admin.Secret{Hash: hashOfNobody}}, nil)
 		})
 	}},
 	{"stored offsets of a stream", 1000, "/api/v1/streams/%2F/orders/tracking", func(t *testing.T, n *harness.Node, from, to int) {

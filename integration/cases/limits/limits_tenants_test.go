@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -49,7 +48,7 @@ func (l *limit) tenant(name, of, flag string) func() (*client.Conn, error) {
 	l.answered(201, "POST", "/api/v1/vhosts", admin.NewVHost{Name: name}, "")
 	l.answered(201, "POST", "/api/v1/users", admin.NewUser{Name: name, Secret: admin.Secret{Password: name}}, "")
 	l.answered(204, "PUT", "/api/v1/permissions/"+name+"/"+name, admin.Patterns{Configure: ".*", Write: ".*", Read: ".*"}, "")
-	harness.Run(l, of, "limit", "set", name, flag, fmt.Sprint(few), "--addr", l.common.HTTP)
+	l.common.Run(l, of, "limit", "set", name, flag, fmt.Sprint(few)).Want(0)
 	return func() (*client.Conn, error) {
 		conn, err := client.Dial(l.Context(), client.Config{Addr: l.common.Stream, User: name, Password: name, VirtualHost: name})
 		if err == nil {

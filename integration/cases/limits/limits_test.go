@@ -181,14 +181,7 @@ func (l *limit) refused(code wire.ResponseCode, do func() error) {
 // a refusal must name the limit.
 func (l *limit) answered(status int, method, path string, body any, says string) {
 	l.Helper()
-	begin := time.Now()
-	got, answer, err := l.common.Send(method, path, body)
-	if err != nil || got != status || !strings.Contains(string(answer), says) {
-		l.Errorf("%s %s: %d %s (%v), want %d with %q", method, path, got, answer, err, status, says)
-	}
-	if took := time.Since(begin); took > 5*refusedWithin {
-		l.Errorf("the answer took %v, want %v", took, refusedWithin)
-	}
+	l.common.Request(method, path, body, harness.Within(5*refusedWithin)).Want(l.T, status, says)
 }
 
 func errorText(err error) string {

@@ -3,12 +3,9 @@
 package limits
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"regexp"
 	"strings"
@@ -75,26 +72,17 @@ func startPair(t *testing.T, smallMemory int64) *pair {
 
 func (p *pair) call(method, path string, body any) {
 	p.Helper()
-	if status, answer, err := p.node.Send(method, path, body); err != nil || status > 299 {
-		p.Fatalf("%s %s: %d %s %v", method, path, status, answer, err)
-	}
-}
-
-func (p *pair) must(err error) {
-	p.Helper()
-	if err != nil {
-		p.Fatalf("%v; the node runs: %v", err, p.node.Running())
-	}
+	harness.Must(p.T, p.node.Request(method, path, body).Failure())
 }
 
 // beside runs a load while the other tenant publishes small and large messages in turn.
 func (p *pair) beside(what string, load func()) {
 	p.Helper()
 	conn, err := client.Dial(p.Context(), client.Config{Addr: p.node.Stream, User: "other", Password: "other", VirtualHost: "other"})
-	p.must(err)
+	harness.Must(p.T, err)
 	defer conn.Abort()
 	pub, err := conn.DeclarePublisher(p.Context(), client.PublisherConfig{Stream: "orders"})
-	p.must(err)
+	harness.Must(p.T, err)
 	loading, stop := context.WithCancel(p.Context())
 	defer stop()
 	var longest time.Duration
@@ -115,11 +103,11 @@ func (p *pair) beside(what string, load func()) {
 	}()
 	load()
 	stop()
-	p.must(<-ended)
+	harness.Must(p.T, <-ended)
 	metrics, err := p.node.Get("/metrics")
-	p.must(err)
+	harness.Must(p.T, err)
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.node.PID()))
-	p.must(err)
+	harness.Must(p.T, err)
 	p.Logf("FIGURE %s: %.1f s; the other tenant waited at most %.2f s; %s kB resident at most; %s connections were closed",
 		what, time.Since(begin).Seconds(), longest.Seconds(), find(`VmHWM:\s*(\d+)`, status), find(`\nmillrace_connections_closed_for_memory_total (\d+)`, metrics))
 	if longest > bystanderWaitMax {
@@ -151,7 +139,7 @@ func atOnce(jobs []func() error) (failures []error) {
 func (p *pair) allSucceed(jobs []func() error) {
 	p.Helper()
 	if failures := atOnce(jobs); failures != nil {
-		p.must(fmt.Errorf("%d of %d clients failed; the first: %w", len(failures), len(jobs), failures[0]))
+		harness.Must(p.T, fmt.Errorf("%d of %d clients failed; the first: %w", len(failures), len(jobs), failures[0]))
 	}
 }
 
@@ -173,7 +161,7 @@ func TestPairs_consumersAndMessageSize(t *testing.T) {
 	p.beside(what+" at the tail", func() {
 		jobs, publisher := consumers(), openAMQP(t, p.node.AMQP)
 		_, err := publisher.Write(amqpMessage("", "large", make([]byte, p.messageBytes)))
-		p.must(err)
+		harness.Must(t, err)
 		p.allSucceed(jobs)
 	})
 	p.node.Stop()
@@ -250,7 +238,7 @@ func TestPairs_connectionsAndTheirStreams(t *testing.T) {
 	c := openAMQP(t, p.node.AMQP, &amqp091.ConfirmSelect{})
 	_, err := c.Write(message)
 	_, unanswered := c.method()
-	p.must(errors.Join(err, unanswered))
+	harness.Must(t, errors.Join(err, unanswered))
 }
 
 func TestPairs_callersAndListLength(t *testing.T) {
@@ -278,21 +266,16 @@ func TestPairs_callersAndListLength(t *testing.T) {
 	for _, url := range []string{p.node.Management + "/api/bindings", p.node.HTTP + "/api/v1/bindings"} {
 		var jobs []func() error
 		for range p.callers {
-			jobs = append(jobs, func() error { return wantItems(strings.Replace(url, "://", "://viewer:viewer@", 1), p.bindings) })
+			jobs = append(jobs, func() error { return p.wantBindings(url) })
 		}
 		p.beside(fmt.Sprintf("%d callers list %d bindings at %s", p.callers, p.bindings, url[strings.Index(url, "/api"):]), func() { p.allSucceed(jobs) })
 	}
 }
 
-func wantItems(url string, count int) error {
-	res, err := (&http.Client{Timeout: crowdPatience}).Get(url)
-	if err != nil {
-		return err
+func (p *pair) wantBindings(url string) error {
+	answer := p.node.Request("GET", url, nil, harness.As("viewer", "viewer"), harness.Within(crowdPatience))
+	if got := strings.Count(answer.Body, `"destination":`); answer.Err == nil && got != p.bindings {
+		return fmt.Errorf("%d items: %v", got, answer)
 	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if got := bytes.Count(text, []byte(`"destination":`)); err == nil && got != count {
-		return fmt.Errorf("status %d with %d items: %.200s", res.StatusCode, got, text)
-	}
-	return err
+	return answer.Err
 }

@@ -23,7 +23,7 @@ func TestLogins_firstAdministrator(t *testing.T) {
 	m.get("users", `[{"limits":{},"name":"admin","password_hash":"","tags":["administrator"]}]`)
 	m.command(0, setting, "stream", "create", "orders") // as in the node's container
 	m.node.Stop()
-	m.must(os.Remove(file))
+	harness.Must(t, os.Remove(file))
 	m.node.Restart()
 	m.get("queues/%2F/orders")
 }
@@ -44,11 +44,11 @@ func TestLogins_guestThroughAPlainProxy(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}
 	conn, err := net.Dial("tcp", strings.TrimPrefix(m.node.HTTP, "http://"))
-	m.must(err)
+	harness.Must(t, err)
 	defer conn.Close()
 	fmt.Fprint(conn, "GET /api/v1/users HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n")
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	m.must(err)
+	harness.Must(t, err)
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusUnauthorized {
 		t.Errorf("guest is answered %d", res.StatusCode)

@@ -4,7 +4,6 @@ package management
 
 import (
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/integration/harness"
 )
@@ -12,11 +11,9 @@ import (
 // command runs a command against the node, and checks its exit code.
 func (m manager) command(code int, args ...string) string {
 	m.Helper()
-	c := harness.StartCommand(m.T, nil, append([]string{"MILLRACE_ADDR=" + m.node.HTTP}, args...)...)
-	if got := c.Wait(time.Minute); got != code {
-		m.Fatalf("%s: exit %d, want %d:\n%s%s", args, got, code, c.Out(), c.Err())
-	}
-	return c.Out() + c.Err()
+	outcome := m.node.Run(m.T, args...)
+	outcome.Want(code)
+	return outcome.Text()
 }
 
 // Terraform replaces a queue whose arguments differ from what it declared.

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"io"
 	"mime/multipart"
-	"net/http"
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
@@ -26,16 +24,7 @@ const everyDefinition = "../../../admin/definitions/testdata/everything.json"
 // importFile runs import definitions, and checks its exit code and parts of its output.
 func (m manager) importFile(code int, args []string, parts ...string) string {
 	m.Helper()
-	c := harness.StartCommand(m.T, nil, append([]string{"import", "definitions", "--addr", m.node.HTTP}, args...)...)
-	if got := c.Wait(time.Minute); got != code {
-		m.Fatalf("import %s: exit %d, want %d:\n%s%s", args, got, code, c.Out(), c.Err())
-	}
-	for _, part := range parts {
-		if !strings.Contains(c.Out()+c.Err(), part) {
-			m.Errorf("import %s does not say %q:\n%s%s", args, part, c.Out(), c.Err())
-		}
-	}
-	return c.Out()
+	return m.node.Run(m.T, append([]string{"import", "definitions"}, args...)...).Want(code, parts...)
 }
 
 func TestDefinitions_importedTwice(t *testing.T) {
@@ -53,7 +42,7 @@ func TestDefinitions_importedTwice(t *testing.T) {
 		t.Errorf("the second import changes something:\n%s", again)
 	}
 	text, err := os.ReadFile(everyDefinition)
-	m.must(err)
+	harness.Must(t, err)
 	m.want(400, "POST definitions", string(text), "imported except", "year", "votes")
 	m.want(400, "POST definitions", first, "no federation")
 	m.get("definitions", first)
@@ -99,12 +88,10 @@ func TestDefinitions_files(t *testing.T) {
 	var upload bytes.Buffer
 	form := multipart.NewWriter(&upload)
 	part, err := form.CreateFormFile("file", "d.json")
-	m.must(err)
+	harness.Must(t, err)
 	_, err = io.WriteString(part, `{"vhosts": [{"name": "uploaded"}]}`)
-	m.must(errors.Join(err, form.Close()))
-	res, err := http.Post(strings.Replace(m.node.Management, "//", "//guest:guest@", 1)+"/api/definitions", form.FormDataContentType(), &upload)
-	m.must(err)
-	res.Body.Close()
+	harness.Must(t, errors.Join(err, form.Close()))
+	harness.Must(t, m.node.Request("POST", m.node.Management+"/api/definitions", upload.Bytes(), harness.Header("Content-Type", form.FormDataContentType())).Err)
 	m.get("vhosts/uploaded")
 }
 

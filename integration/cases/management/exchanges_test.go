@@ -14,7 +14,7 @@ import (
 // run returns the words of a command's output, with single spaces between them.
 func (m manager) run(line string) string {
 	m.Helper()
-	return strings.Join(strings.Fields(harness.Run(m.T, append(strings.Fields(line), "--addr", m.node.HTTP)...)), " ")
+	return strings.Join(strings.Fields(m.node.Run(m.T, strings.Fields(line)...).Want(0)), " ")
 }
 
 func TestExchanges_routeAndSurvive(t *testing.T) {
@@ -117,7 +117,7 @@ func TestExchanges_publishKeepsAllProperties(t *testing.T) {
 	m.want(400, call, fmt.Sprintf(message, `{"user_id": "ada"}`), "user_id")
 	m.want(400, call, fmt.Sprintf(message, `{"priority": "high"}`), "priority")
 	m.want(200, call, fmt.Sprintf(message, `{"user_id": "guest", "app_id": "shop", "type": "order", "priority": "", "headers": [["x-list", [1]]]}`))
-	got := harness.Run(t, "consume", "s", "--offset", "first", "--count", "1", "-o", "json", "--stream", m.node.Stream)
+	got := m.node.Run(t, "consume", "s", "--offset", "first", "--count", "1", "-o", "json").Want(0)
 	for _, want := range []string{`"user_id":"guest"`, `"group_id":"shop"`, `"x-basic-type":"order"`, `"x-list":[1]`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s lacks %s", got, want)
@@ -132,7 +132,7 @@ func TestExchanges_waitForTheUpgrade(t *testing.T) {
 	m := manager{t, c.Nodes[0], "guest"}
 	upgrade := func(n *harness.Node) {
 		n.Stop()
-		m.must(n.TryUpgrade())
+		harness.Must(t, n.TryUpgrade())
 	}
 	upgrade(c.Nodes[0])
 	m.want(201, "PUT queues/%2F/s", streamQueue)

@@ -49,9 +49,9 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 	for _, vhost := range []string{"shop", "vault"} {
 		conn := w.connect("eve-vault", vhost)
 		_, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: vhost + "-orders"})
-		guest.must(err)
+		harness.Must(t, err)
 		_, err = conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: vhost + "-orders", Offset: wire.OffsetSpec{Type: wire.OffsetNext}, Deliver: func(*client.Delivery) {}})
-		guest.must(err)
+		harness.Must(t, err)
 	}
 	state := func() string { return guest.get("definitions") + guest.get("connections") }
 	before := state()

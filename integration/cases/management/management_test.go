@@ -5,13 +5,10 @@ package management
 import (
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
@@ -39,27 +36,16 @@ type manager struct {
 func (m manager) send(call, body string) (int, string) {
 	m.Helper()
 	method, path, _ := strings.Cut(call, " ")
-	req, err := http.NewRequest(method, m.node.Management+"/api/"+path, strings.NewReader(body))
-	m.must(err)
+	login := harness.Anonymous
 	if m.user != "" {
-		req.SetBasicAuth(m.user, m.user)
+		login = harness.As(m.user, m.user)
 	}
-	res, err := (&http.Client{Timeout: time.Minute}).Do(req)
-	m.must(err)
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	m.must(err)
-	if challenge := res.Header.Get("WWW-Authenticate"); strings.HasPrefix(challenge, "Basic ") != (res.StatusCode == 401) {
-		m.Errorf("%s: %d with the challenge %q", call, res.StatusCode, challenge)
+	answer := m.node.Request(method, m.node.Management+"/api/"+path, body, login)
+	harness.Must(m.T, answer.Err)
+	if challenge := answer.Header.Get("WWW-Authenticate"); strings.HasPrefix(challenge, "Basic ") != (answer.Status == 401) {
+		m.Errorf("%s: %d with the challenge %q", call, answer.Status, challenge)
 	}
-	return res.StatusCode, strings.TrimSpace(string(text))
-}
-
-func (m manager) must(err error) {
-	m.Helper()
-	if err != nil {
-		m.Fatal(err)
-	}
+	return answer.Status, strings.TrimSpace(answer.Body)
 }
 
 // want checks the status, and that the answer contains each part.
@@ -135,9 +121,7 @@ func TestManagement_queues(t *testing.T) {
 	m.want(404, "DELETE queues/%2F/orders", "")
 	m.want(404, "GET queues/%2F/orders", "")
 
-	if status, page, err := follow(http.DefaultClient, "GET", m.node.Management, nil); status != 200 || !strings.Contains(page, "<title>") {
-		t.Errorf("a browser gets %d %s, %v", status, page, err)
-	}
+	m.node.Request("GET", m.node.Management, nil).Want(t, 200, "<title>")
 }
 
 func TestManagement_superStreams(t *testing.T) {
@@ -166,10 +150,10 @@ func TestManagement_superStreams(t *testing.T) {
 			Stream: "x-2", Offset: wire.OffsetSpec{Type: wire.OffsetNext}, Deliver: func(*client.Delivery) {},
 			Properties: map[string]string{"single-active-consumer": "true", "name": "app", "super-stream": "x"},
 		})
-		m.must(err)
+		harness.Must(t, err)
 	}
 	join()
-	m.must(conn.Delete(t.Context(), "x-0"))
+	harness.Must(t, conn.Delete(t.Context(), "x-0"))
 	join()
 	m.wantPartitions(conn, "x", "x-2", "x-10")
 	for key, want := range map[string][]string{"0": nil, "10": {"x-10"}} {
@@ -202,20 +186,20 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 	manager{t, c.Nodes[0], "guest"}.want(201, "PUT queues/%2F/orders", streamQueue)
 	leader := c.Leader("orders")
 	home, m := c.Others(leader)[0], manager{t, c.Others(leader)[1], "guest"}
-	m.must(c.AwaitFollowed("orders"))
+	harness.Must(t, c.AwaitFollowed("orders"))
 	m.get("connections", "[]")
 	conn, err := client.Dial(t.Context(), client.Config{Addr: home.Stream})
-	m.must(err)
+	harness.Must(t, err)
 	defer conn.Abort()
 	_, err = conn.Subscribe(t.Context(), client.ConsumerConfig{
 		Stream: "orders", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Deliver: func(*client.Delivery) {}, Properties: map[string]string{"identifier": "mine"},
 	})
-	m.must(err)
+	harness.Must(t, err)
 	publisher, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: "till"})
-	m.must(err)
+	harness.Must(t, err)
 	for id := uint64(1); id <= 20; id++ {
-		m.must(publisher.Send(id, []byte("x")))
-		m.must(publisher.Drain(t.Context()))
+		harness.Must(t, publisher.Send(id, []byte("x")))
+		harness.Must(t, publisher.Drain(t.Context()))
 		m.get("queues/%2F/orders", fmt.Sprintf(`"messages":%d,`, id), `"consumers":1,`, `"leader":"`+leader.Name+"@")
 	}
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), "true")
@@ -230,11 +214,11 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 	m.get("aliveness-test/%2F", `"ok"`)
 
 	var named []struct{ Name string }
-	m.must(json.Unmarshal([]byte(m.get("nodes", "n1@", "n2@", "n3@")), &named))
+	harness.Must(t, json.Unmarshal([]byte(m.get("nodes", "n1@", "n2@", "n3@")), &named))
 	for _, node := range named {
 		m.get("nodes/"+node.Name, `"running":true`, `"disk_free":`, `"mem_used":`)
 	}
-	m.must(json.Unmarshal([]byte(m.get("connections/", `"connection_name":"`, `"node":"`+home.Name+`"`)), &named))
+	harness.Must(t, json.Unmarshal([]byte(m.get("connections/", `"connection_name":"`, `"node":"`+home.Name+`"`)), &named))
 	name := url.PathEscape(named[0].Name)
 	for _, spelling := range []string{name, strings.ReplaceAll(name, ":", "%3A"), strings.ReplaceAll(name, "%3E", ">")} {
 		m.get("connections/"+spelling, named[0].Name)
@@ -304,7 +288,7 @@ func TestSuperStreams_duringAnUpgrade(t *testing.T) {
 	upgrade := func(nodes ...*harness.Node) {
 		for _, n := range nodes {
 			n.Stop()
-			m.must(n.TryUpgrade())
+			harness.Must(t, n.TryUpgrade())
 		}
 	}
 	everywhere := func(want ...string) {

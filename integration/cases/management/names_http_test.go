@@ -71,24 +71,20 @@ func TestNames_pathsThatGetShorter(t *testing.T) {
 		management = append(management, strings.Replace(call, " ", " /api/", 1))
 	}
 	before := w.Contents()
-	plain, secure := &http.Client{}, &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	defer secure.CloseIdleConnections()
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	defer transport.CloseIdleConnections()
 	for _, port := range []struct {
-		at     string
-		client *http.Client
-		calls  []string
+		at    string
+		calls []string
 	}{
-		{node.HTTP, plain, callsWithNames(t, node.Node)}, {"https://" + node.HTTPTLS, secure, callsWithNames(t, node.Node)}, {node.Management, plain, management},
+		{node.HTTP, callsWithNames(t, node.Node)}, {"https://" + node.HTTPTLS, callsWithNames(t, node.Node)}, {node.Management, management},
 	} {
 		for _, call := range port.calls {
 			method, path, _ := strings.Cut(call, " ")
 			for _, place := range placeOfName.FindAllString(path, -1) {
 				for _, short := range []string{"..", ".", "x/..", "../..", "x//y"} {
 					unclean := placeOfName.ReplaceAllStringFunc(strings.Replace(path, place, short, 1), func(p string) string { return usual[strings.Trim(p, "{}")] })
-					status, answer, err := follow(port.client, method, port.at+unclean, []byte(`{}`))
-					if err != nil || status != http.StatusBadRequest || !strings.Contains(answer, "unclean_path") {
-						t.Errorf("%s %s answers %d %s (%v), want 400 and why", method, port.at+unclean, status, answer, err)
-					}
+					node.Request(method, port.at+unclean, `{}`, harness.Through(transport)).Want(t, http.StatusBadRequest, "unclean_path")
 				}
 			}
 			if now := w.Contents(); len(rig.Changed(before, now)) > 0 {
@@ -194,13 +190,13 @@ func TestNames_overHTTP(t *testing.T) {
 				for _, name := range odd {
 					names := maps.Clone(usual)
 					names[place] = name
-					status, answer, err := follow(http.DefaultClient, method, w.Node.HTTP+address(names), body)
+					answer := w.Node.Request(method, address(names), body)
 					effects := c.effect[place]
 					if !rig.ValidName(name) && place != "reference" {
 						effects = nil
 					}
-					if err != nil || status >= 500 || len(effects) > 0 && status >= 300 {
-						t.Errorf("%s %s answers %d %s (%v)", method, address(names), status, answer, err)
+					if answer.Err != nil || answer.Status >= 500 || len(effects) > 0 && answer.Status >= 300 {
+						t.Error(answer)
 					}
 					for _, k := range effects {
 						want = append(want, named(k, name))

@@ -78,12 +78,5 @@ func TestNode_newVirtualHostIsOpenAtOnce(t *testing.T) {
 // manage calls the management port as guest and wants the status.
 func manage(t *testing.T, n *harness.Node, method, path string, want int) []byte {
 	t.Helper()
-	status, body, err := n.Manage(method, path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if status != want {
-		t.Fatalf("%s %s answers %d, want %d: %s", method, path, status, want, body)
-	}
-	return body
+	return []byte(n.Request(method, n.Management+path, nil).Want(t, want))
 }

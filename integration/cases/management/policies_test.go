@@ -24,7 +24,7 @@ func TestPolicies_onThreeNodes(t *testing.T) {
 	m.get("operator-policies", "[]")
 
 	conn := (&tenantsTest{t, c.Nodes[0]}).connect("guest", "/")
-	m.must(conn.Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "65536"}))
+	harness.Must(t, conn.Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "65536"}))
 	for range 3 {
 		publish := harness.StartCommand(t, strings.NewReader(strings.Repeat("x", 70_000)), "publish", "orders", "--stream", m.node.Stream)
 		if publish.Wait(time.Minute) != 0 {
@@ -56,8 +56,8 @@ func TestManagement_keepsUnknownArguments(t *testing.T) {
 	m.want(400, "PUT queues/%2F/large", `{"type": "stream", "arguments": {"a": "`+strings.Repeat("a", 1024-len(`{"a":""}`)+1)+`"}}`, "1024 bytes")
 	m.want(201, "PUT queues/%2F/large", `{"type": "stream", "arguments": {"a": "`+strings.Repeat("a", 1024-len(`{"a":""}`))+`"}}`)
 	conn := (&tenantsTest{t, m.node}).connect("guest", "/")
-	m.must(conn.Create(t.Context(), "port", map[string]string{"max-length": "9", "x-max-age": "1s"}))
-	m.must(conn.Create(t.Context(), "dropped", map[string]string{"a": strings.Repeat("a", 1024)}))
+	harness.Must(t, conn.Create(t.Context(), "port", map[string]string{"max-length": "9", "x-max-age": "1s"}))
+	harness.Must(t, conn.Create(t.Context(), "dropped", map[string]string{"a": strings.Repeat("a", 1024)}))
 	if out := m.command(0, "stream", "describe", "port"); !strings.Contains(out, "without effect: x-max-length=9") {
 		t.Errorf("stream describe says:\n%s", out)
 	}

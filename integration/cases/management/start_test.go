@@ -45,7 +45,7 @@ func TestStart_definitionsFile(t *testing.T) {
 		`"tasks", "vhost": "/", "type": "quorum"`, `"audit", "vhost": "/", "type": "stream"`,
 		`"policies": [`, `"policies": [{"vhost": "/", "name": "short", "pattern": "^orders$", "definition": {"max-age": "77s"}}, `,
 	).Replace(startDefinitions)
-	m.must(os.WriteFile(file, []byte(changed), 0o600))
+	harness.Must(t, os.WriteFile(file, []byte(changed), 0o600))
 	m.node.Stop()
 	m.node.Restart()
 	m.get("queues/%2F/audit")
@@ -69,7 +69,7 @@ func TestStart_definitionsGiveGuestAPassword(t *testing.T) {
 	}
 
 	m.node.Stop()
-	m.must(os.WriteFile(file, []byte("{\n]"), 0o600))
+	harness.Must(t, os.WriteFile(file, []byte("{\n]"), 0o600))
 	if m.node.TryRestart() == nil || !strings.Contains(m.node.LogSinceStart(), "definitions.json, line 2") {
 		t.Error("a broken file must stop the start, and be named")
 	}

@@ -65,11 +65,9 @@ func TestTenants_limitsWaitForTheUpgrade(t *testing.T) {
 	}
 	limit := func() string {
 		t.Helper()
-		status, answer, err := c.Nodes[0].Put("/api/v1/vhosts/%2F/limits", map[string]int{"max-queues": 5})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return fmt.Sprintf("%d %s", status, answer)
+		answer := c.Nodes[0].Request("PUT", "/api/v1/vhosts/%2F/limits", map[string]int{"max-queues": 5})
+		harness.Must(t, answer.Err)
+		return fmt.Sprintf("%d %s", answer.Status, answer.Body)
 	}
 	old := c.Nodes[2]
 	upgrade(c.Nodes[0])
@@ -77,9 +75,7 @@ func TestTenants_limitsWaitForTheUpgrade(t *testing.T) {
 	if said := limit(); !strings.HasPrefix(said, "409 ") || !strings.Contains(said, old.Name) {
 		t.Errorf("with an old node: %s", said)
 	}
-	if status, answer, err := old.Send("POST", "/api/v1/streams", map[string]any{"name": "s"}); err != nil || status != 201 {
-		t.Errorf("the old node: %d %s (%v)", status, answer, err)
-	}
+	old.Request("POST", "/api/v1/streams", map[string]any{"name": "s"}).Want(t, 201)
 	upgrade(old)
 	said := limit()
 	for end := time.Now().Add(20 * time.Second); said != "204 " && time.Now().Before(end); said = limit() {
@@ -152,9 +148,7 @@ func newTenantLimits(t *testing.T, nodes ...*harness.Node) *tenantLimits {
 		"/api/v1/users/bob/limits":   {"max-connections": 3, "max-channels": 2},
 		"/api/v1/vhosts/shop/limits": {"max-queues": 4},
 	} {
-		if status, answer, err := nodes[0].Put(path, limits); err != nil || status >= 300 {
-			t.Errorf("PUT %s: %d %s (%v)", path, status, answer, err)
-		}
+		harness.Must(t, nodes[0].Request("PUT", path, limits).Failure())
 		for _, n := range nodes {
 			l.soon(n.Name+" knows the limits", func() error {
 				if text, err := n.Get(path); err != nil || !strings.Contains(string(text), "max-") {

@@ -4,7 +4,6 @@ package management
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -40,9 +39,7 @@ func startTenants(t *testing.T, args ...string) *tenantsTest {
 // do sends a change to the node as guest.
 func (w *tenantsTest) do(method, path string, body any) {
 	w.Helper()
-	if status, answer, err := w.node.Send(method, path, body); err != nil || status >= 300 {
-		w.Fatalf("%s %s: %d %s (%v)", method, path, status, answer, err)
-	}
+	harness.Must(w.T, w.node.Request(method, path, body).Failure())
 }
 
 // user makes a user with its name for a password.
@@ -61,21 +58,9 @@ func (w *tenantsTest) user(name, tag string, vhosts ...string) {
 // ask calls one of the node's HTTP ports as a user.
 func (w *tenantsTest) ask(user, method, address string) (int, string) {
 	w.Helper()
-	req, err := http.NewRequest(method, address, nil)
-	if err != nil {
-		w.Fatal(err)
-	}
-	req.SetBasicAuth(user, user)
-	res, err := (&http.Client{Timeout: time.Minute}).Do(req)
-	if err != nil {
-		w.Fatal(err)
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		w.Fatal(err)
-	}
-	return res.StatusCode, string(text)
+	answer := w.node.Request(method, address, nil, harness.As(user, user))
+	harness.Must(w.T, answer.Err)
+	return answer.Status, answer.Body
 }
 
 // connect opens a connection that ends with the test.
@@ -208,23 +193,9 @@ func TestTenants_manyUsers(t *testing.T) {
 	t.Parallel()
 	w := &tenantsTest{t, harness.Start(t)}
 	const users, workers = 10_000, 64
-	sender := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}, Timeout: time.Minute}
+	transport := &http.Transport{MaxIdleConnsPerHost: workers}
 	send := func(method, path, body string) error {
-		req, err := http.NewRequest(method, w.node.HTTP+path, strings.NewReader(body))
-		if err != nil {
-			return err
-		}
-		req.SetBasicAuth("guest", "guest")
-		res, err := sender.Do(req)
-		if err != nil {
-			return err
-		}
-		defer res.Body.Close()
-		text, err := io.ReadAll(res.Body)
-		if res.StatusCode >= 300 {
-			err = fmt.Errorf("%s %s: %d %s", method, path, res.StatusCode, text)
-		}
-		return err
+		return w.node.Request(method, path, body, harness.Through(transport)).Failure()
 	}
 	begin := time.Now()
 	var making sync.WaitGroup

@@ -74,10 +74,10 @@ func TestManagement_callsOfTools(t *testing.T) {
 	m := manager{t, harness.Start(t), "guest"}
 	m.want(201, "PUT stream/super-streams/%2F/sales", `{"partitions": 1}`)
 	_, err := rig.Dial(t, m.node).Subscribe(t.Context(), client.ConsumerConfig{Stream: "sales-0", Offset: wire.FromOffset(0)})
-	m.must(err)
+	harness.Must(t, err)
 	for _, call := range toolCalls {
 		var answer any
-		m.must(json.Unmarshal([]byte(m.get(call.path)), &answer))
+		harness.Must(t, json.Unmarshal([]byte(m.get(call.path)), &answer))
 		for field := range strings.FieldsSeq(call.fields) {
 			if path, want, _ := strings.Cut(field, ":"); kindAt(answer, strings.Split(path, ".")) != want {
 				t.Errorf("%s needs %s in %s", call.tool, field, call.path)
@@ -104,11 +104,11 @@ func TestManagement_tendsTheCluster(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		m.want(201, "PUT queues/%2F/"+name, streamQueue)
 	}
-	m.must(c.AwaitFollowed("a"))
-	m.must(c.AwaitFollowed("b"))
+	harness.Must(t, c.AwaitFollowed("a"))
+	harness.Must(t, c.AwaitFollowed("b"))
 	m.want(200, "POST exchanges/%2F/amq.default/publish", messageTo("a"))
 	_, err := rig.Dial(t, c.Nodes[1]).Subscribe(t.Context(), client.ConsumerConfig{Stream: "a", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}})
-	m.must(err)
+	harness.Must(t, err)
 	const delivered = `"deliver":1,"deliver_get":1`
 	rig.Eventually(t, "the delivery is counted", func() bool { return strings.Contains(m.get("overview"), delivered) })
 
@@ -149,7 +149,7 @@ func TestManagement_toolsDuringAnOutage(t *testing.T) {
 	manager{t, c.Nodes[0], "guest"}.want(201, "PUT queues/%2F/orders", streamQueue)
 	leader := c.Leader("orders")
 	m, other := manager{t, c.Others(leader)[0], "guest"}, manager{t, c.Others(leader)[1], "guest"}
-	m.must(c.AwaitFollowed("orders"))
+	harness.Must(t, c.AwaitFollowed("orders"))
 	until := func(m manager, status int, path, part string) {
 		t.Helper()
 		rig.Eventually(t, path+" answers "+part, func() bool {
@@ -162,17 +162,17 @@ func TestManagement_toolsDuringAnOutage(t *testing.T) {
 	m.get(tracking, `{"offsets":{},"writers":{}}`)
 	conn := rig.Dial(t, leader)
 	publisher, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: "till"})
-	m.must(err)
-	m.must(publisher.Send(7, []byte("x")))
-	m.must(publisher.Drain(t.Context()))
-	m.must(conn.StoreOffset("billing", "orders", 0))
+	harness.Must(m.T, err)
+	harness.Must(m.T, publisher.Send(7, []byte("x")))
+	harness.Must(m.T, publisher.Drain(t.Context()))
+	harness.Must(m.T, conn.StoreOffset("billing", "orders", 0))
 	until(m, 200, tracking, `{"offsets":{"billing":0},"writers":{"till":7}}`)
 	m.get(tracking+"?type=offset", `{"offsets":{"billing":0}}`)
 	m.get(tracking+"?type=writer", `{"writers":{"till":7}}`)
 	m.want(404, "GET stream/%2F/none/tracking", "")
 
 	until(m, 200, "health/checks/node-is-quorum-critical", "ok")
-	harness.Run(t, "node", "drain", other.node.Name, "--addr", other.node.HTTP)
+	other.node.Run(t, "node", "drain", other.node.Name).Want(0)
 	until(other, 503, "health/checks/is-in-service", "drained")
 	other.want(503, "GET health/checks/ready-to-serve-clients", "", "drained")
 	m.get("health/checks/ready-to-serve-clients")

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
 
@@ -15,9 +14,7 @@ func TestUndelete_rightsAndBadRequests(t *testing.T) {
 	t.Parallel()
 	w := startTenants(t)
 	for _, path := range []string{"/api/queues/shop/shop-orders", "/api/vhosts/vault"} {
-		if status, text, err := w.node.Manage("DELETE", path); err != nil || status != 204 {
-			t.Fatalf("%s: %d %s (%v)", path, status, text, err)
-		}
+		w.node.Request("DELETE", w.node.Management+path, nil).Want(t, 204)
 	}
 	// bob gets a new virtual host with the name of the deleted one.
 	w.do("POST", "/api/v1/vhosts", map[string]any{"name": "vault"})
@@ -29,9 +26,7 @@ func TestUndelete_rightsAndBadRequests(t *testing.T) {
 		t.Errorf("eve sees %s", text)
 	}
 	w.do("POST", "/api/v1/streams", map[string]any{"vhost": "shop", "name": "shop-orders"})
-	if status, text, _ := w.node.Ask("DELETE", "/api/v1/streams/shop/shop-orders?now=maybe"); status != 400 {
-		t.Errorf("now=maybe: %d %s", status, text)
-	}
+	w.node.Request("DELETE", "/api/v1/streams/shop/shop-orders?now=maybe", nil).Want(t, 400)
 	w.do("DELETE", "/api/v1/streams/shop/shop-orders", nil)
 	kept := rig.DeletedOn(t, w.node)
 	for _, action := range []string{"/undelete", "/purge"} {
@@ -46,12 +41,10 @@ func TestUndelete_rightsAndBadRequests(t *testing.T) {
 			admin.DeletedRequest{VHost: "shop", Name: "shop-orders", ID: kept[1].ID}:                 404,
 			admin.DeletedRequest{VHost: "vault", Name: "vault-orders", As: strings.Repeat("x", 256)}: 400,
 		} {
-			if status, text, _ := w.node.Send("POST", admin.DeletedPath+action, body); status != want {
-				t.Errorf("%s %+v: %d %s, want %d", action, body, status, text, want)
-			}
+			w.node.Request("POST", admin.DeletedPath+action, body).Want(t, want)
 		}
 	}
-	harness.Run(t, "stream", "undelete", "shop-orders", "--vhost", "shop", "--id", kept[0].ID, "--addr", w.node.HTTP)
+	w.node.Run(t, "stream", "undelete", "shop-orders", "--vhost", "shop", "--id", kept[0].ID).Want(0)
 	if left := rig.DeletedOn(t, w.node); len(left) != 2 || left[1].ID != kept[2].ID {
 		t.Errorf("left are %+v", left)
 	}

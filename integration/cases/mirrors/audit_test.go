@@ -7,8 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -35,22 +33,8 @@ func addUser(s rig.Site, name, password, tags string) {
 // manage makes a call on a site's management port. The user's password is its name.
 func manage(s rig.Site, user, method, path string, body any) ([]byte, error) {
 	text, _ := json.Marshal(body)
-	req, err := http.NewRequest(method, s.Management+"/api/"+path, bytes.NewReader(text))
-	if err != nil {
-		return nil, err
-	}
-	req.SetBasicAuth(user, user)
-	req.Header.Set("Content-Type", "application/json")
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
-	if res.StatusCode >= 300 {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, res.Status, answer)
-	}
-	return answer, err
+	answer := s.Request(method, s.Management+"/api/"+path, text, harness.As(user, user), harness.Header("Content-Type", "application/json"))
+	return []byte(answer.Body), answer.Failure()
 }
 
 type object = map[string]any
@@ -59,7 +43,7 @@ type object = map[string]any
 func put(s rig.Site, path string, body object) {
 	s.T.Helper()
 	_, err := manage(s, "guest", "PUT", path, body)
-	must(s.T, err)
+	harness.Must(s.T, err)
 }
 
 // send returns nil if the site has confirmed the message. vhost must be escaped.
@@ -98,7 +82,7 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	site.Expect(0, "its max-age of 10m is lifted, which keeps 3 messages", "mirror promote old --lift-max-age")
 	for name, want := range map[string]string{"unread": "3 ", "read": "3 ", "given-up": "0 10m", "young": "1 10m"} {
 		rig.Eventually(t, name+" has "+want, func() bool {
-			must(t, site.Call("POST", "/api/v1/streams/%2F/"+name+"/retention/run", nil, nil))
+			harness.Must(t, site.Call("POST", "/api/v1/streams/%2F/"+name+"/retention/run", nil, nil))
 			s := describe(site, name)
 			return fmt.Sprint(s.Messages, " ", s.Arguments["max-age"]) == want
 		})
@@ -139,9 +123,9 @@ func TestPromote_refusesWhileAPublisherIsConnected(t *testing.T) {
 	a.Run("stream create orders")
 	b.Run("mirror create dr", from(a))
 	silent, err := a.Connect().DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders"})
-	must(t, err)
+	harness.Must(t, err)
 	b.Expect(7, `"orders": the source still has a publisher of user "guest"`, "mirror promote dr")
-	must(t, silent.Close(t.Context()))
+	harness.Must(t, silent.Close(t.Context()))
 	b.Expect(0, `user "guest" is connected to the source`, "mirror promote dr")
 }
 
@@ -181,7 +165,7 @@ func TestPromote_printsOffsetsThatOtherCommandsTake(t *testing.T) {
 	site.Run("mirror create old", source.Flags...)
 	site.Expect(0, " 287587 ", "mirror promote old")
 	site.Expect(0, "287,587", "stream describe s")
-	same(t, "the message", harness.Run(t, "consume", "s", "--stream", site.Stream, "--raw", "--offset", "287,586", "--count", "1"), "b\n")
+	same(t, "the message", site.Node.Run(t, "consume", "s", "--raw", "--offset", "287,586", "--count", "1").Want(0), "b\n")
 	site.Run("tracking set s c 287,586")
 	site.Run("stream trim s --before 287,586 --dry-run")
 	site.Expect(2, "is not a position", "tracking set s c 28,7586")

@@ -19,7 +19,7 @@ import (
 func retain(s rig.Site, stream string) uint64 {
 	s.T.Helper()
 	for range 2 { // the first run may only end the newest unit
-		must(s.T, s.Call("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil, nil))
+		harness.Must(s.T, s.Call("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil, nil))
 	}
 	return describe(s, stream).FirstOffset
 }

@@ -26,7 +26,7 @@ func promoteOne(s rig.Site, line string) []uint64 {
 		Next        uint64 `json:"next_offset"`
 		ContinuesAt uint64 `json:"continues_at"`
 	}
-	must(s.T, json.Unmarshal([]byte(s.Run("mirror promote -o json "+line)), &rows))
+	harness.Must(s.T, json.Unmarshal([]byte(s.Run("mirror promote -o json "+line)), &rows))
 	return []uint64{rows[0].Next, rows[0].ContinuesAt}
 }
 
@@ -67,9 +67,7 @@ func published(s rig.Site, stream string) uint64 {
 	var queue struct {
 		Stats struct{ Publish uint64 } `json:"message_stats"`
 	}
-	_, text, err := s.Manage("GET", "/api/queues/%2F/"+stream)
-	must(s.T, err)
-	must(s.T, json.Unmarshal(text, &queue))
+	harness.Must(s.T, s.Call("GET", s.Management+"/api/queues/%2F/"+stream, nil, &queue))
 	return queue.Stats.Publish
 }
 
@@ -144,7 +142,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	t.Parallel()
 	cluster, b := harness.Release03.StartCluster(t, 2), rig.Site{T: t, Node: harness.Start(t)}
 	cluster.Nodes[0].Stop()
-	must(t, cluster.Nodes[0].TryUpgrade())
+	harness.Must(t, cluster.Nodes[0].TryUpgrade())
 	mixed, old := rig.Site{T: t, Node: cluster.Nodes[0]}, rig.Site{T: t, Node: cluster.Nodes[1]}
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy")

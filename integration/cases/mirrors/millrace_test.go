@@ -5,9 +5,7 @@ package mirrors
 import (
 	"bytes"
 	"encoding/json"
-	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"sort"
@@ -38,7 +36,7 @@ func tracked(s rig.Site, stream string) (list []struct {
 	Value           uint64
 }) {
 	s.T.Helper()
-	must(s.T, json.Unmarshal([]byte(s.Run("tracking list -o json", stream)), &list))
+	harness.Must(s.T, json.Unmarshal([]byte(s.Run("tracking list -o json", stream)), &list))
 	sort.Slice(list, func(i, j int) bool { return list[i].Reference < list[j].Reference })
 	return list
 }
@@ -66,10 +64,10 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	leader.Restart()
 	b.Expect(7, "still changes", "mirror promote dr")
 	var promoted []mirror.Outcome
-	must(t, json.Unmarshal([]byte(b.Run("mirror promote dr --force -o json")), &promoted))
+	harness.Must(t, json.Unmarshal([]byte(b.Run("mirror promote dr --force -o json")), &promoted))
 	end, after := promoted[0].Next, promoted[0].ContinuesAt
-	must(t, traffic.AwaitConfirms(t.Context()))
-	must(t, traffic.Stop())
+	harness.Must(t, traffic.AwaitConfirms(t.Context()))
+	harness.Must(t, traffic.Stop())
 	rig.SameMessages(t, messages(b, "orders", end), messages(a, "orders", end))
 
 	// No sequence is ahead of its messages, so publishers that continue from theirs lose nothing.
@@ -89,7 +87,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	incarnation := describe(a, "orders").Incarnation
 
 	connected, err := b.Connect().DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders"})
-	must(t, err)
+	harness.Must(t, err)
 	b.Run("stream demote orders")
 	a.Run("mirror promote back")
 	if _, err := connected.Publish([]byte("too late")); err == nil && connected.Drain(t.Context()) == nil {
@@ -107,11 +105,10 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	b.Run("backup", folder)
 	shown := [][]byte{[]byte(a.Log() + b.Run("mirror list -o json") + b.Run("status -o json"))}
 	for _, n := range cluster.Nodes {
-		_, definitions, err := n.Manage("GET", "/api/definitions")
-		must(t, err)
-		shown = append(shown, definitions, []byte(n.Log()))
+		definitions := n.Request("GET", n.Management+"/api/definitions", nil).Want(t, 200)
+		shown = append(shown, []byte(definitions), []byte(n.Log()))
 	}
-	must(t, filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
+	harness.Must(t, filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			var text []byte
 			text, err = os.ReadFile(path)
@@ -122,7 +119,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	if bytes.Contains(bytes.Join(shown, nil), []byte(rig.SourcePassword)) {
 		t.Error("a log, an answer or the backup holds the source's password")
 	}
-	must(t, cluster.SameReplicas())
+	harness.Must(t, cluster.SameReplicas())
 }
 
 func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
@@ -158,15 +155,9 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	same(t, "the code for a publisher", client.Code(err), wire.CodeStreamNotAvailable)
 	_, err = refused.QuerySequence(t.Context(), long, "s")
 	same(t, "the code for a sequence", client.Code(err), wire.CodeStreamNotAvailable)
-	req, err := http.NewRequest("POST", b.Management+"/api/exchanges/%2F/amq.default/publish",
-		strings.NewReader(`{"routing_key": "s", "payload": "x", "payload_encoding": "string", "properties": {}}`))
-	must(t, err)
-	req.SetBasicAuth("guest", "guest")
-	res, err := http.DefaultClient.Do(req)
-	must(t, err)
-	defer res.Body.Close()
-	if text, _ := io.ReadAll(res.Body); res.StatusCode < 400 || !strings.Contains(string(text), "is a mirror") {
-		t.Errorf("a message over HTTP gets %s: %s", res.Status, text)
+	const message = `{"routing_key": "s", "payload": "x", "payload_encoding": "string", "properties": {}}`
+	if answer := b.Request("POST", b.Management+"/api/exchanges/%2F/amq.default/publish", message); answer.Status < 400 || !strings.Contains(answer.Body, "is a mirror") {
+		t.Errorf("a message over HTTP is not refused: %v", answer)
 	}
 
 	a.Run("tracking delete s deleted --yes")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/node/mirror"
 )
@@ -43,15 +44,15 @@ func aspectsOf(s rig.Site) map[aspect]string {
 			Reference string
 			Value     uint64
 		}
-		must(s.T, json.Unmarshal([]byte(s.Run("tracking list -o json", stream.Name, "--vhost", stream.VHost)), &list))
+		harness.Must(s.T, json.Unmarshal([]byte(s.Run("tracking list -o json", stream.Name, "--vhost", stream.VHost)), &list))
 		for _, o := range list {
 			all[at(mirror.KindOffsets, o.Reference)] = fmt.Sprint(o.Value)
 		}
 	}
 	text, err := manage(s, "guest", "GET", "definitions", nil)
-	must(s.T, err)
+	harness.Must(s.T, err)
 	file, err := definitions.Parse(text)
-	must(s.T, err)
+	harness.Must(s.T, err)
 	for _, b := range file.Bindings {
 		all[aspect{mirror.KindRoutes, b.VHost, "", [3]string{b.Source, b.Destination, b.RoutingKey}}] = "bound"
 	}
@@ -149,8 +150,8 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 		put(a, "exchanges/"+vhost+"/events", object{"type": "topic", "durable": true})
 		for _, name := range []string{"s1", "s2"} {
 			a.Run("stream create", name, "--vhost", vhost)
-			must(t, send(a, "guest", vhost, name, "first"))
-			must(t, send(a, "guest", vhost, name, "second"))
+			harness.Must(t, send(a, "guest", vhost, name, "first"))
+			harness.Must(t, send(a, "guest", vhost, name, "second"))
 		}
 	}
 	for _, user := range []string{"u1", "u2"} {
@@ -183,7 +184,7 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 	}
 	if seed%8 < 2 { // the mirror learns of a message that it can't fetch, so no age of the report excuses it
 		way.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/chunks" })
-		must(t, send(a, "guest", "v1", "s1", "late"))
+		harness.Must(t, send(a, "guest", "v1", "s1", "late"))
 		rig.Eventually(t, "a mirror is behind", func() bool {
 			return slices.ContainsFunc(rig.GetJSON[mirror.Report](t, b.Node, mirror.Path).Mirrors, func(m mirror.Mirror) bool {
 				return m.VHost == "v1" && m.Stream == "s1" && m.Behind > 0

@@ -18,13 +18,6 @@ import (
 	ot "github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func same(t *testing.T, what string, got, want any) {
 	t.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
@@ -58,10 +51,10 @@ func offsetsOf(list []rig.Message) (offsets []uint64) {
 func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint64) {
 	t.Helper()
 	p, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream, Reference: reference})
-	must(t, err)
-	must(t, p.Send(id, make([]byte, 15_000)))
-	must(t, p.Drain(t.Context()))
-	must(t, p.Close(t.Context()))
+	harness.Must(t, err)
+	harness.Must(t, p.Send(id, make([]byte, 15_000)))
+	harness.Must(t, p.Drain(t.Context()))
+	harness.Must(t, p.Close(t.Context()))
 }
 
 func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
@@ -80,7 +73,7 @@ func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	site.Restart()
 	site.Await("s", mirror.Level, 15)
 	conn := site.Connect()
-	must(t, conn.StoreOffset("c", "s", 3))
+	harness.Must(t, conn.StoreOffset("c", "s", 3))
 	source.Append("s", user(16, "live"))
 	site.Await("s", mirror.Level, 17)
 	if log := site.Log(); strings.Contains(log, "can't copy") {
@@ -237,8 +230,7 @@ func TestFromRabbit_readsOnlyFromTheLeader(t *testing.T) {
 	site.Await("s", mirror.Level, 1)
 	first.Follow(second)
 	rig.Eventually(t, "the mirror is promoted", func() bool {
-		exit, _ := rig.Command(t, site.Node, "mirror", "promote", "old")
-		return exit == 0
+		return site.Node.Run(t, "mirror", "promote", "old").Code == 0
 	})
 	same(t, "the end", describe(site, "s").NextOffset, 2)
 }
@@ -307,7 +299,7 @@ func TestFromRabbit_lastCountsMessagesAndNotHoles(t *testing.T) {
 	site.Run("mirror create old", source.Flags...)
 	site.Await("s", mirror.Level, 14)
 	for last, want := range map[int]string{1: "e", 2: "de", 3: "cde", 4: "bcde", 5: "abcde", 6: "abcde", 99: "abcde"} {
-		out := harness.Run(t, "consume", "s", "--stream", site.Stream, "--raw", "--last", fmt.Sprint(last))
+		out := site.Node.Run(t, "consume", "s", "--raw", "--last", fmt.Sprint(last)).Want(0)
 		same(t, fmt.Sprint("--last ", last), strings.ReplaceAll(out, "\n", ""), want)
 	}
 }

@@ -31,7 +31,7 @@ type way struct {
 
 func wayTo(s rig.Site) *way {
 	target, err := url.Parse(s.HTTP)
-	must(s.T, err)
+	harness.Must(s.T, err)
 	w, proxy := &way{}, httputil.NewSingleHostReverseProxy(target)
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	server := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, r *http.Request) {
@@ -144,7 +144,7 @@ func (w *switchWorld) check() {
 		if send(w.a, "app", name, name, "late") == nil {
 			w.t.Errorf("the old site still takes messages for %q", name)
 		}
-		stored := harness.Run(w.t, "consume", name, "--vhost", name, "--stream", w.b.Stream, "--raw", "--offset", "first", "--user", "app", "--password-file", rig.WriteFile(w.t, "password", "app"))
+		stored := w.b.Node.Run(w.t, "consume", name, "--vhost", name, "--raw", "--offset", "first", "--user", "app", "--password-file", rig.WriteFile(w.t, "password", "app")).Want(0)
 		for _, text := range w.confirmed[name] {
 			if !strings.Contains(stored, text) {
 				w.t.Fatalf("%q lacks the confirmed message %s", name, text)
@@ -154,7 +154,7 @@ func (w *switchWorld) check() {
 }
 
 func (w *switchWorld) start(args ...string) *harness.Command {
-	return harness.StartCommand(w.t, nil, append([]string{"MILLRACE_ADDR=" + w.b.HTTP, "mirror", "switch", "dr"}, args...)...)
+	return w.b.StartCommand(w.t, nil, append([]string{"mirror", "switch", "dr"}, args...)...)
 }
 
 // interrupt starts the command, and kills its victim when the source is about to get a request.
@@ -273,7 +273,7 @@ func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	report := w.b.Run("mirror switch dr --shorten-retention --accept offsets")
 	w.check()
 	password := filepath.Join(t.TempDir(), "password")
-	must(t, os.WriteFile(password, []byte(rig.SourcePassword), 0o600))
+	harness.Must(t, os.WriteFile(password, []byte(rig.SourcePassword), 0o600))
 	_, back, _ := strings.Cut(report, "run there:\n  millrace ")
 	w.a.Run(strings.Replace(back, "FILE", password, 1))
 	w.a.Expect(0, "3 streams promoted", "mirror switch dr")

@@ -23,7 +23,7 @@ func TestFeeds_ofRelease03GoOnAfterTheUpgrade(t *testing.T) {
 	b.Run("mirror create old", rabbit.Flags...)
 	b.Run("mirror create dr", from(a))
 	b.Run("mirror status --wait")
-	must(t, b.Call("POST", mirror.Path+"/promote", mirror.Request{Feed: "old", Streams: []string{"promoted"}, Force: true}, nil))
+	harness.Must(t, b.Call("POST", mirror.Path+"/promote", mirror.Request{Feed: "old", Streams: []string{"promoted"}, Force: true}, nil))
 	b.Expect(2, `"all"`, "mirror create whole --all", from(a))
 	incarnation := describe(b, "r").Incarnation
 
@@ -31,7 +31,7 @@ func TestFeeds_ofRelease03GoOnAfterTheUpgrade(t *testing.T) {
 	rabbit.Append("r", user(2, "b"), delta(3, 2))
 	rabbit.Replace("later", user(0, "a"))
 	publish(t, a.Connect(), "m", "p", 2)
-	must(t, b.TryUpgrade())
+	harness.Must(t, b.TryUpgrade())
 	for name, next := range map[string]uint64{"r": 3, "later": 1, "m": 2} {
 		b.Await(name, mirror.Level, next)
 	}

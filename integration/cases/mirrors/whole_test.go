@@ -23,7 +23,7 @@ import (
 func define(s rig.Site, code int, part, text string) {
 	s.T.Helper()
 	path := filepath.Join(s.T.TempDir(), "definitions.json")
-	must(s.T, os.WriteFile(path, []byte(text), 0o600))
+	harness.Must(s.T, os.WriteFile(path, []byte(text), 0o600))
 	s.Expect(code, part, "import definitions", path)
 }
 
@@ -35,7 +35,7 @@ func defined(s rig.Site, except ...string) string {
 	for _, section := range []any{file.VHosts, file.Users, file.Permissions, file.TopicPermissions, file.Parameters, file.Policies, file.Queues, file.Exchanges, file.Bindings} {
 		var entries []json.RawMessage
 		text, err := json.Marshal(section)
-		must(s.T, errors.Join(err, json.Unmarshal(text, &entries)))
+		harness.Must(s.T, errors.Join(err, json.Unmarshal(text, &entries)))
 		for _, e := range entries {
 			if !slices.ContainsFunc(except, func(word string) bool { return strings.Contains(string(e), `"`+word+`"`) }) {
 				lines = append(lines, string(e))
@@ -47,14 +47,12 @@ func defined(s rig.Site, except ...string) string {
 
 // readNow makes a feed read its source, as a promotion does.
 func readNow(s rig.Site, feed string) {
-	rig.Command(s.T, s.Node, "mirror", "promote", feed, "--dry-run", "--stream", "none")
+	s.Node.Run(s.T, "mirror", "promote", feed, "--dry-run", "--stream", "none")
 }
 
 func remove(s rig.Site, path string) {
 	s.T.Helper()
-	if status, text, err := s.Manage("DELETE", "/api/"+path); err != nil || status >= 300 {
-		s.T.Fatalf("delete %s: %d %s %v", path, status, text, err)
-	}
+	harness.Must(s.T, s.Request("DELETE", s.Management+"/api/"+path, nil).Failure())
 }
 
 const shop = `{
@@ -123,7 +121,7 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 
 	// A promoted stream keeps its binding, its limit and its users.
 	b.Expect(2, "name one with --vhost", "mirror resume dr --stream orders")
-	must(t, b.Call("POST", mirror.Path+"/promote", mirror.Request{Feed: "dr", VHost: "shop", Streams: []string{"orders"}, Force: true}, nil))
+	harness.Must(t, b.Call("POST", mirror.Path+"/promote", mirror.Request{Feed: "dr", VHost: "shop", Streams: []string{"orders"}, Force: true}, nil))
 	remove(a, "exchanges/shop/events")
 	a.Run("policy set week ^orders --vhost shop --max-age 1d --yes")
 	remove(a, "permissions/shop/app")

@@ -32,7 +32,7 @@ func TestOperators_clients(t *testing.T) {
 
 	for _, at := range o.Cluster.Nodes {
 		where := map[string]string{}
-		for _, c := range rig.Parsed[[]admin.Connection](o, o.Must(at, "connection", "list", "-o", "json")) {
+		for _, c := range rig.Parsed[[]admin.Connection](o, at.Run(t, "connection", "list", "-o", "json").Want(0)) {
 			where[c.Properties["connection_name"]] = c.Node
 		}
 		for name := range conns {
@@ -40,13 +40,13 @@ func TestOperators_clients(t *testing.T) {
 				t.Errorf("%s has the clients at %v", at.Name, where)
 			}
 		}
-		published := rig.Parsed[[]admin.Publisher](o, o.Must(at, "publisher", "list", "--stream", "orders", "-o", "json"))
+		published := rig.Parsed[[]admin.Publisher](o, at.Run(t, "publisher", "list", "--stream", "orders", "-o", "json").Want(0))
 		if len(published) != 1 || published[0].Reference != "writer" || published[0].Node != leader.Name || published[0].Confirmed != messages {
 			t.Errorf("%s has the publishers %+v", at.Name, published)
 		}
 		rig.Eventually(o.T, "every reader has read all", func() bool {
 			read := 0
-			for _, c := range rig.Parsed[[]admin.Consumer](o, o.Must(at, "consumer", "list", "--group", "app", "-o", "json")) {
+			for _, c := range rig.Parsed[[]admin.Consumer](o, at.Run(t, "consumer", "list", "--group", "app", "-o", "json").Want(0)) {
 				if c.Lag != nil && *c.Lag == 0 && c.Consumed == 2*messages && c.Reference == "app" {
 					read++
 				}
@@ -57,13 +57,13 @@ func TestOperators_clients(t *testing.T) {
 
 	last := o.Cluster.Nodes[2]
 	address := addressOf(o, "reader at "+last.Name, last)
-	o.Must(o.Cluster.Nodes[0], "connection", "close", address)
+	o.Cluster.Nodes[0].Run(t, "connection", "close", address).Want(0)
 	select {
 	case <-conns[last.Name].Done():
 	case <-time.After(rig.UsableWithin):
 		t.Fatal("the client is connected still")
 	}
-	if s := o.Run(o.Cluster.Nodes[1], "connection", "close", address); s.Code != 3 {
+	if s := o.Cluster.Nodes[1].Run(t, "connection", "close", address); s.Code != 3 {
 		t.Errorf("closed again: exit %d: %s", s.Code, s.Err)
 	}
 	for _, n := range o.Cluster.Nodes[:2] {
@@ -79,7 +79,7 @@ func TestOperators_clients(t *testing.T) {
 	lists(o, last, "while it hangs")
 	last.Kill()
 	lists(o, last, "once it is gone")
-	if s := o.Run(o.Cluster.Nodes[0], "connection", "close", "192.0.2.1:1"); s.Code != 6 || !strings.Contains(s.Err, last.Name) {
+	if s := o.Cluster.Nodes[0].Run(t, "connection", "close", "192.0.2.1:1"); s.Code != 6 || !strings.Contains(s.Err, last.Name) {
 		t.Errorf("a client that may be on a node that is down: exit %d: %s", s.Code, s.Err)
 	}
 }
@@ -90,7 +90,7 @@ func lists(o *rig.Operators, missing *harness.Node, when string) {
 	o.T.Helper()
 	for _, at := range o.Cluster.Others(missing) {
 		for _, noun := range []string{"connection", "publisher", "consumer"} {
-			s := o.Run(at, noun, "list", "-o", "name")
+			s := at.Run(o.T, noun, "list", "-o", "name")
 			if s.Code != 8 || !strings.Contains(s.Err, "not known: "+missing.Name) || s.Took > 5*time.Second {
 				o.T.Errorf("%s, %s list at %s: exit %d after %v: %s", when, noun, at.Name, s.Code, s.Took, s.Err)
 			}
@@ -149,7 +149,7 @@ func connectPublisher(o *rig.Operators, at *harness.Node, stream string) *client
 // addressOf returns the address of the client with that name.
 func addressOf(o *rig.Operators, name string, at *harness.Node) string {
 	o.T.Helper()
-	list := rig.Parsed[[]admin.Connection](o, o.Must(at, "connection", "list", "-o", "json"))
+	list := rig.Parsed[[]admin.Connection](o, at.Run(o.T, "connection", "list", "-o", "json").Want(0))
 	i := slices.IndexFunc(list, func(c admin.Connection) bool { return c.Properties["connection_name"] == name })
 	if i < 0 {
 		o.T.Fatalf("%s is not connected: %+v", name, list)

@@ -32,10 +32,10 @@ func wantOutput(t *testing.T, c *harness.Command, code int, pattern string) {
 func TestCommandLine_wrongPort(t *testing.T) {
 	t.Parallel()
 	n := harness.StartSecure(t)
-	wantOutput(t, rig.CommandAt(t, n.Node, "", "consume", "s", "--stream", n.StreamTLS), 6, "speaks TLS.*try: +--tls")
-	wantOutput(t, rig.CommandAt(t, n.Node, "", "stream", "list", "--addr", n.HTTPTLS), 2, "speaks TLS.*try: +--addr https")
-	wantOutput(t, rig.CommandAt(t, n.Node, "", "publish", "s", "--stream", strings.TrimPrefix(n.HTTP, "http://"), "--timeout", "1s"), 6, "speaks HTTP")
-	wantOutput(t, rig.CommandAt(t, n.Node, "", "consume", "s", "--tls"), 6, "does not speak TLS")
+	wantOutput(t, n.StartCommand(t, nil, "consume", "s", "--stream", n.StreamTLS), 6, "speaks TLS.*try: +--tls")
+	wantOutput(t, n.StartCommand(t, nil, "stream", "list", "--addr", n.HTTPTLS), 2, "speaks TLS.*try: +--addr https")
+	wantOutput(t, n.StartCommand(t, nil, "publish", "s", "--stream", strings.TrimPrefix(n.HTTP, "http://"), "--timeout", "1s"), 6, "speaks HTTP")
+	wantOutput(t, n.StartCommand(t, nil, "consume", "s", "--tls"), 6, "does not speak TLS")
 
 	profiles := "MILLRACE_PROFILES=" + filepath.Join(t.TempDir(), "profiles.toml")
 	local := strings.NewReplacer("127.0.0.1", "localhost")
@@ -47,10 +47,10 @@ func TestCommandLine_wrongPort(t *testing.T) {
 func TestCommandLine_longLines(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t, "MILLRACE_STREAM__FRAME_MAX=4MiB")
-	wantOutput(t, rig.CommandAt(t, n, "", "stream", "create", "s"), 0, "created")
+	wantOutput(t, n.StartCommand(t, nil, "stream", "create", "s"), 0, "created")
 	fits := strings.Repeat("x", 3<<20) + "\n"
 	for _, size := range []int{4 << 20, 17 << 20} {
-		wantOutput(t, rig.CommandAt(t, n, fits+strings.Repeat("y", size), "publish", "s"), 1, `line 2 does not fit.*lines 1 to 1 are confirmed\n.*stream.frame_max`)
+		wantOutput(t, n.StartCommand(t, strings.NewReader(fits+strings.Repeat("y", size)), "publish", "s"), 1, `line 2 does not fit.*lines 1 to 1 are confirmed\n.*stream.frame_max`)
 	}
 	if out := harness.Run(t, "consume", "s", "--stream", n.Stream); out != fits+fits {
 		t.Errorf("read %d bytes, want %d", len(out), 2*len(fits))
@@ -60,8 +60,8 @@ func TestCommandLine_longLines(t *testing.T) {
 func TestCommandLine_malformedSubBatch(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	wantOutput(t, rig.CommandAt(t, n, "", "stream", "create", "s"), 0, "created")
-	wantOutput(t, rig.CommandAt(t, n, "before", "publish", "s"), 0, "confirmed")
+	wantOutput(t, n.StartCommand(t, nil, "stream", "create", "s"), 0, "created")
+	wantOutput(t, n.StartCommand(t, strings.NewReader("before"), "publish", "s"), 0, "confirmed")
 	raw, err := client.DialRaw(t.Context(), n.Stream)
 	if err != nil {
 		t.Fatal(err)
@@ -77,19 +77,21 @@ func TestCommandLine_malformedSubBatch(t *testing.T) {
 	if err := errors.Join(opened, declared, sent, confirmed); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, rig.CommandAt(t, n, "after", "publish", "s"), 0, "confirmed")
-	wantOutput(t, rig.CommandAt(t, n, "", "consume", "s"), 1, "^before\n.*malformed sub-batch.*consume s --offset 3 ")
-	wantOutput(t, rig.CommandAt(t, n, "", "consume", "s", "--offset", "3"), 0, "^after\n$")
+	wantOutput(t, n.StartCommand(t, strings.NewReader("after"), "publish", "s"), 0, "confirmed")
+	wantOutput(t, n.StartCommand(t, nil, "consume", "s"), 1, "^before\n.*malformed sub-batch.*consume s --offset 3 ")
+	wantOutput(t, n.StartCommand(t, nil, "consume", "s", "--offset", "3"), 0, "^after\n$")
 }
 
 func TestCommandLine_followFromBeyondTheEnd(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	w := &rig.World{T: t, Node: n}
-	w.Must("POST", "/api/v1/streams", admin.CreateStream{Name: "s"})
-	byOffset := rig.CommandAt(t, n, "", "consume", "s", "-f", "--offset", "2", "--count", "1")
-	byTime := rig.CommandAt(t, n, "", "consume", "s", "-f", "--offset", "@2200-01-01T00:00:00Z")
-	rig.Eventually(t, "both subscribe", func() bool { return len(rig.Fetch[admin.Across[admin.Consumer]](w, "/api/v1/consumers").Items) == 2 })
+	w.Change("POST", "/api/v1/streams", admin.CreateStream{Name: "s"})
+	byOffset := n.StartCommand(t, nil, "consume", "s", "-f", "--offset", "2", "--count", "1")
+	byTime := n.StartCommand(t, nil, "consume", "s", "-f", "--offset", "@2200-01-01T00:00:00Z")
+	rig.Eventually(t, "both subscribe", func() bool {
+		return len(rig.GetJSON[admin.Across[admin.Consumer]](w.T, w.Node, "/api/v1/consumers").Items) == 2
+	})
 	w.Run("a\n", "publish", "s")
 	w.Run("b\nc\n", "publish", "s")
 	wantOutput(t, byOffset, 0, "^c\nnote: offset 2 is beyond the end")
@@ -101,9 +103,9 @@ func TestCommandLine_interruptedBenchmark(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	for _, kind := range []string{"produce", "e2e", "tracking"} {
-		c := rig.CommandAt(t, n, "", "bench", kind, kind, "--rate", "200", "--frame", "1", "--time", "1h")
+		c := n.StartCommand(t, nil, "bench", kind, kind, "--rate", "200", "--frame", "1", "--time", "1h")
 		rig.Eventually(t, "the benchmark publishes", func() bool {
-			streams := rig.Fetch[[]admin.Stream](&rig.World{T: t, Node: n}, "/api/v1/streams")
+			streams := rig.GetJSON[[]admin.Stream](t, n, "/api/v1/streams")
 			return len(streams) == 1 && streams[0].Messages > 50
 		})
 		c.Signal(syscall.SIGINT)
@@ -114,7 +116,7 @@ func TestCommandLine_interruptedBenchmark(t *testing.T) {
 func TestCommandLine_superStreamLosesANode(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	wantOutput(t, rig.CommandAt(t, c.Nodes[1], "", "super", "create", "s", "--binding-keys", "a,b,c"), 0, "3 partitions\n")
+	wantOutput(t, c.Nodes[1].StartCommand(t, nil, "super", "create", "s", "--binding-keys", "a,b,c"), 0, "3 partitions\n")
 	victim := c.Leader("s-b")
 	n := c.Others(victim)[0]
 	described := func(pattern string) {
@@ -122,13 +124,13 @@ func TestCommandLine_superStreamLosesANode(t *testing.T) {
 			return regexp.MustCompile(pattern).MatchString(harness.Run(t, "super", "describe", "s", "--addr", n.HTTP))
 		})
 	}
-	wantOutput(t, rig.CommandAt(t, n, "1\n2\n", "publish", "s", "--routing-key", "b"), 0, "confirmed")
-	wantOutput(t, rig.CommandAt(t, n, "", "tracking", "set", "s-b", "app", "0"), 0, "moved")
+	wantOutput(t, n.StartCommand(t, strings.NewReader("1\n2\n"), "publish", "s", "--routing-key", "b"), 0, "confirmed")
+	wantOutput(t, n.StartCommand(t, nil, "tracking", "set", "s-b", "app", "0"), 0, "moved")
 	described(`s-b +b +2 .* 3 of 3 +1\n`)
-	reader := rig.CommandAt(t, n, "", "consume", "s", "--last", "1", "-f", "--count", "2")
+	reader := n.StartCommand(t, nil, "consume", "s", "--last", "1", "-f", "--count", "2")
 	rig.Eventually(t, "the reader starts", func() bool { return reader.Out() != "" })
 	victim.Kill()
-	wantOutput(t, rig.CommandAt(t, n, "3\n", "publish", "s", "--routing-key", "b", "--name", "once"), 0, "confirmed")
+	wantOutput(t, n.StartCommand(t, strings.NewReader("3\n"), "publish", "s", "--routing-key", "b", "--name", "once"), 0, "confirmed")
 	wantOutput(t, reader, 0, "^2\n3\n")
 	described(`s-b +b +3 .* 2 of 3 +2\n`)
 }
@@ -137,7 +139,7 @@ func TestCommandLine_superStreamLosesANode(t *testing.T) {
 func TestCommandLine_keyInEachLineLosesANode(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	wantOutput(t, rig.CommandAt(t, c.Nodes[1], "", "super", "create", "s", "--binding-keys", "a,b"), 0, "2 partitions\n")
+	wantOutput(t, c.Nodes[1].StartCommand(t, nil, "super", "create", "s", "--binding-keys", "a,b"), 0, "2 partitions\n")
 	victim := c.Leader("s-b")
 	at := "--stream=" + strings.Join(c.Addrs(), ",")
 	in, feed := io.Pipe()

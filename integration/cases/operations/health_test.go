@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -80,7 +79,9 @@ func lookAt(t *testing.T, n *harness.Node, state string) *health {
 	slices.Sort(h.page)
 	h.page = slices.Compact(h.page)
 	begin := time.Now()
-	h.exit, h.status = rig.Command(t, n, "status")
+	outcome := n.Run(t, "status")
+	h.exit = outcome.Code
+	h.status = outcome.Text()
 	h.slowest = max(h.slowest, time.Since(begin))
 	return h
 }
@@ -88,23 +89,13 @@ func lookAt(t *testing.T, n *harness.Node, state string) *health {
 // ask bounds its wait, since some versions never answer.
 func (h *health) ask(path string) (status int, body string) {
 	h.t.Helper()
-	req, err := http.NewRequest(http.MethodGet, h.node.HTTP+path, nil)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	req.SetBasicAuth("guest", "guest")
 	begin := time.Now()
-	res, err := (&http.Client{Timeout: 5 * healthWithin}).Do(req)
-	if err != nil {
-		h.t.Fatalf("%s: %s of %s does not answer: %v", h.name, path, h.node.Name, err)
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		h.t.Fatal(err)
+	answer := h.node.Request("GET", path, nil, harness.Within(5*healthWithin))
+	if answer.Err != nil {
+		h.t.Fatalf("%s: %s does not answer: %v", h.name, h.node.Name, answer)
 	}
 	h.slowest = max(h.slowest, time.Since(begin))
-	return res.StatusCode, string(text)
+	return answer.Status, answer.Body
 }
 
 // want returns how the reports differ from the wanted state: whether clients are served, why not,
@@ -172,9 +163,7 @@ func TestHealth_ofACluster(t *testing.T) {
 	}
 	rig.Eventually(t, "the HTTP port is open", func() bool { return dials(n1.HTTP) })
 	agree(t, n1, "founding", false, "1 of 3 expected nodes", "node_waiting")
-	if code, says := rig.Command(t, n1, "check", "cluster"); code != 2 || !strings.Contains(says, "1 of 3 expected nodes") {
-		t.Errorf("check cluster during the founding: exit %d: %s", code, says)
-	}
+	n1.Run(t, "check", "cluster").Want(2, "1 of 3 expected nodes")
 	if _, err := net.Dial("tcp", n1.Stream); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a client that comes during the founding: %v", err)
 	}
@@ -243,11 +232,9 @@ func TestHealth_ofAStoppedReplica(t *testing.T) {
 	}
 	said := func(n *harness.Node, exit int, says string, args ...string) {
 		t.Helper()
-		var code int
-		var text string
 		rig.Eventually(t, strings.Join(args, " ")+" says so", func() bool {
-			code, text = rig.Command(t, n, args...)
-			return code == exit && strings.Contains(text, says)
+			outcome := n.Run(t, args...)
+			return outcome.Code == exit && strings.Contains(outcome.Text(), says)
 		})
 	}
 	said(n1, 2, "the replica on n3 has stopped", "check", "stream", "orders")

@@ -32,7 +32,7 @@ func wantJSONLines(t *testing.T, log string, texts ...string) {
 func TestJSONLog_everyLineOfACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--log-format", "json", "--log-level", "trace")
-	harness.Run(t, "stream", "create", `"orders"`, "--addr", c.Nodes[0].HTTP)
+	c.Nodes[0].Run(t, "stream", "create", `"orders"`).Want(0)
 	logs := func() string { return c.Nodes[0].Log() + c.Nodes[1].Log() + c.Nodes[2].Log() }
 	cluster := rig.GetJSON[admin.Cluster](t, c.Nodes[0], "/api/v1/cluster")
 	rig.Eventually(t, "the gossip library logs a line", func() bool {

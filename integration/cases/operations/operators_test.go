@@ -38,7 +38,7 @@ func TestOperators_anyNode(t *testing.T) {
 	}
 	for _, stream := range []string{"everywhere", "once-1", "once-2", "once-3"} {
 		leader := o.Cluster.Leader(stream)
-		o.Must(leader, "tracking", "set", stream, "app", "100", "--yes")
+		leader.Run(t, "tracking", "set", stream, "app", "100", "--yes").Want(0)
 		if stream == "everywhere" {
 			if err := o.Cluster.AwaitLevel(stream); err != nil {
 				t.Fatal(err)
@@ -51,15 +51,15 @@ func TestOperators_anyNode(t *testing.T) {
 			{"stream", "retention", stream, "--set", "max-bytes=1B", "--dry-run"},
 		}
 		for _, args := range ask {
-			asLed[strings.Join(args, " ")] = stable(o.Must(leader, append(args, "-o", "json")...))
+			asLed[strings.Join(args, " ")] = stable(leader.Run(t, append(args, "-o", "json")...).Want(0))
 		}
 		for _, at := range o.Cluster.Nodes {
 			for _, args := range ask {
-				if got := stable(o.Must(at, append(args, "-o", "json")...)); got != asLed[strings.Join(args, " ")] {
+				if got := stable(at.Run(t, append(args, "-o", "json")...).Want(0)); got != asLed[strings.Join(args, " ")] {
 					t.Errorf("%s at %s:\n%s\nat the leader %s:\n%s", strings.Join(args, " "), at.Name, got, leader.Name, asLed[strings.Join(args, " ")])
 				}
 			}
-			list := rig.Parsed[[]admin.Stream](o, o.Must(at, "stream", "list", "-o", "json"))
+			list := rig.Parsed[[]admin.Stream](o, at.Run(t, "stream", "list", "-o", "json").Want(0))
 			for _, s := range list {
 				if s.Messages != messages || s.FiguresOf != s.Leader {
 					t.Errorf("stream list at %s: %s has %d messages by %q", at.Name, s.Name, s.Messages, s.FiguresOf)
@@ -73,7 +73,7 @@ func TestOperators_anyNode(t *testing.T) {
 	trims(o, "everywhere")
 	for _, at := range o.Cluster.Nodes { // a replica by name
 		for _, of := range o.Cluster.Nodes {
-			s := rig.Parsed[admin.Stream](o, o.Must(at, "stream", "describe", "everywhere", "--node", of.Name, "-o", "json"))
+			s := rig.Parsed[admin.Stream](o, at.Run(t, "stream", "describe", "everywhere", "--node", of.Name, "-o", "json").Want(0))
 			if s.FiguresOf != of.Name {
 				t.Errorf("asked %s for the replica of %s: %q answers", at.Name, of.Name, s.FiguresOf)
 			}
@@ -86,18 +86,18 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	o.T.Helper()
 	other := o.Cluster.Nodes[(i+1)%len(o.Cluster.Nodes)]
 	value := uint64(200 + i)
-	o.Must(at, "tracking", "set", stream, "app", fmt.Sprint(value), "--yes")
-	o.Must(at, "tracking", "copy", stream, "app", "copied", "--yes")
+	at.Run(o.T, "tracking", "set", stream, "app", fmt.Sprint(value), "--yes").Want(0)
+	at.Run(o.T, "tracking", "copy", stream, "app", "copied", "--yes").Want(0)
 	for _, reference := range []string{"app", "copied"} {
-		if r := rig.Parsed[admin.Reference](o, o.Must(other, "tracking", "get", stream, reference, "-o", "json")); r.Value != value {
+		if r := rig.Parsed[admin.Reference](o, other.Run(o.T, "tracking", "get", stream, reference, "-o", "json").Want(0)); r.Value != value {
 			o.T.Errorf("%s of %s: %d was set at %s, %s says %d", reference, stream, value, at.Name, other.Name, r.Value)
 		}
 	}
-	o.Must(other, "tracking", "delete", stream, "copied", "--yes")
-	if s := o.Run(at, "tracking", "get", stream, "copied"); s.Code != 3 {
+	other.Run(o.T, "tracking", "delete", stream, "copied", "--yes").Want(0)
+	if s := at.Run(o.T, "tracking", "get", stream, "copied"); s.Code != 3 {
 		o.T.Errorf("copied of %s was deleted at %s; at %s: exit %d: %s", stream, other.Name, at.Name, s.Code, s.Out)
 	}
-	if list := rig.Parsed[[]admin.Reference](o, o.Must(at, "tracking", "expire", stream, "--older-than", "1h", "--dry-run", "-o", "json")); len(list) != 0 {
+	if list := rig.Parsed[[]admin.Reference](o, at.Run(o.T, "tracking", "expire", stream, "--older-than", "1h", "--dry-run", "-o", "json").Want(0)); len(list) != 0 {
 		o.T.Errorf("expire at %s: %+v", at.Name, list)
 	}
 }
@@ -106,12 +106,12 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 func trims(o *rig.Operators, stream string) {
 	o.T.Helper()
 	follower := o.Cluster.Others(o.Cluster.Leader(stream))[0]
-	before := rig.Parsed[admin.Retention](o, o.Must(follower, "stream", "retention", stream, "-o", "json"))
-	r := rig.Parsed[admin.Retention](o, o.Must(follower, "stream", "retention", stream, "--set", "max-bytes=100KB", "-o", "json"))
+	before := rig.Parsed[admin.Retention](o, follower.Run(o.T, "stream", "retention", stream, "-o", "json").Want(0))
+	r := rig.Parsed[admin.Retention](o, follower.Run(o.T, "stream", "retention", stream, "--set", "max-bytes=100KB", "-o", "json").Want(0))
 	if r.MaxBytes != 100_000 || !r.Leads || r.Unknown != "" {
 		o.T.Errorf("limits set at %s: %+v", follower.Name, r)
 	}
-	r = rig.Parsed[admin.Retention](o, o.Must(follower, "stream", "retention", stream, "--run", "-o", "json"))
+	r = rig.Parsed[admin.Retention](o, follower.Run(o.T, "stream", "retention", stream, "--run", "-o", "json").Want(0))
 	if len(before.Units) < 3 || r.FirstOffset <= before.FirstOffset {
 		o.T.Errorf("a run at %s: first offset %d, it was %d", follower.Name, r.FirstOffset, before.FirstOffset)
 	}
@@ -139,7 +139,7 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 	hung := o.Cluster.Leader("everywhere")
 	others := o.Cluster.Others(hung)
 	left, gone := others[0], others[1]
-	before := rig.Parsed[[]admin.Stream](o, o.Must(left, "stream", "list", "-o", "json"))
+	before := rig.Parsed[[]admin.Stream](o, left.Run(t, "stream", "list", "-o", "json").Want(0))
 	gone.Kill()
 	hung.Pause()
 	defer hung.Continue()
@@ -165,7 +165,7 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 		{[]string{"tracking", "list", "everywhere"}, []int{6}},
 		{[]string{"stream", "retention", "everywhere"}, []int{6}},
 	} {
-		s := o.Run(left, row.args...)
+		s := left.Run(t, row.args...)
 		slowest = max(slowest, s.Took)
 		if s.Took > bound || !slices.Contains(row.code, s.Code) {
 			t.Errorf("millrace %s: exit %d (want %v) after %v: %s%s", strings.Join(row.args, " "), s.Code, row.code, s.Took, s.Out, s.Err)
@@ -173,20 +173,20 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 	}
 	for _, path := range []string{"/metrics", "/metrics/streams", "/api/v1/status", "/readyz"} {
 		begin := time.Now()
-		if _, _, err := left.Ask("GET", path); err != nil || time.Since(begin) > bound {
+		if err := left.Request("GET", path, nil).Err; err != nil || time.Since(begin) > bound {
 			t.Errorf("%s: %v after %v", path, err, time.Since(begin))
 		}
 	}
 	t.Logf("FIGURE operators: with one node killed and one hung the slowest answer took %d ms, bound %d ms", slowest.Milliseconds(), bound.Milliseconds())
 
-	s := o.Run(left, "segment", "verify", "everywhere")
+	s := left.Run(t, "segment", "verify", "everywhere")
 	for _, silent := range []*harness.Node{gone, hung} {
 		if !strings.Contains(s.Out, "is down") || !strings.Contains(s.Err, "2 replicas (") || !strings.Contains(s.Err, "everywhere on "+silent.Name) {
 			t.Errorf("segment verify does not say that %s was not asked: %s%s", silent.Name, s.Out, s.Err)
 		}
 	}
 
-	list := rig.Parsed[[]admin.Stream](o, o.Must(left, "stream", "list", "-o", "json"))
+	list := rig.Parsed[[]admin.Stream](o, left.Run(t, "stream", "list", "-o", "json").Want(0))
 	if len(list) != len(before) {
 		t.Fatalf("%d streams are listed, there were %d", len(list), len(before))
 	}
@@ -196,7 +196,7 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 			t.Errorf("%s on %v: %d messages by %q, unknown %q", s.Name, s.Replicas, s.Messages, s.FiguresOf, s.Unknown)
 		}
 	}
-	replicas := rig.Parsed[[]admin.Replica](o, o.Must(left, "replica", "list", "everywhere", "-o", "json"))
+	replicas := rig.Parsed[[]admin.Replica](o, left.Run(t, "replica", "list", "everywhere", "-o", "json").Want(0))
 	for _, r := range replicas {
 		if (r.NextOffset != nil) != (r.Node == left.Name) {
 			t.Errorf("replica of %s: %+v", r.Node, r)
@@ -213,7 +213,7 @@ func TestOperators_safeToStop(t *testing.T) {
 	check := func(of *harness.Node, want int, says string) {
 		t.Helper()
 		rig.Retry(t, rig.UsableWithin, func() error {
-			if s := o.Run(n1, "check", "quorum", of.Name); s.Code != want || !strings.Contains(s.Out, says) {
+			if s := n1.Run(t, "check", "quorum", of.Name); s.Code != want || !strings.Contains(s.Out, says) {
 				return fmt.Errorf("may %s stop? exit %d, want %d: %s%s", of.Name, s.Code, want, s.Out, s.Err)
 			}
 			return nil
@@ -228,7 +228,7 @@ func TestOperators_safeToStop(t *testing.T) {
 
 	// One stream of two replicas, on n2 and another: each is needed.
 	o.Create("critical", 10, map[string]string{"initial-cluster-size": "2"})
-	replicas := rig.Parsed[admin.Stream](o, o.Must(n1, "stream", "describe", "critical", "-o", "json")).Replicas
+	replicas := rig.Parsed[admin.Stream](o, n1.Run(t, "stream", "describe", "critical", "-o", "json").Want(0)).Replicas
 	for _, n := range o.Cluster.Nodes {
 		if slices.Contains(replicas, n.Name) {
 			check(n, 2, "stream critical: 2 of 2 replicas must be in sync")
@@ -236,14 +236,14 @@ func TestOperators_safeToStop(t *testing.T) {
 			check(n, 0, "may be stopped")
 		}
 	}
-	o.Must(n1, "stream", "delete", "critical", "--yes")
+	n1.Run(t, "stream", "delete", "critical", "--yes").Want(0)
 
 	// One node down: all three-fold streams need both others, and so do metadata.
 	n3.Kill()
 	check(n2, 2, "metadata: 2 of 3 voters must be up")
 	check(n3, 0, "may be stopped")
 	for i := range 5 {
-		o.Must(n1, "stream", "delete", fmt.Sprint("s", i), "--yes")
+		n1.Run(t, "stream", "delete", fmt.Sprint("s", i), "--yes").Want(0)
 	}
 	check(n2, 2, "metadata: 2 of 3 voters must be up")
 	o.Cluster.Restart(n3)
@@ -251,7 +251,7 @@ func TestOperators_safeToStop(t *testing.T) {
 	n2.Kill()
 	n3.Kill()
 	check(n2, 2, "nobody leads the metadata")
-	if s := o.Run(n2, "check", "quorum", "n1"); s.Code != 3 {
+	if s := n2.Run(t, "check", "quorum", "n1"); s.Code != 3 {
 		t.Errorf("a node that does not answer: exit %d: %s%s", s.Code, s.Out, s.Err)
 	}
 }
@@ -279,12 +279,12 @@ func TestOperators_publishWithoutAMajority(t *testing.T) {
 		for _, n := range gone {
 			n.Kill()
 		}
-		s := o.Run(left, "publish", "orders", lines, "--stream", left.Stream, "--timeout", "6s")
+		s := left.Run(t, "publish", "orders", lines, "--stream", left.Stream, "--timeout", "6s")
 		if s.Code != 6 || !strings.Contains(s.Err, "waiting for ") || s.Took > 20*time.Second {
 			t.Errorf("the leader is left: %v: exit %d after %v: %s%s", leads, s.Code, s.Took, s.Out, s.Err)
 		}
 		t.Logf("the leader is left: %v: after %v: %s", leads, s.Took, s.Err)
 		o.Cluster.Restart(gone...)
-		o.Must(left, "publish", "orders", lines, "--stream", left.Stream)
+		left.Run(t, "publish", "orders", lines, "--stream", left.Stream).Want(0)
 	}
 }

@@ -22,9 +22,7 @@ func TestOperators_access(t *testing.T) {
 	at := func(i int) *harness.Node { return o.Cluster.Nodes[i] }
 	do := func(node int, method, path string, body any) {
 		t.Helper()
-		if status, answer, err := at(node).Send(method, path, body); err != nil || status >= 300 {
-			t.Fatalf("%s %s on node %d: %d %s (%v)", method, path, node+1, status, answer, err)
-		}
+		harness.Must(t, at(node).Request(method, path, body).Failure())
 	}
 	do(0, "POST", "/api/v1/vhosts", map[string]any{"name": "shop"})
 	do(1, "POST", "/api/v1/users", map[string]any{"name": "ann", "password": "secret of ann"})

@@ -19,12 +19,8 @@ import (
 func TestOperators_storm(t *testing.T) {
 	const clients = 1000
 	n := harness.Start(t)
-	if status, answer, err := n.Send("POST", "/api/v1/users", map[string]any{"name": "ann", "password": "secret of ann"}); err != nil || status != 201 {
-		t.Fatalf("%d %s (%v)", status, answer, err)
-	}
-	if status, answer, err := n.Send("PUT", "/api/v1/permissions/%2F/ann", map[string]any{"read": ".*"}); err != nil || status != 204 {
-		t.Fatalf("%d %s (%v)", status, answer, err)
-	}
+	n.Request("POST", "/api/v1/users", map[string]any{"name": "ann", "password": "secret of ann"}).Want(t, 201)
+	n.Request("PUT", "/api/v1/permissions/%2F/ann", map[string]any{"read": ".*"}).Want(t, 204)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	begin := time.Now()

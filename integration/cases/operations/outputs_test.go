@@ -20,7 +20,7 @@ import (
 // prints runs a command line, which must succeed with an output that matches pattern.
 func prints(t *testing.T, node *harness.Node, line, pattern string) {
 	t.Helper()
-	wantOutput(t, rig.CommandAt(t, node, "", strings.Fields(line)[1:]...), 0, pattern)
+	wantOutput(t, node.StartCommand(t, nil, strings.Fields(line)[1:]...), 0, pattern)
 }
 
 func TestOutputs_cluster(t *testing.T) {
@@ -28,7 +28,7 @@ func TestOutputs_cluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	n := c.Named("n1")
 	prints(t, n, "millrace check quorum n3", "n3 may be stopped")
-	n2 := rig.Fetch[admin.Cluster](&rig.World{T: t, Node: n}, "/api/v1/cluster").Members[1]
+	n2 := rig.GetJSON[admin.Cluster](t, n, "/api/v1/cluster").Members[1]
 	prints(t, n, "millrace cluster join "+n2.Addresses["node"], "is n2, of the same cluster")
 	prints(t, n, "millrace stream create s --replicas 1 --leader-locator client-local", "^created s")
 	prints(t, n, "millrace replica add s n2 --wait", `n1 +leads.*\nn2 +follows`)
@@ -54,7 +54,7 @@ func TestOutputs_clients(t *testing.T) {
 		t.Fatal(err)
 	}
 	prints(t, n, "millrace consumer activate s app", `^GROUP .* ACTIVE .*\napp +s +- +1 +\S+ -> `)
-	name := rig.Fetch[admin.Across[admin.Connection]](&rig.World{T: t, Node: n}, "/api/v1/connections").Items[0].Name
+	name := rig.GetJSON[admin.Across[admin.Connection]](t, n, "/api/v1/connections").Items[0].Name
 	prints(t, n, "millrace connection close "+strings.Fields(name)[0], "^closed .* on dev\n")
 }
 

@@ -23,8 +23,8 @@ func TestPipes_slowReader(t *testing.T) {
 	for i := range total {
 		fmt.Fprintln(&all, line(i))
 	}
-	wantOutput(t, rig.CommandAt(t, n, "", "stream", "create", "s"), 0, "created")
-	wantOutput(t, rig.CommandAt(t, n, all.String(), "publish", "s"), 0, "confirmed")
+	wantOutput(t, n.StartCommand(t, nil, "stream", "create", "s"), 0, "created")
+	wantOutput(t, n.StartCommand(t, strings.NewReader(all.String()), "publish", "s"), 0, "confirmed")
 	binary, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestPipes_savedFiles(t *testing.T) {
 		if err := conn.Create(t.Context(), name, nil); err != nil {
 			t.Fatal(err)
 		}
-		publish := rig.CommandAt(t, n, row.in, strings.Fields("publish "+name+" "+row.flag)...)
+		publish := n.StartCommand(t, strings.NewReader(row.in), strings.Fields("publish "+name+" "+row.flag)...)
 		wantOutput(t, publish, row.exit, row.says)
 		if row.says == "" && strings.Contains(publish.Err(), "note: line") {
 			t.Errorf("%s: %s", name, publish.Err())

@@ -20,7 +20,7 @@ func TestOperators_refusals(t *testing.T) {
 	o.Create("all", 10, nil)
 	o.Create("one", 10, map[string]string{"initial-cluster-size": "1"})
 	at := o.Cluster.Nodes[0]
-	home := rig.Parsed[admin.Stream](o, o.Must(at, "stream", "describe", "one", "-o", "json")).Leader
+	home := rig.Parsed[admin.Stream](o, at.Run(t, "stream", "describe", "one", "-o", "json").Want(0)).Leader
 	away := o.Cluster.Others(o.Cluster.Named(home))
 	lost, other := away[0], away[1]
 	asked := o.Cluster.Named(home)
@@ -32,7 +32,7 @@ func TestOperators_refusals(t *testing.T) {
 	refused := func(rows []row) {
 		t.Helper()
 		for _, r := range rows {
-			s := o.Run(asked, r.args...)
+			s := asked.Run(t, r.args...)
 			if s.Code != r.code || !strings.Contains(s.Err, r.says) {
 				t.Errorf("millrace %s: exit %d, want %d, saying %q: %s%s", strings.Join(r.args, " "), s.Code, r.code, r.says, s.Out, s.Err)
 			}
@@ -67,7 +67,7 @@ func TestOperators_refusals(t *testing.T) {
 	})
 	// Nothing of it was done.
 	for _, stream := range []string{"all", "one"} {
-		s := rig.Parsed[admin.Stream](o, o.Must(asked, "stream", "describe", stream, "-o", "json"))
+		s := rig.Parsed[admin.Stream](o, asked.Run(t, "stream", "describe", stream, "-o", "json").Want(0))
 		if want := map[string]int{"all": 3, "one": 1}[stream]; len(s.Replicas) != want || s.Messages != 10 {
 			t.Errorf("%s has %d messages on %v", stream, s.Messages, s.Replicas)
 		}
@@ -77,7 +77,7 @@ func TestOperators_refusals(t *testing.T) {
 // down reports whether the asked node counts another node as down.
 func down(o *rig.Operators, asked, node *harness.Node) bool {
 	o.T.Helper()
-	for _, m := range rig.Parsed[[]admin.Member](o, o.Must(asked, "cluster", "members", "-o", "json")) {
+	for _, m := range rig.Parsed[[]admin.Member](o, asked.Run(o.T, "cluster", "members", "-o", "json").Want(0)) {
 		if m.Node == node.Name {
 			return m.State == "down"
 		}
@@ -92,7 +92,7 @@ func TestOperators_retentionEverywhere(t *testing.T) {
 	o.Create("s", 0, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
 	first := uint64(0)
 	for _, leader := range o.Cluster.Nodes {
-		o.Must(o.Cluster.Nodes[0], "replica", "transfer", "s", leader.Name)
+		o.Cluster.Nodes[0].Run(t, "replica", "transfer", "s", leader.Name).Want(0)
 		o.Publish("s", 2000) // 2 MB: twenty segments
 		var figures []admin.Stream
 		rig.Eventually(o.T, "all replicas begin at the same message, behind the last round's", func() bool {

@@ -5,7 +5,6 @@ package operations
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -49,7 +48,7 @@ func TestSavedFiles_keys(t *testing.T) {
 		}
 		if form == "powershell" {
 			n := harness.Start(t, "--tls-cert", at("localhost.crt"), "--tls-key", at("localhost.key"), "--stream-tls-addr", "localhost:0")
-			harness.Run(t, "stream", "list", "--addr", n.HTTP)
+			n.Run(t, "stream", "list").Want(0)
 		}
 	}
 	encrypted := rig.WriteFile(t, "key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")
@@ -74,14 +73,14 @@ func TestSavedFiles_users(t *testing.T) {
 			t.Errorf("%s: exit %d: %s", form, code, c.Err())
 			continue
 		}
-		harness.Run(t, "user", "list", "--addr", n.HTTP, "--user", "jörg", "--password-file", rig.WriteFile(t, "password", password))
-		harness.Run(t, "user", "delete", "jörg", "--yes", "--addr", n.HTTP)
+		n.Run(t, "user", "list", "--user", "jörg", "--password-file", rig.WriteFile(t, "password", password)).Want(0)
+		n.Run(t, "user", "delete", "jörg", "--yes").Want(0)
 
 		c = harness.StartCommand(t, strings.NewReader(password), "user", "add", form, "--tags", "administrator", "--addr", n.HTTP)
 		if code := c.Wait(settingsWithin); code != 0 {
 			t.Errorf("%s from a pipe: exit %d: %s", form, code, c.Err())
 		}
-		harness.Run(t, "user", "list", "--addr", n.HTTP, "--user", form, "--password-file", rig.WriteFile(t, "password", "from rabbit"))
+		n.Run(t, "user", "list", "--user", form, "--password-file", rig.WriteFile(t, "password", "from rabbit")).Want(0)
 	}
 	for _, row := range []struct{ name, file, says string }{
 		{"another code page", "{\"users\": [\n{\"name\": \"j\xf6rg\"}]}", "line 2: the text is not in UTF-8"},
@@ -94,7 +93,7 @@ func TestSavedFiles_users(t *testing.T) {
 		}
 	}
 	var list []struct{ Name string }
-	if err := json.Unmarshal([]byte(harness.Run(t, "user", "list", "--addr", n.HTTP, "-o", "json")), &list); err != nil || len(list) != 1+len(rig.SavedForms("")) {
+	if err := json.Unmarshal([]byte(n.Run(t, "user", "list", "-o", "json").Want(0)), &list); err != nil || len(list) != 1+len(rig.SavedForms("")) {
 		t.Errorf("users: %v, %v; want guest and one for each form", list, err)
 	}
 	c := harness.StartCommand(t, strings.NewReader("secret \r\n"), "user", "add", "windows", "--addr", n.HTTP)
@@ -106,7 +105,7 @@ func TestSavedFiles_users(t *testing.T) {
 func TestSavedFiles_namedCauses(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	harness.Run(t, "stream", "create", "orders", "--addr", n.HTTP)
+	n.Run(t, "stream", "create", "orders").Want(0)
 	const gzipped, record = "\x1f\x8b\x08\x00\x00\x00", "{\"body\": \"a\"}\n"
 	for _, row := range []struct {
 		line, file string
@@ -128,27 +127,15 @@ func TestSavedFiles_namedCauses(t *testing.T) {
 func TestSavedFiles_bodies(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	put := func(body string) (status int, answer []byte) {
-		request, _ := http.NewRequest("PUT", n.Management+"/api/policies/%2F/p", strings.NewReader(body))
-		request.SetBasicAuth("guest", "guest")
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer response.Body.Close()
-		answer, _ = io.ReadAll(response.Body)
-		return response.StatusCode, answer
-	}
+	put := func(body string) harness.Answer { return n.Request("PUT", n.Management+"/api/policies/%2F/p", body) }
 	const policy = "{\"pattern\": \"^jörg\",\n\"definition\": {\"max-age\": \"7D\"}}\n"
 	for form, text := range rig.SavedForms(policy) {
-		if status, answer := put(text); status >= 300 {
-			t.Errorf("%s: %d %s", form, status, answer)
+		if err := put(text).Failure(); err != nil {
+			t.Errorf("%s: %v", form, err)
 		}
 		rig.WantCommand(t, n, "policy list", 0, "^jörg")
 	}
 	for text, says := range map[string]string{policy + policy: "more follows", "// note\n" + policy: "no comments", "": "it is empty"} {
-		if status, answer := put(text); status != http.StatusBadRequest || !strings.Contains(string(answer), says) {
-			t.Errorf("%q: %d %s", text, status, answer)
-		}
+		put(text).Want(t, http.StatusBadRequest, says)
 	}
 }

@@ -89,7 +89,7 @@ func TestRemedy_ofASilentNode(t *testing.T) {
 	rig.Eventually(t, "all nodes are up", func() bool { return !reports("node_down") })
 	remedy.At = silent
 	remedy.Names("status")
-	rig.Eventually(t, "status is content", func() bool { return f.Run(silent, "status").Code == 0 })
+	rig.Eventually(t, "status is content", func() bool { return silent.Run(t, "status").Code == 0 })
 	f.wantAll()
 }
 
@@ -159,6 +159,6 @@ func TestRemedy_ofACutLink(t *testing.T) {
 	remedy.Run("replica list orders", follower.Name)
 	network.Heal()
 	remedy.Ends()
-	rig.Eventually(t, "status is content", func() bool { return f.Run(leader, "status").Code == 0 })
+	rig.Eventually(t, "status is content", func() bool { return leader.Run(t, "status").Code == 0 })
 	f.wantAll()
 }

@@ -63,10 +63,8 @@ func TestCertifiedNames_distinguished(t *testing.T) {
 		}},
 		{"CN=old,O=client", []pkix.AttributeTypeAndValue{{Type: cn, Value: "old"}, {Type: o, Value: "client"}}},
 	} {
-		if status, answer, err := n.Send("POST", "/api/v1/users", map[string]any{"name": row.user, "tags": []string{}}); err != nil || status != 201 {
-			t.Fatalf("make %s: %d %s %v", row.user, status, answer, err)
-		}
-		harness.Run(t, "permission", "set", row.user, "--read", ".*", "--addr", n.HTTP)
+		n.Request("POST", "/api/v1/users", map[string]any{"name": row.user, "tags": []string{}}).Want(t, 201)
+		n.Run(t, "permission", "set", row.user, "--read", ".*").Want(0)
 		var parts pkix.RDNSequence
 		for _, a := range row.subject {
 			parts = append(parts, pkix.RelativeDistinguishedNameSET{a})

@@ -133,21 +133,8 @@ func TestHolding_neverReads(t *testing.T) {
 // fill publishes more than sockets hold.
 func fill(t *testing.T, conn *client.Conn, stream string) {
 	t.Helper()
-	p, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 500 {
-		if _, err := p.Publish(make([]byte, 50_000)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := p.Drain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	messages := slices.Repeat([][]byte{make([]byte, 50_000)}, 500)
+	harness.Must(t, harness.Publish(t.Context(), conn, client.PublisherConfig{Stream: stream}, messages...))
 }
 
 // connected tells whether the node has a client at the address.

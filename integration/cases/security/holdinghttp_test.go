@@ -88,13 +88,7 @@ func hold(t *testing.T, url, request string) net.Conn {
 func healthy(t *testing.T, n *harness.Node) {
 	t.Helper()
 	begin := time.Now()
-	answer, err := (&http.Client{Timeout: steadyWithin, Transport: &http.Transport{DisableKeepAlives: true}}).Get(n.HTTP + "/healthz")
-	if err != nil {
-		t.Fatalf("the health check: %v; the node runs: %v", err, n.Running())
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		t.Fatalf("the health check: %s", answer.Status)
-	}
+	fresh := harness.Through(&http.Transport{DisableKeepAlives: true})
+	n.Request("GET", "/healthz", nil, harness.Anonymous, fresh, harness.Within(steadyWithin)).Want(t, http.StatusOK)
 	t.Logf("FIGURE health check meanwhile: %.2f s; goal 1 s", time.Since(begin).Seconds())
 }

@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -132,24 +132,17 @@ func TestLogins_behindSilentStrangers(t *testing.T) {
 }
 
 // askAs calls an HTTP port as a user, with headers in pairs, and returns the status.
-func askAs(t *testing.T, url, user, password string, headers ...string) int {
+func askAs(t *testing.T, n *harness.Node, url, user, password string, headers ...string) int {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
+	options := []harness.Option{harness.As(user, password), harness.Within(5 * crowdMax)}
+	for pair := range slices.Chunk(headers, 2) {
+		options = append(options, harness.Header(pair[0], pair[1]))
 	}
-	req.SetBasicAuth(user, password)
-	for i := 0; i < len(headers); i += 2 {
-		req.Header.Set(headers[i], headers[i+1])
+	answer := n.Request("GET", url, nil, options...)
+	if answer.Err != nil {
+		t.Error(answer)
 	}
-	res, err := (&http.Client{Timeout: 5 * crowdMax}).Do(req)
-	if err != nil {
-		t.Error(err)
-		return 0
-	}
-	defer res.Body.Close()
-	_, _ = io.Copy(io.Discard, res.Body)
-	return res.StatusCode
+	return answer.Status
 }
 
 // TestLogins_anOldPassword has instances of a service repeat their old password. New
@@ -159,7 +152,7 @@ func TestLogins_anOldPassword(t *testing.T) {
 	n := harness.StartAway(t)
 	n.AddUser("app", "new", "monitoring")
 	for range 30 {
-		if status := askAs(t, n.HTTP+"/api/v1/streams", "app", "old"); status != http.StatusUnauthorized {
+		if status := askAs(t, n.Node, n.HTTP+"/api/v1/streams", "app", "old"); status != http.StatusUnauthorized {
 			t.Fatalf("the old password is answered %d", status)
 		}
 	}
@@ -171,7 +164,7 @@ func TestLogins_anOldPassword(t *testing.T) {
 		}
 		conn.Abort()
 	}
-	if status := askAs(t, n.HTTP+"/api/v1/streams", "app", "new"); status != http.StatusOK {
+	if status := askAs(t, n.Node, n.HTTP+"/api/v1/streams", "app", "new"); status != http.StatusOK {
 		t.Errorf("the new password over HTTP is answered %d", status)
 	}
 }
@@ -192,13 +185,13 @@ func TestLogins_passwordGuesses(t *testing.T) {
 	for i := range guesses {
 		url := []string{n.HTTP + "/api/v1/streams", n.Management + "/api/connections"}[i%2]
 		all.Go(func() {
-			if status := askAs(t, url, "app", fmt.Sprint("guess", i)); status != http.StatusUnauthorized {
+			if status := askAs(t, n.Node, url, "app", fmt.Sprint("guess", i)); status != http.StatusUnauthorized {
 				t.Errorf("a guess is answered %d", status)
 			}
 		})
 	}
 	begin := time.Now()
-	status := askAs(t, "http://"+net.JoinHostPort(n.Doors[1], "7080")+"/api/v1/streams", "ops", "secret")
+	status := askAs(t, n.Node, "http://"+net.JoinHostPort(n.Doors[1], "7080")+"/api/v1/streams", "ops", "secret")
 	took := time.Since(begin)
 	all.Wait()
 	t.Logf("FIGURE a login beside %d guesses over HTTP: %d ms; goal %d ms", guesses, took.Milliseconds(), quickMax.Milliseconds())
@@ -236,7 +229,7 @@ func TestLogins_guest(t *testing.T) {
 	t.Parallel()
 	n := harness.StartAway(t, "MILLRACE_STREAM__LOOPBACK_USERS=")
 	for _, url := range []string{n.HTTP + "/api/v1/streams", n.Management + "/api/connections"} {
-		if status := askAs(t, url, "guest", "guest"); status != http.StatusUnauthorized {
+		if status := askAs(t, n.Node, url, "guest", "guest"); status != http.StatusUnauthorized {
 			t.Errorf("guest from another machine is answered %d", status)
 		}
 	}
@@ -255,7 +248,7 @@ func TestLogins_guest(t *testing.T) {
 			want = http.StatusOK
 		}
 		for _, url := range []string{local.HTTP + "/api/v1/streams", local.Management + "/api/connections"} {
-			if status := askAs(t, url, "guest", "guest", header...); status != want {
+			if status := askAs(t, n.Node, url, "guest", "guest", header...); status != want {
 				t.Errorf("guest with %v is answered %d, want %d", header, status, want)
 			}
 		}

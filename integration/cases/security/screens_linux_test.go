@@ -127,7 +127,7 @@ func TestScreens_pipesGetBytes(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	hostileClient(t, n)
-	if out := harness.Run(t, "consume", "orders", "--stream", n.Stream); out != hostile+"\xff\n" {
+	if out := n.Run(t, "consume", "orders").Want(0); out != hostile+"\xff\n" {
 		t.Errorf("a pipe gets %q", out)
 	}
 }
@@ -136,8 +136,8 @@ func TestScreens_pipesGetBytes(t *testing.T) {
 func TestScreens_logIsLines(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	harness.Run(t, "stream", "create", turned, "--addr", n.HTTP)
-	harness.Run(t, "tracking", "set", turned, hostile, "0", "--yes", "--addr", n.HTTP)
+	n.Run(t, "stream", "create", turned).Want(0)
+	n.Run(t, "tracking", "set", turned, hostile, "0", "--yes").Want(0)
 	for _, user := range []string{hostile, "a\xff"} {
 		if conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream, User: user, Password: "x", Name: hostile}); err == nil {
 			conn.Abort()
@@ -168,7 +168,7 @@ func TestScreens_spreadsheets(t *testing.T) {
 		}
 		t.Cleanup(conn.Abort)
 	}
-	rows, err := csv.NewReader(strings.NewReader(harness.Run(t, "connection", "list", "-o", "csv", "--addr", n.HTTP))).ReadAll()
+	rows, err := csv.NewReader(strings.NewReader(n.Run(t, "connection", "list", "-o", "csv").Want(0))).ReadAll()
 	if err != nil || len(rows) != len(names)+1 {
 		t.Fatalf("%d rows, %v", len(rows), err)
 	}

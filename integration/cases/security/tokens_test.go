@@ -4,7 +4,6 @@ package security
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"os"
@@ -30,38 +29,32 @@ var anyToken = regexp.MustCompile(`eyJ[\w-]+\.eyJ`)
 
 // A caller makes HTTP requests with one login, and checks the answers.
 type caller struct {
-	t      *testing.T
-	header http.Header
-	client http.Client
+	t       *testing.T
+	node    *harness.Node
+	header  http.Header
+	cookies http.CookieJar
 }
 
-func bearer(t *testing.T, token string) *caller {
-	return &caller{t: t, header: http.Header{"Authorization": {"Bearer " + token}}}
+func bearer(t *testing.T, n *harness.Node, token string) *caller {
+	return &caller{t: t, node: n, header: http.Header{"Authorization": {"Bearer " + token}}}
 }
 
-func basic(t *testing.T, user, password string) *caller {
+func basic(t *testing.T, n *harness.Node, user, password string) *caller {
 	r := &http.Request{Header: http.Header{}}
 	r.SetBasicAuth(user, password)
-	return &caller{t: t, header: r.Header}
+	return &caller{t: t, node: n, header: r.Header}
 }
 
 func (c *caller) want(method, url, body string, status int, part string) string {
 	c.t.Helper()
-	request, err := http.NewRequest(method, url, strings.NewReader(body))
-	if err != nil {
-		c.t.Fatal(err)
+	answer := c.node.Request(method, url, body, func(r *http.Request, sender *http.Client) {
+		r.Header = c.header
+		sender.Jar = c.cookies
+	})
+	if anyToken.MatchString(answer.Body) {
+		c.t.Errorf("the answer shows a token: %v", answer)
 	}
-	request.Header = c.header
-	response, err := c.client.Do(request)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, _ := io.ReadAll(response.Body)
-	if response.StatusCode != status || !strings.Contains(string(text), part) || anyToken.Match(text) {
-		c.t.Errorf("%s %s: %d %s, want %d with %q", method, url, response.StatusCode, text, status, part)
-	}
-	return string(text)
+	return answer.Want(c.t, status, part)
 }
 
 func dialWith(t *testing.T, n *harness.Node, user, secret string) (*client.Conn, error) {
@@ -88,7 +81,7 @@ func TestTokens_overHTTP(t *testing.T) {
 	t.Parallel()
 	issuer := tokentest.Serve(t)
 	c := harness.StartCluster(t, 3, trusting(issuer)...)
-	root := bearer(t, issuer.Token("root", "tag:administrator"))
+	root := bearer(t, c.Nodes[0], issuer.Token("root", "tag:administrator"))
 	root.want("POST", c.Nodes[0].HTTP+"/api/v1/streams", `{"name": "orders"}`, 201, "")
 	wantInLog(t, c.Nodes[0], "oauth:root")
 	leader := c.Leader("orders")
@@ -96,24 +89,24 @@ func TestTokens_overHTTP(t *testing.T) {
 	root.want("POST", n.HTTP+"/api/v1/vhosts", `{"name": "shop"}`, 201, "")
 
 	token := issuer.Token("guest", "tag:management write:%2F/* read:%2F/orders configure:%2F/new-*")
-	for _, tenant := range []*caller{bearer(t, token), basic(t, "", token), basic(t, "guest", token)} {
+	for _, tenant := range []*caller{bearer(t, n, token), basic(t, n, "", token), basic(t, n, "guest", token)} {
 		tenant.want("GET", n.Management+"/api/whoami", "", 200, `{"name":"oauth:guest","tags":["management"]}`)
 		tenant.want("GET", n.HTTP+"/api/v1/streams/%2F/orders/tracking", "", 200, "")
 		tenant.want("GET", n.HTTP+"/api/v1/streams?vhost=shop", "", 404, "")
 		tenant.want("GET", n.HTTP+"/api/v1/users", "", 403, "administrator")
 	}
-	tenant, queue := bearer(t, token), `{"durable": true, "arguments": {"x-queue-type": "stream"}}`
+	tenant, queue := bearer(t, n, token), `{"durable": true, "arguments": {"x-queue-type": "stream"}}`
 	tenant.want("PUT", n.Management+"/api/queues/%2F/new-1", queue, 201, "")
 	tenant.want("PUT", n.Management+"/api/queues/%2F/other", queue, 403, "no configure permission")
 	tenant.want("POST", n.Management+"/api/exchanges/%2F/amq.default/publish",
 		`{"routing_key": "orders", "payload": "m", "payload_encoding": "string", "properties": {}}`, 200, `"routed":true`)
-	european := bearer(t, issuer.Token("guest", "tag:management write:%2F/*/eu.* read:%2F/*/eu.*"))
+	european := bearer(t, n, issuer.Token("guest", "tag:management write:%2F/*/eu.* read:%2F/*/eu.*"))
 	for key, status := range map[string][2]int{"eu.paid": {201, 200}, "us.paid": {403, 403}} {
 		body := `{"routing_key": "` + key + `", "payload": "m", "payload_encoding": "string"}`
 		european.want("POST", n.Management+"/api/bindings/%2F/e/amq.topic/q/new-1", body, status[0], "")
 		european.want("POST", n.Management+"/api/exchanges/%2F/amq.topic/publish", body, status[1], "")
 	}
-	bearer(t, issuer.Token("guest", "read:*/*")).want("GET", n.HTTP+"/api/v1/streams", "", 403, "tag")
+	bearer(t, n, issuer.Token("guest", "read:*/*")).want("GET", n.HTTP+"/api/v1/streams", "", 403, "tag")
 
 	for _, secret := range []string{"guest", token} {
 		conn, err := dialWith(t, leader, "guest", secret)
@@ -129,8 +122,8 @@ func TestTokens_overHTTP(t *testing.T) {
 		t.Errorf("the token's user sees the local user's connection: %s", own)
 	}
 
-	browser := basic(t, "any", token)
-	browser.client.Jar, _ = cookiejar.New(nil)
+	browser := basic(t, n, "any", token)
+	browser.cookies, _ = cookiejar.New(nil)
 	session := regexp.MustCompile(`"token":"(\w+)"`).FindStringSubmatch(browser.want("POST", n.HTTP+"/console/session", "", 200, `"administrator":false`))
 	browser.header = http.Header{admin.SessionHeader: session[1:]}
 	browser.want("GET", n.HTTP+"/api/v1/streams", "", 200, "orders")
@@ -142,13 +135,13 @@ func TestTokens_overHTTP(t *testing.T) {
 		"oauth.resource_server_id": issuer.Token("root", all, tokentest.Claims{"aud": "other"}),
 		"oauth.issuer":             issuer.Token("root", all, tokentest.Claims{"iss": "https://other.invalid"}),
 	} {
-		if text := bearer(t, token).want("GET", n.HTTP+"/api/v1/users", "", 401, "bad_token"); strings.Contains(text, reason) {
+		if text := bearer(t, n, token).want("GET", n.HTTP+"/api/v1/users", "", 401, "bad_token"); strings.Contains(text, reason) {
 			t.Errorf("a stranger learns about the settings: %s", text)
 		}
-		basic(t, "guest", token).want("GET", n.Management+"/api/users", "", 401, "")
+		basic(t, n, "guest", token).want("GET", n.Management+"/api/users", "", 401, "")
 	}
-	bearer(t, issuer.Token("root", all, tokentest.Until(time.Now()))).want("GET", n.HTTP+"/api/v1/users", "", 401, "token_expired")
-	basic(t, token, "").want("GET", n.HTTP+"/api/v1/users", "", 401, "bad_credentials")
+	bearer(t, n, issuer.Token("root", all, tokentest.Until(time.Now()))).want("GET", n.HTTP+"/api/v1/users", "", 401, "token_expired")
+	basic(t, n, token, "").want("GET", n.HTTP+"/api/v1/users", "", 401, "bad_credentials")
 	if refused, err := n.Metric("/metrics", `millrace_failed_logins_total{port="http",reason="token"}`); refused != 7 {
 		t.Errorf("%v tokens are counted as refused (%v)", refused, err)
 	}
@@ -164,9 +157,9 @@ func TestTokens_issuerComesAndGoes(t *testing.T) {
 	issuer.SetDown(true)
 	n := harness.Start(t, trusting(issuer)...)
 	status, old := n.HTTP+"/api/v1/status", issuer.Token("ann", "tag:monitoring read:*/*")
-	bearer(t, old).want("GET", status, "", 503, "no_keys")
-	basic(t, "guest", "guest").want("GET", status, "", 200, `"kind":"oauth_no_keys"`)
-	basic(t, "", "").want("GET", n.HTTP+"/readyz", "", 200, "ready")
+	bearer(t, n, old).want("GET", status, "", 503, "no_keys")
+	basic(t, n, "guest", "guest").want("GET", status, "", 200, `"kind":"oauth_no_keys"`)
+	basic(t, n, "", "").want("GET", n.HTTP+"/readyz", "", 200, "ready")
 
 	issuer.SetDown(false)
 	conn, err := dialWith(t, n, "any", old)
@@ -175,13 +168,13 @@ func TestTokens_issuerComesAndGoes(t *testing.T) {
 	}
 	issuer.Rotate()
 	current := issuer.Token("ann", "tag:monitoring read:*/*")
-	bearer(t, current).want("GET", status, "", 200, `"oauth_keys":1`)
+	bearer(t, n, current).want("GET", status, "", 200, `"oauth_keys":1`)
 
 	issuer.SetDown(true)
 	if _, err := dialWith(t, n, "any", old); err == nil || client.Code(err) != 0 {
 		t.Errorf("a key that the node can't look up gives %v, want an end that lets the client try again", err)
 	}
-	bearer(t, current).want("GET", status, "", 200, `"kind":"oauth_old_keys"`)
+	bearer(t, n, current).want("GET", status, "", 200, `"kind":"oauth_old_keys"`)
 	if count, err := n.Metric("/metrics", `millrace_problems{kind="oauth_old_keys"}`); count != 1 {
 		t.Errorf("the metric of the problem is %v (%v)", count, err)
 	}

@@ -27,21 +27,14 @@ type chunkedStream struct {
 
 func newChunkedStream(t *testing.T, n *harness.Node, name string) *chunkedStream {
 	s := &chunkedStream{T: t, name: name, conn: rig.Dial(t, n)}
-	s.must(s.conn.Create(t.Context(), name, nil))
+	harness.Must(t, s.conn.Create(t.Context(), name, nil))
 	var err error
 	s.publisher, err = s.conn.DeclarePublisher(t.Context(), client.PublisherConfig{
 		Stream: name, Reference: "p", FrameMessages: 20_000, Window: 20_000,
 		Confirmed: func(ids []uint64) { s.confirmed.Add(int64(len(ids))) },
 	})
-	s.must(err)
+	harness.Must(t, err)
 	return s
-}
-
-func (s *chunkedStream) must(err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
 }
 
 // send adds the messages with the offsets from up to to to the next frame.
@@ -49,9 +42,9 @@ func (s *chunkedStream) send(from, to int, filter string) {
 	s.Helper()
 	for i := from; i < to; i++ {
 		if id, body := uint64(i+1), []byte(strconv.Itoa(i)); filter == "" {
-			s.must(s.publisher.Send(id, body))
+			harness.Must(s.T, s.publisher.Send(id, body))
 		} else {
-			s.must(s.publisher.SendFiltered(id, filter, body))
+			harness.Must(s.T, s.publisher.SendFiltered(id, filter, body))
 		}
 	}
 }
@@ -59,7 +52,7 @@ func (s *chunkedStream) send(from, to int, filter string) {
 // frame sends the frame and waits until the publisher has so many confirms in all.
 func (s *chunkedStream) frame(confirms int64) {
 	s.Helper()
-	s.must(s.publisher.Drain(s.Context()))
+	harness.Must(s.T, s.publisher.Drain(s.Context()))
 	rig.Eventually(s.T, "each message is confirmed once", func() bool { return s.confirmed.Load() == confirms })
 }
 
@@ -79,8 +72,8 @@ func (s *chunkedStream) wantChunks(from wire.OffsetType, properties map[string]s
 			sizes <- int(d.Header.Records)
 		},
 	})
-	s.must(err)
-	defer func() { s.must(consumer.Close(s.Context())) }()
+	harness.Must(s.T, err)
+	defer func() { harness.Must(s.T, consumer.Close(s.Context())) }()
 	for i := range want {
 		select {
 		case got := <-sizes:
@@ -133,7 +126,7 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 		for i := range 1000 {
 			bodies = append(bodies, []byte(strconv.Itoa(i)))
 		}
-		s.must(s.publisher.SendSubBatch(1000, chunk.CompressionNone, bodies...))
+		harness.Must(t, s.publisher.SendSubBatch(1000, chunk.CompressionNone, bodies...))
 		s.send(1000, 1300, "")
 		s.frame(301)
 		s.wantChunks(wire.OffsetFirst, nil, 1000, 64, 128, 108)
@@ -142,14 +135,14 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 		s := newChunkedStream(t, n, "shared")
 		s.send(0, 2, "")
 		for i := 2; i < 14; i += 2 {
-			s.must(s.publisher.SendSubBatch(uint64(i+2), chunk.CompressionGzip, []byte(strconv.Itoa(i)), []byte(strconv.Itoa(i+1))))
+			harness.Must(t, s.publisher.SendSubBatch(uint64(i+2), chunk.CompressionGzip, []byte(strconv.Itoa(i)), []byte(strconv.Itoa(i+1))))
 		}
 		s.send(14, 17, "")
 		s.frame(11)
 		s.wantChunks(wire.OffsetFirst, nil, 17)
 		var err error
 		s.conn, err = client.Dial(t.Context(), client.Config{Addr: n.Stream, Properties: map[string]string{"platform": "javascript"}})
-		s.must(err)
+		harness.Must(t, err)
 		defer s.conn.Close()
 		s.wantChunks(wire.OffsetFirst, nil, 2, 2, 2, 2, 2, 2, 2, 3)
 	})

@@ -44,7 +44,7 @@ func (c *clockTest) stream(name, maxAge string) {
 func (c *clockTest) lead(stream string, node *harness.Node) {
 	c.T.Helper()
 	if c.Cluster.Leader(stream) != node {
-		c.Must(node, "replica", "transfer", stream, node.Name)
+		node.Run(c.T, "replica", "transfer", stream, node.Name).Want(0)
 	}
 	rig.Eventually(c.T, node.Name+" leads "+stream, func() bool { return c.Cluster.Leader(stream) == node })
 }
@@ -102,7 +102,7 @@ func TestClocks_oneIsWrong(t *testing.T) {
 		if off := time.Duration(ahead * float64(time.Second)); err != nil || (off-c.off).Abs() > 5*time.Second {
 			c.T.Errorf("the metric says that the clock is %v ahead (%v), want %v", off, err, c.off)
 		}
-		if check := c.Run(n3, "check", "cluster"); check.Code == 0 || !strings.Contains(check.Out+check.Err, "n1: the clock is off") {
+		if check := n3.Run(c.T, "check", "cluster"); check.Code == 0 || !strings.Contains(check.Out+check.Err, "n1: the clock is off") {
 			c.T.Errorf("check cluster: exit %d: %s%s", check.Code, check.Out, check.Err)
 		}
 		c.wantRight("set while it leads", "s")

@@ -73,7 +73,7 @@ func describe(d *rig.TrackingNode) admin.Stream {
 // runCommand runs the command line and decodes what it prints.
 func runCommand(d *rig.TrackingNode, into any, args ...string) {
 	d.T.Helper()
-	out := harness.Run(d.T, append([]string{"MILLRACE_ADDR=" + d.Node.HTTP}, args...)...)
+	out := d.Node.Run(d.T, args...).Want(0)
 	if err := json.Unmarshal([]byte(out), into); err != nil {
 		d.T.Fatalf("millrace %v: %v\n%s", args, err, out)
 	}

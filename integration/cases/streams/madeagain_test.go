@@ -15,7 +15,7 @@ import (
 func TestConsume_streamMadeAgain(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	harness.Run(t, "stream", "create", "orders", "--addr", n.HTTP)
+	n.Run(t, "stream", "create", "orders").Want(0)
 	publish := func(lines int) {
 		t.Helper()
 		in := strings.NewReader(strings.Repeat("line\n", lines))
@@ -31,8 +31,8 @@ func TestConsume_streamMadeAgain(t *testing.T) {
 	n.Stop()
 	n.Stream = "localhost:0" // the reader finds nobody until all is done
 	n.Restart()
-	harness.Run(t, "stream", "delete", "orders", "--yes", "--addr", n.HTTP)
-	harness.Run(t, "stream", "create", "orders", "--addr", n.HTTP)
+	n.Run(t, "stream", "delete", "orders", "--yes").Want(0)
+	n.Run(t, "stream", "create", "orders").Want(0)
 	publish(10)
 	n.Stop()
 	n.Stream = there

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
@@ -46,7 +47,7 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 			chunks <- [2]int{first, next}
 		},
 	})
-	r.Must(err)
+	harness.Must(t, err)
 	receive := func() [2]int {
 		t.Helper()
 		select {
@@ -143,10 +144,12 @@ func TestOvertaken_readersLeaveNothing(t *testing.T) {
 	const rounds = 40
 	for i := range rounds {
 		for way, leave := range []func(*client.Conn, *client.Consumer, string){
-			func(_ *client.Conn, c *client.Consumer, _ string) { r.Must(c.Close(r.Context())) },
+			func(_ *client.Conn, c *client.Consumer, _ string) { harness.Must(t, c.Close(r.Context())) },
 			func(conn *client.Conn, _ *client.Consumer, _ string) { conn.Close() },
 			func(conn *client.Conn, _ *client.Consumer, _ string) { conn.Abort() },
-			func(_ *client.Conn, _ *client.Consumer, stream string) { r.Must(r.Conn.Delete(r.Context(), stream)) },
+			func(_ *client.Conn, _ *client.Consumer, stream string) {
+				harness.Must(t, r.Conn.Delete(r.Context(), stream))
+			},
 		} {
 			stream := "s"
 			if way == 3 {
@@ -160,7 +163,7 @@ func TestOvertaken_readersLeaveNothing(t *testing.T) {
 				Stream: stream, Offset: rig.FromFirst, Credit: 1, ManualCredit: true, // it stays in the middle of the log
 				Deliver: func(*client.Delivery) { got <- struct{}{} },
 			})
-			r.Must(err)
+			harness.Must(t, err)
 			<-got
 			leave(conn, consumer, stream)
 			conn.Abort()
@@ -180,7 +183,7 @@ func TestOvertaken_readersLeaveNothing(t *testing.T) {
 		Stream: "s", Offset: rig.FromFirst, Credit: 1, ManualCredit: true,
 		Deliver: func(*client.Delivery) {}, Ended: func(err error) { ended <- err },
 	})
-	r.Must(err)
+	harness.Must(t, err)
 	if code := r.Node.Stop(); code != 0 {
 		t.Errorf("the node ends with %d while somebody reads", code)
 	}
@@ -193,9 +196,9 @@ type owned struct{ descriptors, goroutines int }
 func countOwned(r *rig.NumberedNode) owned {
 	r.T.Helper()
 	list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.Node.PID()))
-	r.Must(err)
+	harness.Must(r.T, err)
 	goroutines, err := r.Node.Metric("/metrics", "go_goroutines")
-	r.Must(err)
+	harness.Must(r.T, err)
 	return owned{len(list), int(goroutines)}
 }
 
@@ -205,7 +208,7 @@ func openAndGone(r *rig.NumberedNode) (files []string) {
 	r.T.Helper()
 	dir := fmt.Sprintf("/proc/%d/fd", r.Node.PID())
 	list, err := os.ReadDir(dir)
-	r.Must(err)
+	harness.Must(r.T, err)
 	for _, entry := range list {
 		if name, err := os.Readlink(filepath.Join(dir, entry.Name())); err == nil && strings.HasSuffix(name, " (deleted)") && filepath.Base(name) != "PROBE (deleted)" {
 			files = append(files, name)

@@ -30,7 +30,7 @@ func settled(r *rig.NumberedNode, stream string, limit uint64) (first int) {
 // limit changes one limit of a stream.
 func limit(r *rig.NumberedNode, stream, key, value string) {
 	r.T.Helper()
-	r.Must(r.Node.Call("PUT", "/api/v1/streams/%2F/"+stream+"/retention", map[string]string{key: value}, nil))
+	harness.Must(r.T, r.Node.Call("PUT", "/api/v1/streams/%2F/"+stream+"/retention", map[string]string{key: value}, nil))
 }
 
 func fromOffset(o int) wire.OffsetSpec {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
@@ -204,7 +205,7 @@ func TestRetention_firstOffsetAfterARestart(t *testing.T) {
 		r.Restart(stop)
 		first, next := r.Stats("s")
 		metric, err := r.Node.Metric("/metrics/streams", `millrace_stream_first_offset{vhost="/",stream="s"}`)
-		r.Must(err)
+		harness.Must(t, err)
 		described, read := r.Describe("s"), r.Read("s", rig.FromFirst)
 		if first != before || int(metric) != first || int(described.FirstOffset) != first || read != first || next != r.Next["s"] {
 			t.Errorf("after a %s: StreamStats %d, API %d, metrics %v, reader %d; before it was %d", name, first, described.FirstOffset, metric, read, before)
@@ -218,7 +219,7 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 	r := newRetained(t)
 	r.Create("s", "max-age", "1s")
 	r.Publish("s", rig.UnitMessages)
-	r.Must(r.Conn.StoreOffset("r", "s", 3))
+	harness.Must(t, r.Conn.StoreOffset("r", "s", 3))
 	for round := range 3 {
 		before := r.Next["s"]
 		r.Units("s", 5)
@@ -229,7 +230,7 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 			r.Restart(func() { r.Node.Stop() })
 		}
 		stored, err := r.Conn.QueryOffset(r.Context(), "r", "s")
-		r.Must(err)
+		harness.Must(t, err)
 		if stored != 3 {
 			t.Errorf("the stored offset is %d", stored)
 		}
@@ -287,7 +288,7 @@ func TestRetention_badArguments(t *testing.T) {
 func streams(r *rig.NumberedNode) string {
 	r.T.Helper()
 	var list []admin.Stream
-	r.Must(r.Node.Call("GET", "/api/v1/streams", nil, &list))
+	harness.Must(r.T, r.Node.Call("GET", "/api/v1/streams", nil, &list))
 	var names []string
 	for _, s := range list {
 		names = append(names, s.Name)

@@ -23,11 +23,11 @@ func trimmable(t *testing.T, n *harness.Node) (*rig.NumberedNode, []admin.Unit) 
 	r.Connect()
 	r.Create("orders")
 	r.Publish("orders", 10)
-	r.Must(n.Call("PUT", trimmedPath+"/tracking/billing", admin.SetOffset{Offset: new(uint64(3))}, nil))
+	harness.Must(t, n.Call("PUT", trimmedPath+"/tracking/billing", admin.SetOffset{Offset: new(uint64(3))}, nil))
 	var report admin.Retention
 	for len(report.Units) < 5 {
 		r.Units("orders", 1)
-		r.Must(n.Call("GET", trimmedPath+"/retention", nil, &report))
+		harness.Must(t, n.Call("GET", trimmedPath+"/retention", nil, &report))
 	}
 	return r, report.Units
 }
@@ -74,13 +74,11 @@ func TestTrim(t *testing.T) {
 		wantTrimmed(r, c.first)
 	}
 	for _, body := range []map[string]int{{}, {"before_offset": -1}, {"before_offset": 1, "before_timestamp_ms": 1}} {
-		if status, answer, err := r.Node.Send("POST", trimmedPath+"/trim", body); status != http.StatusBadRequest {
-			t.Errorf("%v: %d %s %v", body, status, answer, err)
-		}
+		r.Node.Request("POST", trimmedPath+"/trim", body).Want(t, http.StatusBadRequest)
 	}
 	r.Restart(r.Node.Kill)
 	r.Units("orders", 3) // the time in the future must not reach these
-	r.Must(r.Node.Call("POST", trimmedPath+"/retention/run", nil, nil))
+	harness.Must(t, r.Node.Call("POST", trimmedPath+"/retention/run", nil, nil))
 	wantTrimmed(r, last)
 	wantQuietLog(r)
 }
@@ -91,7 +89,7 @@ func TestTrim_reachesEveryReplica(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, rig.RetainOften...)
 	r, units := trimmable(t, c.Nodes[0])
-	r.Must(c.AwaitLevel("orders"))
+	harness.Must(t, c.AwaitLevel("orders"))
 	leader, first := c.Leader("orders"), units[3].FirstOffset
 	others := c.Others(leader)
 	others[0].Kill()
@@ -120,17 +118,16 @@ func TestTrim_waitsForTheUpgrade(t *testing.T) {
 	trim := fmt.Sprint("stream trim orders --yes --before ", units[2].FirstOffset)
 	for i, n := range c.Nodes {
 		if i > 0 {
-			if code, out := rig.Command(t, c.Nodes[0], strings.Fields(trim)...); code == 0 || !strings.Contains(out, "upgrade that node") {
-				t.Fatalf("with %d new nodes: exit code %d: %s", i, code, out)
+			if outcome := c.Nodes[0].Run(t, strings.Fields(trim)...); outcome.Code == 0 || !strings.Contains(outcome.Text(), "upgrade that node") {
+				t.Fatalf("with %d new nodes: %v", i, outcome)
 			}
 			wantTrimmed(r, 0)
 		}
 		n.Stop()
-		r.Must(n.TryUpgrade())
+		harness.Must(t, n.TryUpgrade())
 	}
 	rig.Eventually(t, "the upgraded cluster trims", func() bool {
-		code, _ := rig.Command(t, c.Nodes[0], strings.Fields(trim)...)
-		return code == 0 && r.Describe("orders").FirstOffset == units[2].FirstOffset
+		return c.Nodes[0].Run(t, strings.Fields(trim)...).Code == 0 && r.Describe("orders").FirstOffset == units[2].FirstOffset
 	})
 }
 

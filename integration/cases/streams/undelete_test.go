@@ -29,7 +29,7 @@ func awaitClosed(t *testing.T, n *harness.Node) {
 func TestUndelete_withoutTheOldLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "MILLRACE_TRACKING__INTERVAL_MIN=5s")
-	harness.Run(t, "stream", "create", "s", "--addr", c.Nodes[0].HTTP)
+	c.Nodes[0].Run(t, "stream", "create", "s").Want(0)
 	leader := c.Leader("s")
 	if err := c.AwaitLevel("s"); err != nil {
 		t.Fatal(err)
@@ -41,18 +41,18 @@ func TestUndelete_withoutTheOldLeader(t *testing.T) {
 	leader.Kill()
 	follower.Kill()
 	c.Restart(lagging, follower)
-	harness.Run(t, "stream", "undelete", "s", "--as", "back", "--addr", lagging.HTTP)
+	lagging.Run(t, "stream", "undelete", "s", "--as", "back").Want(0)
 	rig.WantFilled(t, lagging, "back", 500)
 
 	c.Restart(leader)
 	for _, n := range c.Nodes { // the followers still run when these undeletes arrive
-		harness.Run(t, "stream", "delete", "back", "--yes", "--addr", n.HTTP)
-		harness.Run(t, "stream", "undelete", "back", "--addr", n.HTTP)
+		n.Run(t, "stream", "delete", "back", "--yes").Want(0)
+		n.Run(t, "stream", "undelete", "back").Want(0)
 		rig.WantFilled(t, n, "back", 500)
 	}
-	harness.Run(t, "stream", "delete", "back", "--yes", "--addr", leader.HTTP)
+	leader.Run(t, "stream", "delete", "back", "--yes").Want(0)
 	lagging.Kill()
-	harness.Run(t, "stream", "purge", "back", "--yes", "--addr", leader.HTTP)
+	leader.Run(t, "stream", "purge", "back", "--yes").Want(0)
 	c.Restart(lagging)
 	for _, n := range c.Nodes {
 		rig.Eventually(t, n.Name+" has removed the files", func() bool { return foldersIn(t, n, "streams")+foldersIn(t, n, "quarantine") == 0 })
@@ -65,8 +65,8 @@ func TestUndelete_afterCopiesWereGivenUp(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	leader, short, lagging := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	for _, name := range []string{"s", "doomed"} {
-		harness.Run(t, "stream", "create", name, "--addr", leader.HTTP)
-		harness.Run(t, "replica", "transfer", name, leader.Name, "--addr", leader.HTTP)
+		leader.Run(t, "stream", "create", name).Want(0)
+		leader.Run(t, "replica", "transfer", name, leader.Name).Want(0)
 		if err := c.AwaitLevel(name); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestUndelete_afterCopiesWereGivenUp(t *testing.T) {
 	short.AddArgs("--disk-free-min", "1MB")
 	c.Restart(leader, short)
 	rig.RefusesUndelete(t, leader, "doomed", "no such deleted stream is kept")
-	harness.Run(t, "stream", "undelete", "s", "--addr", leader.HTTP)
+	leader.Run(t, "stream", "undelete", "s").Want(0)
 	for _, n := range c.Nodes {
 		rig.WantFilled(t, n, "s", 500)
 	}
@@ -110,7 +110,7 @@ func TestUndelete_oldestGivesWayBeforeAnAlarm(t *testing.T) {
 		t.Error("the disk counted as low")
 	}
 	rig.RefusesUndelete(t, d.Node, "older", "space is needed")
-	harness.Run(t, "stream", "undelete", "newer", "--addr", d.Node.HTTP)
+	d.Node.Run(t, "stream", "undelete", "newer").Want(0)
 	rig.WantFilled(t, d.Node, "newer", 8000)
 }
 
@@ -131,7 +131,7 @@ func TestUndelete_windowIgnoresClocks(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	n := harness.StartWithClock(t, 0)
 	for _, name := range []string{"day", "second"} {
-		harness.Run(t, "stream", "create", name, "--addr", n.HTTP)
+		n.Run(t, "stream", "create", name).Want(0)
 	}
 	rig.FillAndDelete(t, n, "day", 50)
 	n.Stop()
@@ -142,7 +142,7 @@ func TestUndelete_windowIgnoresClocks(t *testing.T) {
 	n.SetClock(2 * year)
 	rig.Eventually(t, "the short window has ended", func() bool { return foldersIn(t, n, "streams") == 1 })
 	rig.RefusesUndelete(t, n, "second", "time is over")
-	harness.Run(t, "stream", "undelete", "day", "--addr", n.HTTP)
+	n.Run(t, "stream", "undelete", "day").Want(0)
 	rig.WantFilled(t, n, "day", 50)
 }
 

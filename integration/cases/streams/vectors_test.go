@@ -231,18 +231,7 @@ func prepare(t *testing.T, n *harness.Node) {
 			t.Fatalf("create %s: %v", name, err)
 		}
 	}
-	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "events", FrameMessages: 2})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, body := range []string{"hi", "bye"} {
-		if _, err := pub.Publish(client.WrapData(nil, []byte(body))); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := pub.Drain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	n.Publish(t, "events", client.WrapData(nil, []byte("hi")), client.WrapData(nil, []byte("bye")))
 }
 
 // connect takes a fresh connection to a stage.

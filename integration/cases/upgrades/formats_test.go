@@ -108,7 +108,7 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
 		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
 		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y")
-		harness.Run(t, "restore", filepath.Join(dir, "backup"), "--addr", n.HTTP)
+		n.Run(t, "restore", filepath.Join(dir, "backup")).Want(0)
 		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
 		var want, got map[string]any
 		if err := errors.Join(err, json.Unmarshal(original, &want), json.Unmarshal([]byte(newReleasedData(t, n).lookAsJSON()), &got)); err != nil {
@@ -209,14 +209,14 @@ func refuseADowngrade(t *testing.T, release *harness.Release) {
 			t.Fatal(err)
 		}
 	}
-	harness.Run(t, "stream", "create", "s", "--addr", n.HTTP)
+	n.Run(t, "stream", "create", "s").Want(0)
 	n.Stop()
 	upgrade()
 	rig.FillAndDelete(t, n, "s", 50)
 	n.Stop()
 	refusesUnchanged(t, n, func() error { return n.TryDowngrade(release) }, refusedByRelease)
 	upgrade()
-	harness.Run(t, "stream", "undelete", "s", "--addr", n.HTTP)
+	n.Run(t, "stream", "undelete", "s").Want(0)
 	rig.WantFilled(t, n, "s", 50)
 	n.Stop()
 

@@ -33,7 +33,7 @@ func TestBackup_release02RestoresAllOrRefuses(t *testing.T) {
 	run("stream create orders --max-age 7d")
 	run("stream retention orders --set max-age=14d")
 	restore("restored")
-	if out := harness.Run(t, "stream", "retention", "orders", "--addr", old.HTTP); !strings.Contains(out, "max-age 14d") {
+	if out := old.Run(t, "stream", "retention", "orders").Want(0); !strings.Contains(out, "max-age 14d") {
 		t.Errorf("the restored stream has other limits: %s", out)
 	}
 	for _, row := range []struct{ do, undo string }{
@@ -74,7 +74,7 @@ func TestBackup_release03GetsNoWiderPermission(t *testing.T) {
 	folder := restoreByOld("the format has version 3")
 
 	rig.WantCommand(t, old, "restore "+folder, 1, "it would allow every routing key")
-	if list := harness.Run(t, "permission", "list", "--vhost", "shop", "--addr", old.HTTP); strings.Contains(list, "guest") {
+	if list := old.Run(t, "permission", "list", "--vhost", "shop").Want(0); strings.Contains(list, "guest") {
 		t.Errorf("the old node has the permission without its limit:\n%s", list)
 	}
 }

@@ -5,6 +5,7 @@ package upgrades
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -87,34 +88,22 @@ func (d *releasedData) fill() {
 		{http.MethodPost, "/api/v1/users", admin.NewUser{Name: "ops", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "a long secret"}}},
 		{http.MethodPut, "/api/v1/permissions/shop/ops", admin.Patterns{Read: "^orders"}},
 	} {
-		if status, answer, err := d.Node.Send(change.method, change.path, change.body); err != nil || status/100 != 2 {
-			t.Fatalf("%s: %d, %v: %s", change.path, status, err, answer)
-		}
+		harness.Must(t, d.Node.Request(change.method, change.path, change.body).Failure())
 	}
 	d.Until("all is written", func(s *admin.Stream) bool { return s.StoredOffsetsPending == 0 && s.FirstOffset > 0 })
 }
 
-// publishAs publishes messages 1 to n under a name.
+// publishAs publishes messages 1 to n under a name. A second call repeats their publishing ids.
 func (d *releasedData) publishAs(name string, n uint64) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), rig.UsableWithin)
 	defer cancel()
 	pub, err := d.Conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: "orders", Reference: name})
-	if err != nil {
-		d.T.Fatal(err)
+	harness.Must(d.T, err)
+	for id := uint64(1); id <= n; id++ {
+		harness.Must(d.T, pub.Send(id, harness.AppendMessage(nil, 2, id, 100)))
 	}
-	for id := uint64(1); id <= n && err == nil; id++ {
-		err = pub.Send(id, harness.AppendMessage(nil, 2, id, 100))
-	}
-	if err == nil {
-		err = pub.Drain(ctx)
-	}
-	if err == nil {
-		err = pub.Close(ctx)
-	}
-	if err != nil {
-		d.T.Fatal(err)
-	}
+	harness.Must(d.T, errors.Join(pub.Drain(ctx), pub.Close(ctx)))
 }
 
 // joinGroup has a single active consumer of a group wait for its first message.

@@ -59,8 +59,8 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	}
 	rig.WantCommand(t, last, "stream retention before --set max-age=30d", 0, "")
 	if release == harness.Release01 {
-		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
-		harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
+		first.Run(t, "stream", "create", "early").Want(0)
+		first.Run(t, "stream", "delete", "early", "--yes").Want(0)
 		rig.RefusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
 	}
 	restart(first, "taken back", func() error { return first.TryDowngrade(release) })

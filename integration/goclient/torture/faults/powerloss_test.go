@@ -40,7 +40,7 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 	if err := d.create(16 << 30); err != nil {
 		t.Fatalf("this test needs root and a loop device: %v", err)
 	}
-	t.Cleanup(func() { must(t, run("umount", "-l", d.dir)) })
+	t.Cleanup(func() { harness.Must(t, run("umount", "-l", d.dir)) })
 	n := harness.StartIn(t, filepath.Join(d.dir, "data"))
 	confirmed := make([]atomic.Uint64, streams)
 	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
@@ -64,21 +64,21 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 		return err
 	})
 	n.Kill()
-	must(t, d.control(shutdown))
+	harness.Must(t, d.control(shutdown))
 	publishing.Wait()
-	must(t, d.remount())
+	harness.Must(t, d.remount())
 	lost, err := offline.Unreplayed(vfs.OS{}, n.DataDir)
 	if err != nil || len(lost) == 0 {
 		t.Fatalf("the power loss has taken nothing from the segments: %v", err)
 	}
-	must(t, d.remount()) // the start must not find the files in the page cache
+	harness.Must(t, d.remount()) // the start must not find the files in the page cache
 
 	n.Restart()
 	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
 	// The start has emptied the shared log, so its replay must be durable by now.
 	n.Kill()
-	must(t, d.control(shutdown))
-	must(t, d.remount())
+	harness.Must(t, d.control(shutdown))
+	harness.Must(t, d.remount())
 	n.Restart()
 	var messages atomic.Uint64
 	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
@@ -89,7 +89,7 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 		return err
 	})
 	n.Stop()
-	must(t, d.remount())
+	harness.Must(t, d.remount())
 	n.Restart()
 	t.Logf("FIGURE power loss: %.1f MiB in the shared log, %d of %d streams needed it, all %d confirmed messages are there; ready after %.1f s",
 		held/(1<<20), len(lost), streams, messages.Load(), ready.Seconds())
@@ -98,13 +98,6 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 		rig.MB(resident), rig.MB(heap), rig.MB(n.Resident()), rig.MB(n.Heap()), n.Ready.Seconds())
 	if ready > readyGoal || heap > n.Heap()+sharedLogBytes/4 {
 		t.Errorf("the node must be ready within %v, and its memory must not grow with the log", readyGoal)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
