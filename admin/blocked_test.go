@@ -34,6 +34,7 @@ func ledByN1(streams int, commands ...catalog.Body) *catalog.State {
 	return view
 }
 
+// For each cause that makes publishers wait, status names the stream and the node.
 func TestBlocked_causes(t *testing.T) {
 	full := func(node string) Health { return Health{Node: node, DiskLevel: levelAlarm} }
 	drain := func(node protocol.NodeID) catalog.Body { return &catalog.MarkNode{ID: node, Draining: true} }
@@ -80,6 +81,7 @@ func TestBlocked_causes(t *testing.T) {
 	}
 }
 
+// Status lists a bounded number of blocked streams, and counts all of them.
 func TestBlocked_namesManyStreams(t *testing.T) {
 	seen := Seen{Nodes: []Health{{Node: "n1", Memory: "90 %"}}, Cluster: &Cluster{Seen: true}}
 	seen.findBlocked(ledByN1(blockedMax+1), &broker.Obstacles{})

@@ -8,6 +8,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
+// The API lists and changes a stream's replicas. If another replica is behind, the answer says how
+// far.
 func TestAPI_replicas(t *testing.T) {
 	t.Parallel()
 	h, _, _ := newCluster(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
+// A user's oldest session ends when the user has too many. Every session ends after its lifetime.
 func TestSessionStore_limits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock is simulated
 		s := newSessionStore(func(name string) (*catalog.User, bool) { return &catalog.User{Name: name}, true })

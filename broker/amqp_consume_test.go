@@ -123,6 +123,8 @@ func TestAMQP_filtersSelectChunks(t *testing.T) {
 	})
 }
 
+// An AMQP consumer gets each message of a sub-batch, in every compression. It does so also if the
+// node has no memory to keep the chunk.
 func TestAMQP_unpacksSubBatches(t *testing.T) {
 	for name, memory := range map[string]int64{"with memory": 64 << 20, "without memory to keep a chunk": 256 << 10} {
 		inTime(t, name, func(t *testing.T) {
@@ -312,6 +314,7 @@ func TestAMQP_acksWithoutTheReadRightStoreNothing(t *testing.T) {
 	})
 }
 
+// The broker keeps only a few of a consumer's arguments to show to operators.
 func TestAMQP_keepsFewArgumentsOfAConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)

@@ -114,6 +114,8 @@ func TestAMQP_framesOfChannelsInterleave(t *testing.T) {
 	})
 }
 
+// A node holds messages in order while their stream has no leader, and other streams go on. If no
+// leader comes, the publisher gets a nack.
 func TestAMQP_holdsMessagesDuringAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := serveTwo(t, nil)

@@ -84,6 +84,7 @@ func TestAMQP_handshake(t *testing.T) {
 	})
 }
 
+// Each wrong use of AMQP gets its exception code, with a text that names the cause.
 func TestAMQP_exceptions(t *testing.T) {
 	qos := &amqp091.BasicQos{PrefetchCount: 1}
 	consume := func(arguments ...any) []byte {

@@ -152,6 +152,7 @@ func TestCredit_eachDeliverCostsOne(t *testing.T) {
 	})
 }
 
+// A subscription never holds more credit than the cap.
 func TestCredit_isCapped(t *testing.T) {
 	h := serve(t, func(c *broker.Config) { c.Credit = 100 })
 	p := h.open(t)
@@ -346,6 +347,7 @@ func TestDeliver_everythingOnceAndInOrder(t *testing.T) {
 	}
 }
 
+// Busy subscriptions hold up neither a quiet subscription nor an answer on the same connection.
 func TestDeliver_oneBusySubscriptionStarvesNobody(t *testing.T) {
 	h := serve(t, nil)
 	p := h.open(t)

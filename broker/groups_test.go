@@ -237,6 +237,8 @@ func TestGroup_unanswered(t *testing.T) {
 	})
 }
 
+// The broker refuses a member without a name, with another partition index, or with an id in use. A
+// refusal leaves nothing behind. Only the value "true" makes a consumer a member.
 func TestGroup_refused(t *testing.T) {
 	h, _ := serveGroup(t, nil)
 	p := h.open(t)

@@ -123,6 +123,7 @@ func TestSubscription_whoseLogEndsIsTakenAway(t *testing.T) {
 	p.wantDeliver()
 }
 
+// The broker stops reading from a client that does not read its answers.
 func TestAnswers_thatAreNotReadStopTheReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, func(c *broker.Config) { c.AnswerBytes = 64 << 10 })

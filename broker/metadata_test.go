@@ -50,6 +50,7 @@ func TestMetadata_answersEachName(t *testing.T) {
 	}
 }
 
+// Open and Metadata name the same host and port. Clients behind a load balancer compare them.
 func TestOpen_advertisesWhatMetadataSays(t *testing.T) {
 	h := serve(t, nil)
 	p := h.dial(t)
@@ -75,6 +76,7 @@ func TestPeerProperties_tellAVersionClientsUnderstand(t *testing.T) {
 	}
 }
 
+// Metadata offers no node that is gone or drained, and no replica that is still being filled.
 func TestMetadata_namesOtherNodes(t *testing.T) {
 	h := serve(t, nil)
 	p := h.open(t)

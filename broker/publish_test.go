@@ -267,6 +267,8 @@ func TestPublish_confirmsStayWithinTheClientsFrames(t *testing.T) {
 	}
 }
 
+// The broker stops reading a connection that has too many unconfirmed bytes. It goes on after the
+// confirms.
 func TestPublish_unconfirmedBytesStopTheReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes = 64 << 10 })
@@ -298,6 +300,8 @@ func TestPublish_unconfirmedBytesStopTheReading(t *testing.T) {
 	})
 }
 
+// One connection's unconfirmed bytes can reach the node's limit. Other publishers then wait for
+// those confirms too.
 func TestPublish_nodeLimitStopsTheReadingOfAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes, c.UnconfirmedBytesNode = 64<<10, 64<<10 })

@@ -35,6 +35,8 @@ func serveRoutes(t *testing.T) (*server, *amqpPeer) {
 	return h, p
 }
 
+// The headers CC and BCC send one copy to each further stream. Consumers don't see BCC, and a bad
+// header is refused.
 func TestAMQP_headersAskForCopies(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -124,6 +124,8 @@ func (p *peer) wantPlaces(stream, want string) {
 	}
 }
 
+// A node that is cut off sends its publishers away at once, and its consumers after the last chunk.
+// It serves a consumer that comes back.
 func TestCutOff_sendsClientsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s := serveShared(t, nil)

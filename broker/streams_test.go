@@ -118,6 +118,8 @@ func TestCreate_asManyStreamsAsTheNodesMayHave(t *testing.T) {
 	p.create("c")
 }
 
+// A connection with publishers or subscriptions on a deleted stream gets one update, after the
+// answer. Their ids become free, and other streams go on.
 func TestDelete_tellsEachConnectionOnceForEachStream(t *testing.T) {
 	for _, kind := range []struct {
 		name  string
@@ -199,6 +201,8 @@ func TestDelete_tellsWhoOnlyAskedForOffsets(t *testing.T) {
 	p.ask(&wire.Metadata{Correlation: p.next()}) // had nothing, hears nothing
 }
 
+// A new epoch ends a stream's publishers, but not its subscriptions. Without a leader, a query for
+// an offset or a sequence gets "not available", never 0.
 func TestEpoch_aNewOneTakesThePublishersOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, func(c *broker.Config) { c.MetadataWait = time.Millisecond })
@@ -301,6 +305,8 @@ func TestStreamStats(t *testing.T) {
 	}
 }
 
+// A connection loses a revoked right at once, and gets one MetadataUpdate. A deleted user's
+// connection ends.
 func TestRights_areFollowedWhileConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
@@ -338,6 +344,7 @@ func TestRights_areFollowedWhileConnected(t *testing.T) {
 	})
 }
 
+// A second SaslAuthenticate makes the broker check the connection's rights again.
 func TestRenewal_looksAtTheRightsAgain(t *testing.T) {
 	h := serve(t, nil)
 	p := h.open(t)
@@ -389,6 +396,7 @@ func TestConnections_areListedAndClosed(t *testing.T) {
 	})
 }
 
+// Rights on a super stream and rights on its partitions are separate: a user may have either alone.
 func TestSuperStreams(t *testing.T) {
 	h := serve(t, nil)
 	h.addUser(t, "none", "pw")

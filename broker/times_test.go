@@ -113,6 +113,8 @@ func TestHeartbeat_noneIfTheClientWantsNone(t *testing.T) {
 	})
 }
 
+// A connection that is not open after 10 seconds ends. Neither heartbeats nor steps of the
+// handshake extend that time.
 func TestHandshake_hasATimeThatNothingExtends(t *testing.T) {
 	for steps := range 5 {
 		synctest.Test(t, func(t *testing.T) {
@@ -149,6 +151,8 @@ func TestHandshake_dripIsNotWaitedFor(t *testing.T) {
 	})
 }
 
+// A frame that arrives byte by byte ends the connection after two heartbeats, or after two minutes
+// without heartbeats.
 func TestFrame_mustArriveWholeInTime(t *testing.T) {
 	for _, row := range []struct {
 		heartbeat uint32
@@ -177,6 +181,7 @@ func TestFrame_mustArriveWholeInTime(t *testing.T) {
 	}
 }
 
+// The broker delays its answer to a refused login.
 func TestRefusal_isWithheld(t *testing.T) {
 	for _, row := range []struct {
 		name    string
@@ -255,6 +260,7 @@ func TestRefusal_aClientThatGoesFreesItsPlace(t *testing.T) {
 	})
 }
 
+// The broker waits 10 seconds for the answer to its Close, and carries out no command meanwhile.
 func TestClose_unansweredEndsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
@@ -308,6 +314,7 @@ func TestMetadata_isHeldForALeader(t *testing.T) {
 	})
 }
 
+// The broker ends a connection whose client has read nothing for a minute.
 func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)

@@ -86,6 +86,7 @@ func TestTokens_refusals(t *testing.T) {
 	})
 }
 
+// A connection ends in the second in which its last token expires.
 func TestTokens_expiryEndsTheConnectionUnlessRenewed(t *testing.T) {
 	withTokens(t, func(t *testing.T, h *server, issuer *tokentest.Issuer) {
 		token := func() string { return issuer.Token("ann", "write:*/*") }
@@ -99,6 +100,7 @@ func TestTokens_expiryEndsTheConnectionUnlessRenewed(t *testing.T) {
 	})
 }
 
+// A renewal with fewer scopes ends the publishers, subscriptions and stores that needed the others.
 func TestTokens_renewalChangesTheRights(t *testing.T) {
 	withTokens(t, func(t *testing.T, h *server, issuer *tokentest.Issuer) {
 		h.fill(t, "a", 5)

@@ -92,6 +92,8 @@ func stranger(t *testing.T, s *site, change func(*memberlist.Config)) (*memberli
 	return l, err
 }
 
+// Gossip ignores a node with a wrong label, a wrong key or no key. It also ignores a stranger that
+// has both, and a second node with a member's name.
 func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {

@@ -47,6 +47,8 @@ var wireSettings = []string{
 	"MILLRACE_TRACKING__CONTROL_ROLL_BYTES=65536",
 }
 
+// A flood of stored offsets pushes no message out of a real node's stream with a small limit. The
+// tracking data keeps to its bound, and the node answers each stored value.
 func TestOvertakeWire(t *testing.T) {
 	t.Parallel()
 	span := wireSpanDefault

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// The alarm begins at 80 % of the limit, and ends below 70 %. Without a limit there is no alarm.
 func TestMemoryAlarm_endsLowerThanItBegins(t *testing.T) {
 	var m memoryAlarm
 	m.limit.Store(1000 << 20)

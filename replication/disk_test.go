@@ -126,6 +126,8 @@ func TestDisk_alarmComesAndGoesWithAMargin(t *testing.T) {
 	})
 }
 
+// A node writes no message while its free space is below the floor. It confirms the waiting
+// messages once there is room.
 func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)

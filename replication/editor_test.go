@@ -183,6 +183,7 @@ func TestChangeTracking_needsAMajority(t *testing.T) {
 	}
 }
 
+// An operator's expiry spares a consumer that has stored an offset meanwhile.
 func TestChangeTracking_conditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data")

@@ -98,6 +98,7 @@ func (m *move) edit(c TrackingChange) {
 // stalls lets so much time pass that a store which has not been sent yet is a late one.
 func (m *move) stalls() { time.Sleep(200 * time.Millisecond) }
 
+// A held store reaches the next leader. It yields to every later store, set and delete.
 func TestLate(t *testing.T) {
 	const none = 0
 	for name, c := range map[string]struct {

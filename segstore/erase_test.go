@@ -62,6 +62,8 @@ func (f *fixture) finishCheckpoints() {
 	}
 }
 
+// No file keeps a byte of a deleted message after ten minutes, or after a stop. That includes the
+// waiting records and the quarantine.
 func TestErase_leavesNoByte(t *testing.T) {
 	// Each place leaves the secret somewhere, and the stream under test with its next offset.
 	places := map[string]func(*fixture) chunk.Offset{

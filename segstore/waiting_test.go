@@ -82,6 +82,7 @@ func TestWaiting_folderThatReturns(t *testing.T) {
 	}
 }
 
+// Further power losses lose nothing while the shared log's records are set aside and written back.
 func TestWaiting_atEveryStep(t *testing.T) {
 	f, dir := lostPower(t, 3)
 	moveDurably(t, f.fs, dir, "away")

@@ -123,6 +123,8 @@ func TestOutbox_isFreshOnlyOnce(t *testing.T) {
 	}
 }
 
+// The outbox holds a bounded number of offsets for a bounded time. It counts each one that it
+// drops.
 func TestOutbox_bounds(t *testing.T) {
 	for name, end := range map[string]func(*Outbox){
 		"time":             func(o *Outbox) { o.Next(HoldFor+1, true, ledBy(Leader{})) },

@@ -11,6 +11,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
+// The log keeps a bounded number of events of each kind, and shortens their texts. An alarm whose
+// text changes is still one event.
 func TestEventLog(t *testing.T) {
 	l := newEventLog("n1")
 	l.Alarms(map[string]string{"clock": "5 s ahead"})

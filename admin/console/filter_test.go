@@ -17,6 +17,7 @@ func sampleMessage() []byte {
 		"customer":{"name":"Ann van der Berg"},"items":[{"sku":"a"},{"sku":"b"}],"tags":["x","y"],"a.b c":1,"day":"2026-03-01"}`))
 }
 
+// Each row is a filter's conditions, and whether the sample message meets them.
 func TestFilter(t *testing.T) {
 	check := func(text string, ofProperties, want bool) {
 		t.Helper()

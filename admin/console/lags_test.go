@@ -90,6 +90,8 @@ func TestLags_recordedWithoutAViewer(t *testing.T) {
 	r.want(t, "slow")
 }
 
+// A bounded number of consumers have a history, and only a much larger lag displaces one. One round
+// asks a bounded number of streams.
 func TestLags_bounded(t *testing.T) {
 	s := &fakeSource{next: 1000, offsets: map[string]chunk.Offset{"level": 999}}
 	for i := range consumersMax {

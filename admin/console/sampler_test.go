@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// Only the watched and the busiest streams keep a history.
 func TestChooseRecorded(t *testing.T) {
 	watched, quiet := &streamRate{watched: time.Now()}, &streamRate{busy: 1, history: &series{}}
 	streams := []*streamRate{quiet, watched}

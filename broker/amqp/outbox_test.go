@@ -9,6 +9,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// The consumers of a connection share one bound on unacknowledged deliveries. Each ack makes room
+// for one more.
 func TestOutbox_boundsUnsettledDeliveries(t *testing.T) {
 	var o outbox
 	o.init()
@@ -35,6 +37,8 @@ func TestOutbox_boundsUnsettledDeliveries(t *testing.T) {
 	}
 }
 
+// A connection stops reading when too many messages wait behind one late confirm. That confirm
+// frees it.
 func TestOutbox_boundsMessagesBehindALateConfirm(t *testing.T) {
 	var o outbox
 	o.init()

@@ -50,6 +50,7 @@ func TestParseArguments(t *testing.T) {
 	}
 }
 
+// The error for a bad argument names its key and its value.
 func TestParseArguments_refuses(t *testing.T) {
 	bad := map[string][]string{
 		"max-length-bytes":              {"", "0", "-1", "20gb", "1.5", " 1", "0x10", "18446744073709551616"},

@@ -138,6 +138,8 @@ func TestDeleted_waitsForTheGate(t *testing.T) {
 	}
 }
 
+// Beyond the limit, the virtual host with many deleted streams loses its oldest one. A quiet
+// virtual host keeps its own.
 func TestDeleted_limit(t *testing.T) {
 	w := newWorld(t, "n1")
 	quiet := newStream("quiet", "n1")

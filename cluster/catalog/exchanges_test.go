@@ -102,6 +102,8 @@ func TestRouter_betweenExchanges(t *testing.T) {
 	w.routes("super", "k.2", "")
 }
 
+// The router refuses a message whose key takes too many steps to match. A shorter key still finds
+// its stream.
 func TestRouter_boundsItsWork(t *testing.T) {
 	w := newRouting(t, "a")
 	for i := range 64 { // each pattern has its own branch, which fits a long key in many ways
@@ -167,6 +169,7 @@ func TestExchanges_undelete(t *testing.T) {
 	}
 }
 
+// The bindings of an exchange, and those of a virtual host, are bounded.
 func TestExchanges_limits(t *testing.T) {
 	w := newRouting(t, "a", "gone")
 	w.bind("amq.direct", "k", "gone")

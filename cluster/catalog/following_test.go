@@ -28,6 +28,8 @@ func wholeWorld(t *testing.T) (w *world, mirrors []*ChangeMirror) {
 	return w, mirrors
 }
 
+// A cluster has one feed with --all. The definitions that it has copied stay marked until its last
+// stream is promoted.
 func TestWholeFeed_ownsItsItemsUntilTheLastPromotion(t *testing.T) {
 	w, promotions := wholeWorld(t)
 	w.refused(wholeFeed("g"), ErrFeedExists)

@@ -83,6 +83,8 @@ func (c *crew) show() string {
 	return strings.Join(words, " ")
 }
 
+// A member that was told to stop and is out of contact blocks its successor until it is presumed
+// down. By then its node delivers nothing.
 func TestGroup_election(t *testing.T) {
 	for _, row := range []struct {
 		name      string
@@ -268,6 +270,8 @@ func TestEncode_saysSince(t *testing.T) {
 	}
 }
 
+// A new metadata leader does not take back a member that was presumed down, while that member's
+// node is away.
 func TestGroupSteps(t *testing.T) {
 	for _, row := range []struct {
 		name   string

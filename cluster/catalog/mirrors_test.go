@@ -29,6 +29,7 @@ func (w *world) step(name string, step MirrorStep) *ChangeMirror {
 	return &ChangeMirror{Stream: w.get(name).Incarnation, Step: step, Feed: "f", Epoch: w.get(name).Epoch}
 }
 
+// The catalog refuses a bad feed, and too many feeds. A feed ends with its virtual host.
 func TestFeeds_areChecked(t *testing.T) {
 	w := mirrorWorld(t)
 	w.refused(feed("f"), ErrFeedExists)

@@ -148,6 +148,7 @@ func TestUndelete_namesThePolicyThatCuts(t *testing.T) {
 	w.wantAge("s", `1h by operator policy "hour"`)
 }
 
+// The catalog refuses a bad policy, too many policies, and patterns that are too long together.
 func TestPolicies_bounds(t *testing.T) {
 	w := policyWorld(t, Version)
 	const week = `{"max-age":"7D"}`

@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+// Repeating a change of the limits changes nothing. A client can still declare the stream with its
+// first arguments.
 func TestSetRetention(t *testing.T) {
 	w := newWorld(t, "n1")
 	n := newStream("s", "n1")

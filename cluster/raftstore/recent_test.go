@@ -176,6 +176,8 @@ func TestRecent_oneSyncForEachWrite(t *testing.T) {
 	}
 }
 
+// The store does not open if recent.log is missing, cut, overwritten, flipped, or newer than
+// raft.db.
 func TestRecent_damage(t *testing.T) {
 	edit := func(change func([]byte) []byte) func(*vfstest.Mem, *memoryDB) error {
 		return func(disk *vfstest.Mem, _ *memoryDB) error { return disk.Edit(RecentFile, change) }

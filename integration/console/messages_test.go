@@ -16,6 +16,8 @@ import (
 	"github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
+// The console pages through messages by offset and by time. It shortens large bodies, and does not
+// unpack a huge sub-batch.
 func TestMessages_pages(t *testing.T) {
 	t.Parallel()
 	const path = "/console/stream/messages?vhost=/&stream=s&"

@@ -69,6 +69,8 @@ func (c amqpChannel) consume(name, tag string) <-chan amqp091.Delivery {
 	return deliveries
 }
 
+// Every kind of property crosses between the protocols in both directions. A consumer resumes after
+// its acks, and operators see and close a client with a certificate.
 func TestAMQP_oneNode(t *testing.T) {
 	n := harness.StartSecure(t, withAMQP, "--amqp-tls-addr=localhost:0")
 	t.Run("declares, publishes and resumes", func(t *testing.T) { amqpResumes(t, n.Node) })
@@ -208,6 +210,9 @@ func amqpIsManaged(t *testing.T, n *harness.SecureNode) {
 	}
 }
 
+// The leader is killed under a publisher on another node. No acknowledged message is missing or
+// stored twice, and the channel stays open. Handovers lose no message of a publisher without
+// confirms.
 func TestAMQP_threeNodes(t *testing.T) {
 	cluster := harness.StartCluster(t, 3, withAMQP)
 	t.Run("a publisher without confirms loses nothing when the leader hands over", func(t *testing.T) { amqpHandsOver(t, cluster) })

@@ -11,6 +11,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
+// A promotion audits a real RabbitMQ that has an idle stream, and a publisher that has outlived its
+// permission.
 func TestMirror_auditsRabbitMQ(t *testing.T) {
 	peer, site := startSource(t), rig.Site{T: t, Node: harness.Start(t)}
 	peer.done(peer.PutUser("app", rabbithole.UserSettings{Password: "app"}))

@@ -120,6 +120,8 @@ func (s *source) run(name string) (stop func()) {
 
 func next(site rig.Site, name string) uint64 { return site.Await(name, mirror.Level, 0).Next }
 
+// A mirror copies a real RabbitMQ over TLS under load, while RabbitMQ and the mirror's leader are
+// killed. Afterwards all messages and references are equal.
 func TestMirror_equalsRabbitMQAfterFailures(t *testing.T) {
 	peer, cluster := startSource(t), harness.StartCluster(t, 3)
 	site := rig.Site{T: t, Node: cluster.Nodes[0]}
@@ -178,6 +180,7 @@ func TestMirror_equalsRabbitMQAfterFailures(t *testing.T) {
 	}
 }
 
+// A mirror stops if a real RabbitMQ loses messages, for example by its retention.
 func TestMirror_stopsWhenRabbitMQLosesMessages(t *testing.T) {
 	peer, site := startSource(t), rig.Site{T: t, Node: harness.Start(t)}
 	conn := peer.connect()

@@ -188,6 +188,8 @@ func bodiesOf(list []reading, round string) (bodies []string) {
 	return bodies
 }
 
+// Three RabbitMQ nodes behind one address move to Millrace. Afterwards the rights, routes, limits
+// and consumers' messages are the same.
 func TestMove_aClusterInTwoCommands(t *testing.T) {
 	nodes, balancer := startRabbitCluster(t)
 	peer, old := nodes[0], shop{t, nodes[0].amqp, balancer}

@@ -127,6 +127,8 @@ var adversaries = []struct {
 	},
 }
 
+// Hostile patterns of stores try to push messages out of a stream: stores beside single messages,
+// long references, references that come and go, restarts, tiny segments and age limits.
 func TestOvertake_adversaries(t *testing.T) {
 	t.Parallel()
 	for _, a := range adversaries {

@@ -36,6 +36,7 @@ func never(t *testing.T) func() {
 	return func() { t.Helper(); t.Error("dropped a connection that should live on") }
 }
 
+// Each limit on connections refuses the next one, and the error names its setting.
 func TestAdmission_refusalsNameTheSetting(t *testing.T) {
 	for _, row := range []struct {
 		name    string

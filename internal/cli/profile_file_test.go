@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
+// A file of profiles may have the largest size, but not one byte more.
 func TestLoadProfiles_limit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "profiles.toml")
 	for _, size := range []int{profileBytesMax, profileBytesMax + 1} {

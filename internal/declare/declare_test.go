@@ -123,6 +123,7 @@ func TestRules_queues(t *testing.T) {
 	})
 }
 
+// Each row is a client's call about an exchange, with its answer.
 func TestRules_exchanges(t *testing.T) {
 	newClient(t, "0.3.0").play(t, []step{
 		{"exchange? x", 404, ""},

@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// The limits of free space follow from bytes on a small disk, and from percent on a large one.
 func TestDiskRule_Limits(t *testing.T) {
 	const gib = 1 << 30
 	standard := AlarmRule{FreeMin: 2 * gib, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}

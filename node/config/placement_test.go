@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// The settings for racks and for balancing refuse bad values, and the error names the setting.
 func TestPlacementSettings(t *testing.T) {
 	for variable, complaint := range map[string]string{
 		"NODE__RACK=eu-west-1a":                  "",

@@ -219,6 +219,7 @@ func TestAudit_asksRabbitMQForPublishers(t *testing.T) {
 	}
 }
 
+// A report shortens a long list of findings, but keeps one that refuses the promotion.
 func TestFindings_areBoundedWithoutHidingARefusal(t *testing.T) {
 	var list findingList
 	for range findingsMax + 2 {

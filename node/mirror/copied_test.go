@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
+// A mirror tells its next leader a bounded number of copied references, and none of its own.
 func TestCopiedReferences_recordABoundedNumber(t *testing.T) {
 	first, end := copiedReferences{names: map[string]bool{}}, &replication.MirrorEnd{Offsets: []tracking.Reference{{Ref: "own"}}}
 	for i := range 1025 {

@@ -11,6 +11,8 @@ import (
 	ot "github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
+// All subscriptions of a node share one bound on held bytes. A subscription that has dropped a
+// chunk takes no later one.
 func TestSubscription_boundsTheNodesMemory(t *testing.T) {
 	var shared memory
 	first, second := &subscription{memory: &shared}, &subscription{memory: &shared}

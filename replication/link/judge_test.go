@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// A frame from the right node is still refused if its epoch, incarnation or direction is wrong.
 func TestJudge(t *testing.T) {
 	led := StreamView{Known: true, Replica: true, Epoch: 5, Leader: "a"}
 	with := func(s StreamView, change func(*StreamView)) StreamView {

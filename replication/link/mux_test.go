@@ -236,6 +236,7 @@ func TestMux_portScanner(t *testing.T) {
 	})
 }
 
+// A replayed handshake lets nobody in, with a secret or with certificates.
 func TestMux_recordedHandshakeIsRefused(t *testing.T) {
 	ca := authority(t, "c1")
 	shared := func(protocol.NodeID) Security { return withSecret(1) }
@@ -452,6 +453,7 @@ func TestMux_dripIsCut(t *testing.T) {
 	})
 }
 
+// If too many handshakes are open, the oldest ones end. A link that is up stays up.
 func TestMux_oldestHandshakeGoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)

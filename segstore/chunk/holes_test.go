@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+// A new hole ends at a round offset, far beyond all offsets that clients may have seen. The list of
+// holes is bounded.
 func TestHoles_leave(t *testing.T) {
 	first := Holes{{900, 1e12}}
 	for name, row := range map[string]struct {

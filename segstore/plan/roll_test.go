@@ -2,6 +2,7 @@ package plan
 
 import "testing"
 
+// Each row is a state of the newest segment, and the roll that it needs.
 func TestRoll(t *testing.T) {
 	base := RollInput{
 		Holds: true, SegmentBytes: 1000, ControlBytesMin: 100, ControlPerMille: 20, HeldBound: 1 << 30,

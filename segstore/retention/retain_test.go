@@ -37,6 +37,8 @@ func logOf(segs ...seg) []manifest.Summary {
 	return out
 }
 
+// A newest unit without messages never causes the deletion of the messages before it, unless they
+// are too old.
 func TestRetain(t *testing.T) {
 	four := logOf(
 		seg{100, 1000, true, false}, seg{100, 2000, true, true}, seg{100, 3000, true, true}, seg{50, 4000, true, true})

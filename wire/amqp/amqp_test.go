@@ -66,6 +66,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
+// A message with too many values, or with too deep a nesting, stays raw.
 func TestDecode_limits(t *testing.T) {
 	var deep any
 	for range DepthMax {

@@ -145,6 +145,8 @@ func TestExport_largestMessage(t *testing.T) {
 	same(t, "digest", operator{t, c.Others(c.Leader("copy"))[0]}.report("stream import", file, "copy").Digest, saved.Digest)
 }
 
+// An export through another node works while the stream's references fit into one answer. With
+// more, it refuses.
 func TestBackup_referencesBeyondOneAnswer(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()

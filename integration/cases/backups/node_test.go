@@ -85,6 +85,7 @@ func TestExport_overtakenByRetention(t *testing.T) {
 	same(t, "chunks", o.consume("copy", saved.Next, nil), o.consume("orders", saved.Next, nil))
 }
 
+// An export starts again each time that retention overtakes it. It fails at the fifth time.
 func TestExport_givesUpAfterFiveAttempts(t *testing.T) {
 	o, file := withOrders(t, 12, 500_000) // each chunk is a unit of retention
 	chunks := o.consume("orders", o.sequence("orders"), nil)

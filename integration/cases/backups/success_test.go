@@ -64,6 +64,8 @@ func newestIn(t *testing.T, folder string) string {
 	return paths[len(paths)-1]
 }
 
+// A restore and an undelete keep a long binding key. They also keep bindings apart that look alike
+// as text.
 func TestRestore_longAndAlikeBindings(t *testing.T) {
 	o, folder := withOrders(t, 0, 0)
 	conn, long := o.connect(), strings.Repeat("k", 256)

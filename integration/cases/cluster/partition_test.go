@@ -387,6 +387,9 @@ func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
 	}
 }
 
+// Consumers read on every node while the network is cut, and nothing that they saw vanishes or
+// changes. After the cut, no node answers a sequence or an offset that only a minority had. A store
+// that the network delayed undoes no later store.
 func TestPartition(t *testing.T) {
 	// Not parallel: it checks the publishers' longest gap.
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {

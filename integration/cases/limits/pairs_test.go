@@ -143,6 +143,8 @@ func (p *pair) allSucceed(jobs []func() error) {
 	}
 }
 
+// Many consumers of large messages keep a node within its memory, and another tenant's publisher
+// goes on.
 func TestPairs_consumersAndMessageSize(t *testing.T) {
 	p := startPair(t, 256<<20)
 	consumers := func() (jobs []func() error) {

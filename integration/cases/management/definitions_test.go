@@ -69,6 +69,8 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	}
 }
 
+// A file of definitions may have up to 64 MiB, in any form that an editor saves. It may also come
+// as a form's upload. An error names the line.
 func TestDefinitions_files(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}

@@ -71,6 +71,8 @@ func (m manager) wantPartitions(conn *client.Conn, super string, want ...string)
 	}
 }
 
+// The management API declares and lists streams as queues, with pages, columns and filters. It
+// refuses other types of queues.
 func TestManagement_queues(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}

@@ -47,6 +47,7 @@ func TestPolicies_onThreeNodes(t *testing.T) {
 	})
 }
 
+// A stream keeps and shows up to 1,024 bytes of arguments that have no effect.
 func TestManagement_keepsUnknownArguments(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}
@@ -77,6 +78,8 @@ func TestManagement_keepsUnknownArguments(t *testing.T) {
 	}
 }
 
+// Tags, limits, descriptions and permissions come back as they were written. Values beyond their
+// limits are refused.
 func TestManagement_readsBackWhatItWrote(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}

@@ -89,6 +89,7 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	}
 }
 
+// A promotion names a virtual host that has no feed, also when the source is gone.
 func TestPromote_namesWhatStaysOnTheSource(t *testing.T) {
 	t.Parallel()
 	a, b := twoSites(t)
@@ -117,6 +118,8 @@ func TestPromote_namesWhatStaysOnTheSource(t *testing.T) {
 	b.Expect(0, "the definitions were not compared", "mirror promote dr --force")
 }
 
+// Even a silent publisher on the source makes a promotion refuse. A mere connection causes only a
+// note.
 func TestPromote_refusesWhileAPublisherIsConnected(t *testing.T) {
 	t.Parallel()
 	a, b := twoSites(t)
@@ -129,6 +132,7 @@ func TestPromote_refusesWhileAPublisherIsConnected(t *testing.T) {
 	b.Expect(0, `user "guest" is connected to the source`, "mirror promote dr")
 }
 
+// A promotion refuses if only some of its sources are demoted. If none is, its report says so.
 func TestPromote_refusesIfOnlySomeSourcesAreDemoted(t *testing.T) {
 	t.Parallel()
 	a, b := twoSites(t)

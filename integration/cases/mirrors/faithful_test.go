@@ -57,6 +57,8 @@ func TestFromRabbit_keepsWhatItsSourceStillHas(t *testing.T) {
 	same(t, "the first offsets without a source", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{2, 0})
 }
 
+// Two policies have the same priority. The mirror follows the one that RabbitMQ chose, also after
+// the policies are imported.
 func TestFromRabbit_asksWhichPolicyWon(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -72,6 +74,8 @@ func TestFromRabbit_asksWhichPolicyWon(t *testing.T) {
 	same(t, "the limits with the source's policies", describe(site, "s").Arguments, map[string]string{"max-age": "7D"})
 }
 
+// All of RabbitMQ's nodes advertise one address. A stalled replica does not make the mirror look
+// complete.
 func TestFromRabbit_findsTheLeaderBehindOneAddress(t *testing.T) {
 	t.Parallel()
 	stalled, leader, site := harness.StartFakeRabbit(t), harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -85,6 +89,7 @@ func TestFromRabbit_findsTheLeaderBehindOneAddress(t *testing.T) {
 	same(t, "the end", describe(site, "s").NextOffset, 2)
 }
 
+// A promotion refuses if the source's node may be only a replica. The feed goes on.
 func TestFromRabbit_promotesNothingFromANodeThatMayBeAReplica(t *testing.T) {
 	t.Parallel()
 	replica, leader, site := harness.StartFakeRabbit(t), harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -106,6 +111,7 @@ func TestFromRabbit_findsALeaderThatAdvertisesTwoHosts(t *testing.T) {
 	same(t, "the note", site.Await("s", mirror.Level, 1).Reason, "")
 }
 
+// A damaged stream or a huge chunk on the source stops no other mirror.
 func TestFromRabbit_keepsUnreadableStreamsApart(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -138,6 +144,7 @@ func TestFromRabbit_keepsUnreadableStreamsApart(t *testing.T) {
 	same(t, "the interruptions of other streams", shared, sharedBefore)
 }
 
+// A mirror goes on at the next address when its source's node freezes.
 func TestFromRabbit_leavesAFrozenNode(t *testing.T) {
 	t.Parallel()
 	first, second, site := harness.StartFakeRabbit(t), harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -154,6 +161,7 @@ func TestFromRabbit_leavesAFrozenNode(t *testing.T) {
 	}
 }
 
+// A mirror never shows as diverged while RabbitMQ's leader moves.
 func TestFromRabbit_takesANewLeadersSilenceForNoDivergence(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}

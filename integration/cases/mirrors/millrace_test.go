@@ -122,6 +122,8 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	harness.Must(t, cluster.SameReplicas())
 }
 
+// A mirror follows its source's limits and deleted references, and notices a gap. It refuses
+// publishers.
 func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	t.Parallel()
 	a := rig.Site{T: t, Node: harness.Start(t)}

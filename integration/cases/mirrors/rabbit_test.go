@@ -57,6 +57,8 @@ func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint6
 	harness.Must(t, p.Close(t.Context()))
 }
 
+// A mirror keeps holes, a split chunk, a timestamp that goes back and the stored offset 0, also
+// across a kill. It drops a resent message.
 func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -119,6 +121,8 @@ func TestFromRabbit_copiesALongHistoryOfLargeChunks(t *testing.T) {
 	rig.SameMessages(t, messages(site, "s", uint64(len(want))), want)
 }
 
+// A mirror stops if its source was created again or has lost messages. The stop outlasts a restart,
+// and an operator accepts a gap only once.
 func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}

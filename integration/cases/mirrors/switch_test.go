@@ -199,6 +199,8 @@ func (w *switchWorld) finish() {
 	w.check()
 }
 
+// The command or either site is killed during a switch. The two sites never confirm at the same
+// time, and no message is lost.
 func TestSwitch_canBeFinishedAfterAKillAtAnyStep(t *testing.T) {
 	t.Parallel()
 	const demote, open, fenced = mirror.Path + "/demote", mirror.Path + "/promote", "/api/v1/streams"
@@ -252,6 +254,8 @@ func TestSwitch_canBeFinishedAfterAKillAtAnyStep(t *testing.T) {
 	}
 }
 
+// A switch refuses before or after the demotion. The source stays open, or the printed command
+// opens it again.
 func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	t.Parallel()
 	w := newSwitchWorld(t)

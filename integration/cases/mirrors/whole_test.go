@@ -69,6 +69,8 @@ const shop = `{
   {"vhost": "shop", "source": "events", "destination": "orders", "routing_key": "us"},
   {"vhost": "shop", "source": "spare", "destination": "gone", "routing_key": ""}]}`
 
+// A feed of a whole cluster follows changes and deletions of definitions. The test also covers
+// users that existed before, a promoted stream, and the way back.
 func TestAll_followsAMillraceCluster(t *testing.T) {
 	t.Parallel()
 	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}

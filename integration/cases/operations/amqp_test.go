@@ -12,6 +12,8 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
+// If the AMQP port is in use, dev says so and starts without it. A port that a flag names must be
+// free.
 func TestAMQP_devTakesItsPortIfFree(t *testing.T) {
 	if dev, server := config.Dev(), config.Server(); dev.AMQPAddr+dev.AMQPTLSAddr+server.AMQPAddr+server.AMQPTLSAddr != "" {
 		t.Error("a default configuration opens an AMQP port")

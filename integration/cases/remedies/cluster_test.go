@@ -38,6 +38,7 @@ func (f filled) wantAll() {
 	}
 }
 
+// Nodes go missing, and the remedies that status names end the problems.
 func TestRemedy_ofMissingNodes(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)

@@ -201,10 +201,15 @@ func (h *hostileTest) quiet() {
 	}
 }
 
+// Three loaded nodes get garbage, unfinished and replayed handshakes, and wrong names and secrets.
+// Then a peer with a member's key sends bad frames. All nodes keep confirming, free their memory
+// and descriptors, and log little.
 func TestHostile_nodePortBySecret(t *testing.T) {
 	testNodePort(newHostileTest(t, harness.StartCluster))
 }
 
+// The node ports get the same bad input over mutual TLS. They also refuse a certificate that is
+// missing, has expired, or has another authority, cluster or name.
 func TestHostile_nodePortByCertificate(t *testing.T) {
 	h := newHostileTest(t, harness.StartTLSCluster)
 	h.wrongCertificates(h.Cluster.Nodes[0])

@@ -56,6 +56,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
+// Clients publish, consume and store offsets on real nodes while faults happen. The checkers then
+// judge the history and the disks. docs/reliability.md describes the faults and the checks.
 func TestTorture(t *testing.T) {
 	if spec := os.Getenv(jobVariable); spec != "" {
 		runInside(t, spec)

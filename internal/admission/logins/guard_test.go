@@ -110,6 +110,8 @@ func TestLogins_countsDifferentPasswordsOfAPair(t *testing.T) {
 	})
 }
 
+// After three wrong passwords, a user can't log in from that address for a minute. Other addresses
+// still work.
 func TestLogins_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for i := range 3 {

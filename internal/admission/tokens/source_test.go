@@ -36,6 +36,7 @@ func inPEM(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
+// A file of keys may have the usual forms and encodings. Any other file gets a clear error.
 func TestKeysFile(t *testing.T) {
 	key := rsaKey()
 	jwk := func(k jose.JSONWebKey) string {

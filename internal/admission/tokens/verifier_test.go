@@ -68,6 +68,7 @@ func sign(t testing.TB, algorithm jose.SignatureAlgorithm, key any, options *jos
 	return text
 }
 
+// The verifier accepts a valid token and names its user. For any other token it gives the reason.
 func TestVerify(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type with = tokentest.Claims

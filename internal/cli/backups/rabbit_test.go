@@ -70,6 +70,8 @@ func scanRabbit(t *testing.T, files map[string][]byte, until chunk.Timestamp) st
 	return strings.ReplaceAll(fmt.Sprint(text, "first ", c.First, ", messages ", c.Messages(), " ", c.Offsets, c.Sequences, f.notes), folder, "")
 }
 
+// Each row changes the files of a RabbitMQ stream, and gives what an import reads or why it
+// refuses.
 func TestRabbitFolder(t *testing.T) {
 	type files = map[string][]byte
 	const (
