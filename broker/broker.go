@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ type Broker struct {
 	router         *route.Router // takes the commands of this node's clients to replicas
 	server         *route.Server // carries out the commands of other nodes' clients
 	admission      *admission.Control
+	proxies        proxies
 	logins         *logins.Guard
 	quotas         *admission.Quotas
 	flow           nodeFlow
@@ -90,6 +92,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		listeners:     map[net.Listener]struct{}{},
 		sessions:      map[*Client]Session{},
 	}
+	b.proxies, _ = parseProxies(config.Proxies) // Validate has checked them
 	b.obstacles.Store(&Obstacles{})
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
@@ -165,7 +168,11 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) 
 	var c *Client
 	ready := make(chan struct{})
 	peer := socket.AddrPort(conn.RemoteAddr())
-	ticket, err := b.admission.Admit(b.context, peer.Addr(), func() {
+	counted := peer.Addr()
+	if b.proxies.include(counted) {
+		counted = netip.Addr{} // until learnPeer knows the client
+	}
+	ticket, err := b.admission.Admit(b.context, counted, func() {
 		<-ready
 		c.Kill()
 	})

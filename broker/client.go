@@ -81,7 +81,10 @@ func (c *Client) attend(s Session) {
 	defer c.account.Close()
 	defer c.access.login.End()
 	c.frames.Account = c.account
-	err := c.conn.Handshake(c.broker.context, c.since, c.config.TLSHandshakeTimeout)
+	err := c.learnPeer()
+	if err == nil {
+		err = c.conn.Handshake(c.broker.context, c.since, c.config.TLSHandshakeTimeout)
+	}
 	if err == nil {
 		err = s.Run()
 	}

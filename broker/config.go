@@ -84,8 +84,8 @@ type Config struct {
 	// Default 10,000.
 	Connections int
 	// ConnectionsPerAddress [stream.connections_per_address] limits those of one
-	// peer address other than loopback. A proxy has one address for all of its
-	// clients. Default 5,000.
+	// peer address other than loopback. The clients of a load balancer share its address,
+	// unless it is in Proxies. Default 5,000.
 	ConnectionsPerAddress int
 	// NewConnectionsPerAddress [stream.new_connections_per_address] is the sustained rate
 	// of new connections per second from one address other than loopback. As many as
@@ -99,6 +99,9 @@ type Config struct {
 	// UnopenedPerAddress [stream.unopened_connections_per_address] shortens that time
 	// to 2 s for an address with more unopened connections than this. Default 16.
 	UnopenedPerAddress int
+	// Proxies [stream.proxies] are the IP addresses or networks of load balancers that name each
+	// client by the PROXY protocol. The limits for an address then apply to that client.
+	Proxies []string
 	// FailedLogins [stream.failed_logins_per_minute] is how many different wrong
 	// passwords in a minute a user may have from one address other than loopback
 	// before further ones are refused without a check. It holds for both HTTP ports too,
@@ -307,6 +310,9 @@ func (config Config) Validate() error {
 		if len(host.value) > 255 {
 			problems = append(problems, fmt.Errorf("%s is longer than 255 bytes: use a host name or an address", host.name))
 		}
+	}
+	if _, err := parseProxies(config.Proxies); err != nil {
+		problems = append(problems, err)
 	}
 	if !slices.Contains(logins.CertificateLogins, config.CertificateLogin) {
 		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(logins.CertificateLogins, ", ")))

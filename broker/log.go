@@ -43,7 +43,7 @@ func (c *Client) logEnd(err error) {
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
 		b.warn(c.conn.Peer, err, "connection", c.name)
 	case logins.Logged(err):
-	case errors.As(err, new(delayedRefusal)):
+	case errors.As(err, new(delayedRefusal)), errors.Is(err, socket.ErrProxyHeader):
 		b.warn(c.conn.Peer, err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 	default:
@@ -76,6 +76,8 @@ func guessProtocol(first []byte) string {
 	switch {
 	case first[0] == 0x16:
 		return "TLS: this port is plain; clients over TLS have a port of their own, stream.tls.addr"
+	case socket.LooksProxied(first):
+		return socket.GuessProxied
 	case bytes.HasPrefix(first, []byte("AMQP")):
 		return "AMQP: this port speaks the stream protocol; AMQP 0-9-1 has a port of its own, amqp.addr"
 	case bytes.Equal(first, []byte("GET ")), bytes.Equal(first, []byte("POST")),
@@ -92,6 +94,8 @@ func guessTLSFailure(err error) string {
 	switch {
 	case errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0}):
 		return "a stream client without TLS: plain clients have a port of their own, stream.addr"
+	case errors.As(err, &header) && socket.LooksProxied(header.RecordHeader[:]):
+		return socket.GuessProxied
 	case errors.As(err, &header):
 		return "not TLS: this port speaks the stream protocol over TLS"
 	case errors.As(err, &remote) && remote.Op == "remote error":

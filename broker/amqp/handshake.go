@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -74,6 +75,8 @@ func guessProtocol(first []byte) string {
 	switch {
 	case first[0] == 0x16:
 		return "TLS: this port is plain; clients over TLS have a port of their own, amqp.tls.addr"
+	case socket.LooksProxied(first):
+		return socket.GuessProxied
 	case first[0] == 0:
 		return "a stream client: the stream protocol has a port of its own, stream.addr"
 	case bytes.HasPrefix(first, []byte("AMQP")):

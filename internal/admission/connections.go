@@ -137,6 +137,25 @@ func (a *Control) enter(address netip.Addr, now time.Time, drop func()) (*Ticket
 	return &Ticket{load: load, drop: drop}, nil
 }
 
+// Assign counts a connection for an address, or returns the limit that refuses it. It is for a
+// connection that was admitted without an address, because a load balancer had yet to name it.
+func (a *Control) Assign(t *Ticket, address netip.Addr) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	load, err := a.chargeLocked(address, time.Now())
+	if err != nil {
+		return err
+	}
+	t.load.connections--
+	load.connections++
+	if t.slot != nil {
+		t.load.unopened--
+		load.unopened++
+	}
+	t.load = load
+	return nil
+}
+
 // chargeLocked counts one more connection attempt of the address.
 func (a *Control) chargeLocked(address netip.Addr, now time.Time) (*addressLoad, error) {
 	key, local := AddressKey(address)

@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// proxies are the load balancers that name their clients by the PROXY protocol.
+//
+// Without that, all clients of a balancer share the limits for one address. Nothing else can tell
+// them apart: a right password from a new client looks like a lucky guess of the one that keeps
+// guessing. Only listed addresses may name a client, or a guesser would name a new one each time.
+type proxies []netip.Prefix
+
+func parseProxies(list []string) (all proxies, _ error) {
+	for _, text := range list {
+		network, err := netip.ParsePrefix(text)
+		if address, bad := netip.ParseAddr(text); bad == nil {
+			network, err = address.Unmap().Prefix(address.Unmap().BitLen())
+		}
+		if err != nil {
+			return nil, fmt.Errorf("stream.proxies has %q: use an IP address, or a network such as 10.0.0.0/24", text)
+		}
+		all = append(all, network)
+	}
+	return all, nil
+}
+
+func (all proxies) include(address netip.Addr) bool {
+	return slices.ContainsFunc(all, func(network netip.Prefix) bool { return network.Contains(address.WithZone("")) })
+}
+
+// learnPeer reads the header of a load balancer, and counts the connection for the client that it
+// names. It does nothing for other connections.
+func (c *Client) learnPeer() error {
+	b := c.broker
+	if !b.proxies.include(c.conn.Peer.Addr()) {
+		return nil
+	}
+	if err := c.conn.ReadProxyHeader(c.frames.Until); err != nil {
+		return err
+	}
+	err := b.admission.Assign(c.ticket, c.conn.Peer.Addr())
+	if err != nil {
+		b.stats.refused.Add(1)
+		b.warn(c.conn.Peer, err)
+	}
+	return err
+}
