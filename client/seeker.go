@@ -201,8 +201,12 @@ func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
 	cfg.Addrs = slices.DeleteFunc(cfg.addresses(), func(addr string) bool {
 		return addr == present.cfg.Addr || addr == present.Server.AdvertisedAddr
 	})
-	if cfg.Addr = ""; len(cfg.Addrs) == 0 {
-		return nil
+	cfg.Addr = ""
+	if len(cfg.Addrs) == 0 {
+		if s.found.leader != "" && s.found.leader != present.Server.AdvertisedAddr {
+			return nil
+		}
+		cfg.Addr = present.cfg.Addr // it may be a load balancer that all brokers advertise
 	}
 	// The first of them may be on the same side of the partition.
 	rand.Shuffle(len(cfg.Addrs), func(i, j int) { cfg.Addrs[i], cfg.Addrs[j] = cfg.Addrs[j], cfg.Addrs[i] })

@@ -134,3 +134,28 @@ func TestSeeker_leavesABrokerWithoutALeader(t *testing.T) {
 		}
 	})
 }
+
+// All brokers advertise a load balancer, which led to one that is cut off. Its next connection leads elsewhere.
+func TestSeeker_dialsABalancerAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		balancer := newFakeServer(t)
+		balancer.stream("s")
+		reader := seeker{cfg: Config{Addr: balancer.addr()}.withDefaults(), stream: "s", reads: true}
+		present, err := reader.connect(t.Context(), nil, where(new([]string)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer present.Close()
+		writer := reader
+		writer.reads = false
+		if other := writer.elsewhere(t.Context(), present); other != nil {
+			t.Error("a publisher that waits moves, although it would reach the same leader")
+			other.Close()
+		}
+		other := reader.elsewhere(t.Context(), present)
+		if other == nil {
+			t.Fatal("a consumer stays with the broker that is cut off")
+		}
+		other.Close()
+	})
+}
