@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,11 +19,30 @@ func checkAdvertised(ctx context.Context, addr string, log hclog.Logger) {
 	defer cancel()
 	switch ips, err := dialAdvertised(dial, addr); {
 	case err == nil:
-		log.Info("the advertised address leads to this machine's port", "advertised", addr, "resolves", ips)
+		log.Info("the advertised address answers", "advertised", addr, "resolves", ips)
 	case ctx.Err() == nil:
 		log.Warn("the advertised address can't be reached from here: set advertised.host and advertised.port; "+
 			"run millrace check advertised on a client's machine to test it", "advertised", addr, "error", err)
 	}
+}
+
+// checkOwnHost warns if other nodes are sent to an advertised.host that is not this machine. That is
+// right behind a NAT, but a load balancer would not lead them to this node.
+func checkOwnHost(ctx context.Context, host string, log hclog.Logger) {
+	ctx, cancel := context.WithTimeout(ctx, advertisedTimeout)
+	defer cancel()
+	ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
+	own, unknown := net.InterfaceAddrs()
+	if err != nil || unknown != nil {
+		return
+	}
+	for _, address := range own {
+		if network, ok := address.(*net.IPNet); ok && slices.ContainsFunc(ips, network.IP.Equal) || ips[0].IsLoopback() {
+			return
+		}
+	}
+	log.Warn("other nodes are told to connect to advertised.host, which is not an address of this machine: "+
+		"if it is a load balancer, set node.advertised", "advertised", host)
 }
 
 func dialAdvertised(ctx context.Context, addr string) (ips []string, err error) {

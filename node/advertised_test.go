@@ -43,7 +43,7 @@ func (l *logged) holds(words ...string) bool {
 	return false
 }
 
-// A node says in one line whether the address that clients are told leads to it.
+// A node says in one line whether the address that clients are told answers.
 func TestAdvertised_saidAtStart(t *testing.T) {
 	closed := nettest.FreePort(t)
 	for _, row := range []struct {
@@ -52,7 +52,7 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 		port int
 		says []string
 	}{
-		{"its own", "127.0.0.1", 0, []string{"[INFO]", "advertised=127.0.0.1:", "leads to this machine"}},
+		{"its own", "127.0.0.1", 0, []string{"[INFO]", "advertised=127.0.0.1:", "address answers"}},
 		{"nobody listens there", "127.0.0.1", closed, []string{"[WARN]", fmt.Sprint("advertised=127.0.0.1:", closed), "advertised.host", "refused"}},
 		{"no address", "256.0.0.1", 0, []string{"[WARN]", "advertised=256.0.0.1:", "resolve 256.0.0.1"}},
 	} {
@@ -71,5 +71,15 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 			defer n.Stop(ctx)
 			until(t, "the log says it", func() bool { return log.holds(row.says...) })
 		})
+	}
+}
+
+func TestAdvertised_aBalancerIsNoAddressForOtherNodes(t *testing.T) {
+	for host, warns := range map[string]bool{"192.0.2.1": true, "127.0.1.1": false} {
+		log := &logged{}
+		checkOwnHost(t.Context(), host, hclog.New(&hclog.LoggerOptions{Output: log}))
+		if log.holds("[WARN]", "set node.advertised") != warns {
+			t.Errorf("%s should give a warning: %v", host, warns)
+		}
 	}
 }

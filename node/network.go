@@ -61,6 +61,9 @@ func (n *network) listen(context.Context) error {
 	}
 	host := cmp.Or(specificHost(n.config.NodeAddr), n.config.AdvertisedHost)
 	n.address = cmp.Or(n.config.NodeAdvertised, net.JoinHostPort(host, strconv.Itoa(portNumber(l))))
+	if n.config.NodeAdvertised == "" && specificHost(n.config.NodeAddr) == "" {
+		n.tasks.run(func(ctx context.Context) { checkOwnHost(ctx, host, n.log) })
+	}
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
 		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,

@@ -21,8 +21,8 @@ func checkAdvertised(t *terminal.Terminal) *cobra.Command {
 		`A client may connect to any address. The node then sends it to the
 advertised.host and advertised.port of the stream's leader. This command dials
 the advertised address of every node from this machine, and checks that the
-right node answers. Critical: an address is unreachable, or a different node
-answers there.`,
+right node answers; behind a load balancer, any node may. Critical: an address
+is unreachable, or a different node answers there.`,
 		"millrace check advertised --addr http://n1.example.com:7080", "on a client's machine", 0, inVHost,
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var c admin.Cluster
@@ -75,18 +75,24 @@ func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
 
 // judgeAdvertised reports the addresses that clients on this machine can't use.
 func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
-	good := 0
+	good, users := 0, map[string]int{}
+	for _, m := range members {
+		users[m.Addresses["stream"]]++
+	}
 	for i, m := range members {
 		switch addr := m.Addresses["stream"]; {
+		case m.State != admin.StateOf(true) && (reached[i] != nil || users[addr] > 1):
+			f.because(checkWarning, "%s is down", m.Node)
 		case reached[i] == nil:
 			good++
-		case m.State != admin.StateOf(true):
-			f.because(checkWarning, "%s is down", m.Node)
 		default:
 			f.because(checkCritical, "%s tells clients to connect to %s: %v (see advertised.host and advertised.port)", m.Node, addr, reached[i])
 		}
 	}
 	f.Summary = fmt.Sprintf("%s reached at the address that it tells clients", output.Plural(good, "node"))
+	if len(members) > 1 && len(users) == 1 && good > 0 { // a load balancer chose which nodes answered
+		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses["stream"], len(members))
+	}
 	f.figure("nodes", float64(len(members)))
 	f.figure("nodes_reached", float64(good))
 }

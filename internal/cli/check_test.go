@@ -43,6 +43,9 @@ func TestChecks_levels(t *testing.T) {
 		level int
 		says  string
 	}{
+		{"a node down behind a load balancer", func(f *checkResult) {
+			judgeAdvertised(f, []admin.Member{{Node: "n1", State: "up", Addresses: address}, {Node: "n2", State: "down", Addresses: address}}, make([]error, 2))
+		}, checkWarning, "n2 is down"},
 		{"a whole cluster", cluster(admin.Cluster{Seen: true}), 0, ""},
 		{"a node down", cluster(admin.Cluster{Seen: true, Problems: []string{"down: n2"}}), checkWarning, "down: n2"},
 		{"a stream without leader", cluster(admin.Cluster{Seen: true, WithoutLeader: 1, Problems: []string{"x"}}), checkCritical, "x"},
