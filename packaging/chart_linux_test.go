@@ -84,7 +84,10 @@ func TestChart_valid(t *testing.T) {
 	if validate([]byte(`{"apiVersion": "v1", "kind": "Service", "spec": {"clusterIp": "None"}}`)) == nil {
 		t.Error("the validator accepts a misspelled field")
 	}
-	for values, count := range map[string]int{requiredValues: 7, "--set=replicas=1,networkPolicy.enabled=false": 6, everything: 13} {
+	for values, count := range map[string]int{
+		requiredValues: 7, "--set=replicas=1,networkPolicy.enabled=false": 6, everything: 13,
+		"--set=external.enabled=true,external.shared=true,external.host=streams.example.com": 8,
+	} {
 		objects := render(t, values)
 		if len(objects) != count {
 			t.Errorf("%s gives %d objects, want %d", values, len(objects), count)

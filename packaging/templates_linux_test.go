@@ -127,6 +127,27 @@ func TestTemplates_amqp(t *testing.T) {
 	}
 }
 
+func TestTemplates_oneExternalAddress(t *testing.T) {
+	objects := installation{values: "{external: {enabled: true, shared: true, host: streams.example.com}, amqp: {enabled: true}}"}.objects(t)
+	service := string(objects["Service/millrace-external"])
+	contains(t, service, `"type":"LoadBalancer"`, `"externalTrafficPolicy":"Local"`, "5552", "5672")
+	if objects["Service/millrace-0"] != nil || strings.Contains(service, "7080") || strings.Contains(service, "publishNotReady") {
+		t.Errorf("only the clients' ports of ready pods belong outside, in one Service:\n%s", service)
+	}
+	contains(t, string(objects["StatefulSet/millrace"]), `{"name":"MILLRACE_ADVERTISED__HOST","value":"streams.example.com"}`,
+		`{"name":"MILLRACE_NODE__ADVERTISED","value":"$(POD_NAME).millrace-nodes.`)
+	for external, complaint := range map[string]string{
+		"{shared: true, host: a}":                                  "needs external.enabled",
+		"{enabled: true, shared: true}":                            "set external.host",
+		"{enabled: true, host: a}":                                 "or set external.shared",
+		"{enabled: true, shared: true, host: '{{.NodeName}}.com'}": "remove {{.NodeName}}",
+	} {
+		if _, err := (installation{values: "external: " + external}).run(t, "*.yaml"); err == nil || !strings.Contains(err.Error(), complaint) {
+			t.Errorf("%s: %v", external, err)
+		}
+	}
+}
+
 func TestTemplates_pods(t *testing.T) {
 	pod := func(values string) string {
 		return field(t, installation{values: values}.objects(t)["StatefulSet/millrace"], "spec", "template")

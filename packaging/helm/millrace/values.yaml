@@ -54,13 +54,16 @@ upgradeWhileDown: false
 # With "required", each pod needs a machine of its own. "preferred" lets pods share one.
 antiAffinity: required
 
-# One Service per pod, for clients outside Kubernetes.
+# Services for clients outside Kubernetes.
 external:
   enabled: false
-  # The name that leads to a pod's Service, such as "{{.NodeName}}.streams.example.com".
+  # One Service for all pods. Otherwise each pod gets its own.
+  shared: false
+  # The name that leads to the shared Service, such as "streams.example.com", or to a pod's
+  # Service, such as "{{.NodeName}}.streams.example.com".
   host: ""
   type: LoadBalancer
-  # {{.NodeName}} works here too.
+  # {{.NodeName}} works here too, unless the Service is shared.
   annotations: {}
 
 # Only this release's pods may reach the ports between nodes.

@@ -77,9 +77,16 @@ labels:
   "stop.quorum_timeout" .Values.stop.quorumSeconds
   "stop.drain_timeout" .Values.stop.drainSeconds
 }}
+{{- if and .Values.external.shared (not .Values.external.enabled) }}
+  {{- fail "external.shared needs external.enabled" }}
+{{- end }}
 {{- if .Values.external.enabled }}
-  {{- if and (gt (int .Values.replicas) 1) (not (contains ".NodeName" .Values.external.host)) }}
-    {{- fail "external.host must contain {{.NodeName}}, because clients tell nodes apart by their addresses" }}
+  {{- if .Values.external.shared }}
+    {{- if contains ".NodeName" (print .Values.external.host (toJson .Values.external.annotations)) }}
+      {{- fail "with external.shared all pods have one Service, so remove {{.NodeName}} from external.host and external.annotations" }}
+    {{- end }}
+  {{- else if and (gt (int .Values.replicas) 1) (not (contains ".NodeName" .Values.external.host)) }}
+    {{- fail "external.host must contain {{.NodeName}}, because each pod has its own Service; or set external.shared" }}
   {{- end }}
   {{- $_ := set $settings "advertised.host" (required "set external.host" .Values.external.host) }}
 {{- end }}

@@ -43,7 +43,26 @@ spec:
     {{- include "millrace.streamPorts" . | nindent 4 }}
     - {name: http, port: 7080}
     - {name: node, port: 7081}
-{{- if .Values.external.enabled }}
+{{- if .Values.external.shared }}
+---
+# The one address that all nodes advertise. It leads to any ready node.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-external
+  {{- include "millrace.metadata" . | nindent 2 }}
+  annotations: {{ toJson .Values.external.annotations }}
+spec:
+  type: {{ .Values.external.type }}
+  {{- if eq .Values.external.type "LoadBalancer" }}
+  # The nodes then see the clients' own addresses, and limit each client by itself.
+  externalTrafficPolicy: Local
+  {{- end }}
+  selector:
+    {{- include "millrace.selector" . | nindent 4 }}
+  ports:
+    {{- include "millrace.streamPorts" . | nindent 4 }}
+{{- else if .Values.external.enabled }}
 {{- range until (int .Values.replicas) }}
 {{- $pod := printf "%s-%d" $name . }}
 ---
