@@ -59,8 +59,8 @@ type lagStream struct {
 	Holes       uint64 // offsets between them without a message
 	// Skips are the holes that the catalog knows. They are too large to count even for one round.
 	Skips chunk.Holes
-	// Expected are references that should read the stream. One without a stored offset has read nothing.
-	Expected []string
+	// Expected are the consumers of the super streams that have the stream as a partition.
+	Expected SuperConsumers
 }
 
 // lagConsumer is the lag of one stored offset.
@@ -203,6 +203,13 @@ func recallLag(before []lagConsumer, reference string) lagConsumer {
 	return c
 }
 
+func referenceNames(offsets []tracking.Reference) (names []string) {
+	for _, o := range offsets {
+		names = append(names, o.Ref)
+	}
+	return names
+}
+
 // update replaces the consumers, and appends those whose age it can't tell from memory.
 func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []lagLookup {
 	if tracked == nil {
@@ -217,9 +224,9 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 		c.Messages -= s.Skips.Between(s.Next-chunk.Offset(c.Messages), min(s.First, s.Next))
 		s.consumers[i] = c
 	}
-	atStart := slices.Clone(s.Expected)
-	for _, o := range tracked.Starts {
-		atStart = append(atStart, o.Ref)
+	atStart := referenceNames(tracked.Starts)
+	if len(s.Expected) > 0 {
+		atStart = slices.AppendSeq(atStart, s.Expected.Unstored(append(referenceNames(tracked.Offsets), atStart...)))
 	}
 	for _, reference := range atStart {
 		c := recallLag(before, reference)

@@ -2,7 +2,7 @@ package admin
 
 import (
 	"context"
-	"maps"
+	"iter"
 	"net/http"
 	"slices"
 	"time"
@@ -11,8 +11,40 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A consumer that has stored an offset in one partition of a super stream is expected to read
-// all of them. Other nodes may lead those, so a scrape asks each node which references it knows.
+// SuperConsumers are the references of a super stream's consumers, in order.
+//
+// This is the one rule for their lag, which the API, the metrics, the console and the commands
+// follow. A consumer with a stored offset in one partition is expected to read all of them. Where
+// it has no offset, every message is unread. A stored start at offset 0 counts as an offset.
+type SuperConsumers []string
+
+// ConsumersOf takes the references that have a stored offset in each partition.
+func ConsumersOf(stored ...[]string) SuperConsumers {
+	all := slices.Concat(stored...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// Unstored yields the consumers whose lag is a whole partition. stored has the references with
+// an offset there.
+func (c SuperConsumers) Unstored(stored []string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		known := make(map[string]bool, len(stored))
+		for _, name := range stored {
+			known[name] = true
+		}
+		for _, name := range c {
+			if !known[name] && !yield(name) {
+				return
+			}
+		}
+	}
+}
+
+// inMetrics returns the consumers that get a series in every partition.
+func (c SuperConsumers) inMetrics() SuperConsumers { return c[:min(len(c), superReadersMax)] }
+
+// Other nodes may lead the other partitions, so a scrape asks each node which references it knows.
 
 const (
 	superReadersPath = "/peer/super-stream-readers"
@@ -44,7 +76,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 	defer cancel()
 	list := []superReaders{}
 	for _, super := range allSuperStreams(view) {
-		names := map[string]bool{}
+		var names []string
 		_, streams := partitionsOf(view, super)
 		for _, stream := range streams {
 			replica, ok := local.Running.Replica(stream.Incarnation)
@@ -56,11 +88,11 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 				return nil, err
 			}
 			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
-				names[o.Ref] = true
+				names = append(names, o.Ref)
 			}
 		}
 		readers := superReaders{VHost: super.VHost, Name: super.Name}
-		for _, name := range firstReaders(slices.Collect(maps.Keys(names))) {
+		for _, name := range ConsumersOf(names).inMetrics() {
 			readers.References = append(readers.References, []byte(name))
 		}
 		if len(names) > 0 {
@@ -77,13 +109,6 @@ func allSuperStreams(view *catalog.State) (list []*catalog.SuperStream) {
 	return list
 }
 
-// firstReaders sorts the names, and keeps up to superReadersMax different ones.
-func firstReaders(names []string) []string {
-	slices.Sort(names)
-	names = slices.Compact(names)
-	return names[:min(len(names), superReadersMax)]
-}
-
 // expectedReaders finds the references that each partition should have. It is not safe for
 // concurrent use.
 type expectedReaders struct {
@@ -94,7 +119,7 @@ type expectedReaders struct {
 }
 
 // ask returns the references by partition. Nodes that don't know the call add none.
-func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation][]string {
+func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]SuperConsumers {
 	if len(allSuperStreams(view)) == 0 {
 		e.last = nil
 		return nil
@@ -122,12 +147,12 @@ func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation][]strin
 		}
 	}
 	e.last = answers
-	expected := map[chunk.Incarnation][]string{}
+	expected := map[chunk.Incarnation]SuperConsumers{}
 	for super, all := range names {
-		all = firstReaders(all)
+		consumers := ConsumersOf(all).inMetrics()
 		_, streams := partitionsOf(view, super)
 		for _, stream := range streams {
-			expected[stream.Incarnation] = append(expected[stream.Incarnation], all...)
+			expected[stream.Incarnation] = ConsumersOf(expected[stream.Incarnation], consumers)
 		}
 	}
 	return expected

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -149,7 +150,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	out := a.describe(r, super)[0]
 	_, streams := partitionsOf(r.View, super)
 	silent := map[string]bool{} // a leader that has failed once is not waited for again
-	readers, stored := map[string]bool{}, map[*Partition]int{}
+	stored := map[*Partition][]string{}
 	for i, sample := range a.streams.sampleSync(r, streams) {
 		p, leader := &out.Partitions[i], sample.last.Leader
 		if leader == "" || sample.last.FiguresOf != leader {
@@ -164,21 +165,27 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 		if !silent[leader] {
 			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+"/tracking?kind="+KindOffset)
 			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
-			for _, o := range offsets {
-				readers[Exact(o.Reference, o.ReferenceBase64)] = true
-			}
 			if err == nil {
-				stored[p] = len(offsets)
+				stored[p] = exactNames(offsets)
 			}
 		}
 	}
-	for p, count := range stored {
-		// A consumer of another partition has read nothing here.
-		if all := p.Stream.Messages; count < len(readers) && all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
-			p.WorstLag = &all
+	consumers := ConsumersOf(slices.Collect(maps.Values(stored))...)
+	for p, names := range stored {
+		for range consumers.Unstored(names) {
+			if all := p.Stream.Messages; all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
+				p.WorstLag = &all
+			}
 		}
 	}
 	return out, nil
+}
+
+func exactNames(offsets []Reference) (names []string) {
+	for _, o := range offsets {
+		names = append(names, Exact(o.Reference, o.ReferenceBase64))
+	}
+	return names
 }
 
 func largestLag(offsets []Reference) (largest *uint64) {

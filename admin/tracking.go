@@ -168,10 +168,11 @@ func unstored(r *Request, replica *replication.Replica, name string) (Reference,
 	if err != nil {
 		return Reference{}, err
 	}
-	return wholeLag(replica, tracked.Time).named(name), nil
+	return wholeLag(replica, tracked.Time).Named(name), nil
 }
 
-func (r Reference) named(name string) Reference {
+// Named returns the same figures for another reference.
+func (r Reference) Named(name string) Reference {
 	r.Reference = name
 	r.ReferenceBase64 = rawBytes(name)
 	return r
@@ -198,7 +199,7 @@ func starts(replica *replication.Replica, tracked *replication.Tracked, name str
 	all.Stale = tracking.Overtaken(tracking.AtStart, replica.Stats().Log.First)
 	for _, o := range tracked.Starts {
 		if name == "" || name == o.Ref {
-			out := all.named(o.Ref)
+			out := all.Named(o.Ref)
 			out.Updated = new(timeOf(o.Updated))
 			out.AgeMS = new(max(int64(tracked.Time-o.Updated), 0))
 			list = append(list, out)

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"time"
+
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -38,6 +40,8 @@ type reader struct {
 	LagMS           *int64 `json:"lag_ms,omitempty"`
 	Stale           bool   `json:"stale,omitempty"`
 	Ahead           bool   `json:"ahead,omitempty"`
+	// Elsewhere is set if the consumer has offsets only in other partitions of a super stream.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 // list returns the streams that the user may see.
@@ -58,6 +62,7 @@ func (s *survey) list(r *admin.Request) (any, error) {
 		byID[chunk.Incarnation(f.ID)] = &f
 		f.ID = 0
 	}
+	addUnstored(partitionFigures(r.View, vhosts, byID), time.Now())
 	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {

@@ -23,6 +23,7 @@ type readerLag struct {
 	VHost       string `json:"vhost"`
 	SuperStream string `json:"super_stream,omitempty"` // of which Stream is a partition
 	admin.Reference
+	added bool // by withUnstored; the stream has nothing under the reference
 }
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net/url"
 	"slices"
 
@@ -37,47 +38,44 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 	return list
 }
 
-// withUnstored names the super stream in the rows of its partitions. It adds a row wherever a
-// consumer of the super stream has no offset in a partition that has messages. It skips the
-// partitions whose leader was not asked, or did not answer.
+// withUnstored names the super stream in the rows of its partitions. It adds the rows that
+// admin.SuperConsumers asks for. The rule runs here, so it holds with older nodes too. It skips
+// empty partitions, and those whose leader was not asked or did not answer.
 func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
 	partitions := partitionsOf(super)
-	stored := map[string]map[string]bool{}
+	stored := map[string][]string{}
 	for _, p := range partitions {
-		stored[p.Name] = map[string]bool{}
+		stored[p.Name] = nil
 	}
-	var consumers []admin.Reference
-	known := map[string]bool{}
+	listed := maps.Clone(stored) // also has the rows that were added for another super stream
 	for i := range list {
 		l := &list[i]
-		if l.VHost != super.VHost || stored[l.Stream] == nil || l.Kind != admin.KindOffset {
+		if _, ok := stored[l.Stream]; !ok || l.VHost != super.VHost || l.Kind != admin.KindOffset {
 			continue
 		}
-		l.SuperStream, stored[l.Stream][l.Reference.Reference] = cmp.Or(l.SuperStream, super.Name), true
-		if l.State != admin.StateUnstored && !known[l.Reference.Reference] {
-			known[l.Reference.Reference], consumers = true, append(consumers, l.Reference)
+		l.SuperStream = cmp.Or(l.SuperStream, super.Name)
+		listed[l.Stream] = append(listed[l.Stream], l.Reference.Reference)
+		if !l.added {
+			stored[l.Stream] = append(stored[l.Stream], l.Reference.Reference)
 		}
 	}
+	consumers := admin.ConsumersOf(slices.Collect(maps.Values(stored))...)
 	for _, p := range partitions {
 		if p.Messages == 0 && p.FiguresOf != "" || !answered(&p) {
 			continue
 		}
 		var r admin.Reference // all consumers without an offset have the same lag, so one is asked for
-		for _, consumer := range consumers {
-			if stored[p.Name][consumer.Reference] {
-				continue
-			}
+		for name := range consumers.Unstored(listed[p.Name]) {
 			if r.State != admin.StateUnstored {
 				r = admin.Reference{}
-				err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(consumer.Reference)+"?unstored=true", nil, &r)
+				err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(name)+"?unstored=true", nil, &r)
 				if isMissing(err) { // an older leader can't tell the age
 					r = admin.Reference{Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
 				} else if err != nil {
 					return nil, err
 				}
 			}
-			r.Reference, r.ReferenceBase64 = consumer.Reference, consumer.ReferenceBase64
-			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r})
+			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r.Named(name), added: true})
 		}
 	}
 	return list, nil

@@ -55,6 +55,15 @@ async function audit(name) {
   }
 }
 
+/** @param {string} partition @param {string} lag as the Consumers page prints it */
+export async function seeUnstoredLag(partition, lag) {
+  await open("consumers");
+  const found = row("offsets", partition);
+  await found.getByText(lag, { exact: true }).waitFor();
+  assert.match(await found.innerText(), /behind|late/);
+  assert.equal(await found.getByRole("button", { name: "Delete" }).count(), 0);
+}
+
 export async function auditSignIn() {
   await enter("guest", "wrong");
   await see("user or password is wrong");

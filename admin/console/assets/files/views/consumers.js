@@ -42,9 +42,9 @@ export function StoredOffsets({ readers, consumers = [], column }) {
     paceColumn,
     text("Subscribed", (r) => (connected.has(keyOf(r)) ? "yes" : ""), undefined, "A subscription has this name"),
     number("Offset", storedOf, count, "The last message that the consumer has read"),
-    number("Lag", (r) => r.lag_messages, count, "Messages after the stored offset"),
+    number("Lag", (r) => r.lag_messages, count, "Messages after the stored offset. All messages, if the consumer has offsets only in other partitions."),
     number("Lag in time", (r) => r.lag_ms, period, "Age of the first unread message"),
-    buttons((r) => [actionButton(setOffset(r)), actionButton(deleteOffset(r))]),
+    buttons((r) => [actionButton(setOffset(r)), !r.elsewhere && actionButton(deleteOffset(r))]),
   ];
   return html`<${Table} name="offsets" rows=${readers} columns=${columns} sort="-Lag" rowKey=${keyOf} empty="No consumer has stored an offset." />`;
 }
