@@ -223,12 +223,7 @@ func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reas
 
 // FinishBatch counts a batch as confirmed or failed, and frees it. Any goroutine may call it.
 func (c *Client) FinishBatch(b *replication.Batch, confirmed bool) {
-	if stats := &c.broker.stats; confirmed {
-		stats.confirmed.Add(uint64(len(b.IDs)))
-		stats.confirmTimes.observe(uptime()-b.Received, len(b.IDs))
-	} else {
-		stats.errored.Add(uint64(len(b.IDs)))
-	}
+	c.broker.stats.finished(b, confirmed)
 	c.flow.release(b)
 }
 

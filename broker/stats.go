@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -32,6 +33,16 @@ func (c *counters) count(code wire.ResponseCode) {
 	if code != wire.CodeOK && int(code) < codesCounted {
 		c.answers[code].Add(1)
 	}
+}
+
+// finished counts a batch as confirmed or failed.
+func (c *counters) finished(b *replication.Batch, confirmed bool) {
+	if !confirmed {
+		c.errored.Add(uint64(len(b.IDs)))
+		return
+	}
+	c.confirmed.Add(uint64(len(b.IDs)))
+	c.confirmTimes.observe(uptime()-b.Received, len(b.IDs))
 }
 
 // Stats are figures of the stream port. Counts are since the start.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -59,11 +60,11 @@ func (c checks) alarms(r *admin.Request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return failsIf(slices.ContainsFunc(figures.Items, func(f nodeFigures) bool { return alarmed(f.Health) }), errAlarm.Error())
+	return failsIf(slices.ContainsFunc(figures.Items, func(f nodeFigures) bool { return alarmed(f.Health) }), broker.ErrAlarm.Error())
 }
 
 func (c checks) localAlarms(*admin.Request) (string, error) {
-	return failsIf(alarmed(c.Health()), errAlarm.Error())
+	return failsIf(alarmed(c.Health()), broker.ErrAlarm.Error())
 }
 
 func (c checks) ready(*admin.Request) (string, error) {

@@ -18,7 +18,6 @@ var (
 	errUnsupported  = errors.New("not supported")
 	errNotConfirmed = errors.New("the message is not confirmed")
 	errNotCounted   = errors.New("the number of messages is unknown")
-	errAlarm        = errors.New("a memory or disk alarm stops publishers")
 )
 
 // statuses lists the errors that package admin does not know, or for which RabbitMQ has

@@ -2,7 +2,6 @@ package management
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/declare"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -89,35 +87,5 @@ func (m messages) appendHere(r *admin.Request) (any, error) {
 	if err := r.ReadLenientJSON(&request, appendBytesMax); err != nil {
 		return nil, err
 	}
-	if alarmed(m.Health()) {
-		return nil, errAlarm
-	}
-	replica, ok := m.Replicas.Running.Replica(request.Stream)
-	if !ok {
-		return nil, admin.ErrNotLed
-	}
-	publisher, err := replica.Declare("")
-	if err != nil {
-		return nil, err
-	}
-	defer publisher.Close()
-	entry := slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(request.Message))), request.Message)
-	done := make(outcome, 1)
-	batch := &replication.Batch{Publisher: publisher, IDs: []uint64{0}, Data: entry, Ends: []uint32{uint32(len(entry))}, Sink: done}
-	if request.Filter != "" {
-		batch.Filters = [][]byte{[]byte(request.Filter)}
-	}
-	replica.Publish(batch)
-	select {
-	case err := <-done:
-		return object{}, err
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	}
+	return object{}, m.Broker.PublishOne(r.Context(), request.Stream, request.Message, request.Filter)
 }
-
-// outcome receives the result of one batch.
-type outcome chan error
-
-func (o outcome) Confirmed(*replication.Batch)           { o <- nil }
-func (o outcome) Failed(_ *replication.Batch, err error) { o <- err }
