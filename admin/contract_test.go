@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/millrace/millrace/replication"
 )
 
 // The golden files of these tests are the released contract. A change may add lines to
@@ -81,6 +83,12 @@ func TestContract_errorCodes(t *testing.T) {
 		lines = append(lines, fmt.Sprint(row.code, " ", row.status))
 	}
 	wantGolden(t, "errors.txt", lines)
+}
+
+func TestContract_cause(t *testing.T) {
+	if _, f := FailureOf(replication.ErrHandingOver); f.Code != "not_led" || f.Cause != "handing_over" {
+		t.Errorf("a handover is answered with %+v", f)
+	}
 }
 
 // TestContract_metrics covers /metrics. TestMetrics_streams covers /metrics/streams.

@@ -18,6 +18,8 @@ type Failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Try     string `json:"try,omitempty"` // what the operator can do
+	// Cause tells failures of one code apart. HandingOver is the only one.
+	Cause string `json:"cause,omitempty"`
 }
 
 // Errors that mounted APIs use too.
@@ -57,7 +59,11 @@ const (
 	NotReady      = "not_ready"
 	Shortens      = "shortens_retention"
 	StreamDiffers = "stream_differs"
+	StreamEmpty   = "stream_empty"
 )
+
+// HandingOver is the cause of not_led while a leader hands its stream over. The call has changed nothing.
+const HandingOver = "handing_over"
 
 const (
 	tryAfterElection  = "ask again in a moment; a leader is being elected"
@@ -117,7 +123,7 @@ var statuses = []struct {
 	{errNoReference, http.StatusNotFound, "reference_missing", "see millrace tracking list STREAM"},
 	{errReferenceTaken, http.StatusConflict, "reference_exists", "ask for it to be overwritten"},
 	{replication.ErrReferenceInUse, http.StatusConflict, "reference_in_use", "close the publisher first"},
-	{errNothingRead, http.StatusConflict, "stream_empty", "give an offset, or wait until the stream has messages"},
+	{errNothingRead, http.StatusConflict, StreamEmpty, "give an offset, or wait until the stream has messages"},
 	{catalog.ErrGroupMissing, http.StatusNotFound, "group_missing", "see millrace consumer groups"},
 	{ErrBadQuery, http.StatusBadRequest, "bad_argument", "see /api/v1/openapi.yaml"},
 	{ErrNotLed, http.StatusServiceUnavailable, "not_led", tryAfterElection},
@@ -149,7 +155,7 @@ func FailureOf(err error) (int, Failure) {
 	}
 	for _, row := range statuses {
 		if errors.Is(err, row.err) {
-			return row.status, Failure{Code: row.code, Message: err.Error(), Try: row.try}
+			return row.status, Failure{Code: row.code, Message: err.Error(), Try: row.try, Cause: when(errors.Is(err, replication.ErrHandingOver), HandingOver)}
 		}
 	}
 	return http.StatusInternalServerError, Failure{Code: "internal", Message: err.Error(), Try: "see the node's log"}

@@ -2076,3 +2076,4 @@ components:
         code: {type: string}
         message: {type: string}
         try: {type: string}
+        cause: {type: string, description: 'handing_over beside not_led: the leader is moving, and the call has changed nothing'}

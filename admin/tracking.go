@@ -29,12 +29,6 @@ const (
 // A list has such references only for consumers that are known to begin at offset 0.
 const StateUnstored = "unstored"
 
-// Commands tell these refusals from others by their text.
-var (
-	ErrHandingOver = replication.ErrHandingOver
-	ErrNothingRead = errNothingRead
-)
-
 // Reference is a consumer's stored offset or a publisher's sequence. A stored offset names
 // the last message that was read, so the consumer continues with the next one.
 type Reference struct {

@@ -2,10 +2,10 @@ package cli
 
 import (
 	"context"
-	"strings"
+	"errors"
 	"time"
 
-	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
@@ -21,7 +21,7 @@ func (c *confirmedCall) change(ctx context.Context, method, path string, body, i
 // until the next leader answers.
 func acrossHandover(ctx context.Context, patience time.Duration, call func() error) error {
 	err := call()
-	if err == nil || !strings.Contains(terminal.Explain(err).What, admin.ErrHandingOver.Error()) {
+	if !errors.Is(err, remote.ErrHandingOver) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)

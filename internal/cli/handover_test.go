@@ -6,12 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 func TestAcrossHandover(t *testing.T) {
-	handover := terminal.Fail(terminal.Unreachable, "%s", admin.ErrHandingOver.Error())
+	handover := terminal.Fail(terminal.Unreachable, "%w", remote.ErrHandingOver)
 	leaderless, missing := terminal.Fail(terminal.Unreachable, "no leader"), terminal.Fail(terminal.NotFound, "no stream")
 	for name, answers := range map[string][]error{
 		"a handover and its election": {handover, leaderless, nil},

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -87,7 +88,7 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 	return c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m admin.MovedOffset, err error) {
 		to.DryRun = dry
 		err = c.change(ctx, "PUT", c.referencePath(p.Name, reference, ""), to, &m)
-		if err != nil && terminal.Explain(err).What == admin.ErrNothingRead.Error() {
+		if errors.Is(err, remote.ErrStreamEmpty) {
 			return c.removeOffset(ctx, p, reference, dry)
 		}
 		return m, err

@@ -84,6 +84,15 @@ var ErrNoSuchCall = errors.New("no such call")
 // ErrStreamDiffers means that the stream already exists with different arguments.
 var ErrStreamDiffers = errors.New("stream differs")
 
+// ErrStreamEmpty means that a position has no offset, because the stream has no messages.
+var ErrStreamEmpty = errors.New("stream is empty")
+
+// ErrHandingOver means that the stream's leader is moving, and has changed nothing.
+var ErrHandingOver = errors.New("handing over")
+
+// handingOver03 is in the message by which release 0.3 says that. It sends no cause.
+const handingOver03 = "it is handing the stream over"
+
 // ErrMissing means that the node has nothing under a name that the user gave.
 var ErrMissing = errors.New("missing")
 
@@ -246,7 +255,12 @@ func refusal(res *http.Response) error {
 	if code == terminal.NotFound {
 		p.Err = ErrMissing
 	}
+	if f.Cause == admin.HandingOver || code == terminal.Unreachable && strings.Contains(f.Message, handingOver03) {
+		p.Err = ErrHandingOver
+	}
 	switch f.Code {
+	case admin.StreamEmpty:
+		p.Err = ErrStreamEmpty
 	case admin.NoSuchCall:
 		p.Err, f.Try = ErrNoSuchCall, "millrace cluster members -o wide    the node may be older than this command"
 	case admin.NotReady:
