@@ -31,7 +31,7 @@ start_node() {
     sleep 0.1
   done
   stream=$(address 'streams ')
-  http=$(address 'page http://')
+  http=$(address 'console http://')
 }
 
 # address LABEL prints the address that follows LABEL in the node's output.

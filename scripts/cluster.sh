@@ -18,7 +18,7 @@ usage: scripts/cluster.sh COMMAND
 
 Data is in $MILLRACE_CLUSTER_DIR, or ./millrace-cluster. $MILLRACE_BINARY is the
 program; without it bin/millrace is built. Ports on localhost: streams 5552, 5553, …,
-the page and the API 7080, 7090, …; $MILLRACE_CLUSTER_PORT=P takes P, P+1, … instead,
+the console and the API 7080, 7090, …; $MILLRACE_CLUSTER_PORT=P takes P, P+1, … instead,
 ten for each node.
 Try: bin/millrace stream create orders, then kill 1, then status.
 TEXT
@@ -150,7 +150,7 @@ start() {
 status() {
   local k p state
   [ -e "$dir/nodes" ] || { echo "no cluster in $dir"; return; }
-  printf '%-5s %-9s %-8s %-16s %s\n' node state process streams page
+  printf '%-5s %-9s %-8s %-16s %s\n' node state process streams console
   for k in $(nodes); do
     p=$(pid "$k")
     if [ -z "$p" ]; then state=down; elif paused "$p"; then state=paused; else state=runs; fi

@@ -106,7 +106,7 @@ func (n *Node) start(stream, http, management string) {
 }
 
 // readyLine is what `dev` prints once clients are served.
-var readyLine = regexp.MustCompile(`ready after .*streams (\S+).*page http://(\S+).*management http://(\S+)`)
+var readyLine = regexp.MustCompile(`ready after .*streams (\S+).*(?:console|page) http://(\S+).*management http://(\S+)`)
 
 // amqpPart is in the ready line of a node with --amqp-addr.
 var amqpPart = regexp.MustCompile(`· AMQP (\S+:\d+)`)

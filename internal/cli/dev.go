@@ -17,7 +17,7 @@ func devCommand(t *terminal.Terminal) *cobra.Command {
 lets guest/guest in. Its data is in ./millrace-data. In the container image it listens on
 all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.
 
-Every setting is a flag. This page has the common ones, and millrace server --help has all.`,
+Every setting is a flag. This help has the common ones, and millrace server --help has all.`,
 		Example: command.Examples(
 			"millrace dev", "streams on 5552, AMQP on 5672 if it is free, console on 7080",
 			"millrace dev --definitions-file definitions.json", "with users and streams",

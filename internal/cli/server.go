@@ -121,8 +121,8 @@ func processStart() time.Time {
 // readyLine lists the node's addresses and a first command to try. integration/harness parses it.
 func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	a := n.Addresses()
-	parts := []string{fmt.Sprintf("millrace is ready after %d ms: streams %s", after.Milliseconds(), a.Stream), "page http://" + a.HTTP}
-	for _, s := range []struct{ what, at string }{{"over TLS ", a.StreamTLS}, {"page over TLS https://", a.HTTPTLS}} {
+	parts := []string{fmt.Sprintf("millrace is ready after %d ms: streams %s", after.Milliseconds(), a.Stream), "console http://" + a.HTTP}
+	for _, s := range []struct{ what, at string }{{"over TLS ", a.StreamTLS}, {"console over TLS https://", a.HTTPTLS}} {
 		if s.at != "" {
 			parts = append(parts, s.what+s.at)
 		}
