@@ -1,12 +1,19 @@
-// Package admin serves the HTTP API and the metrics to operators.
+// Package admin serves the main HTTP port to operators.
 //
-// It serves the main HTTP port: /healthz and /readyz, metrics, the API under /api/v1,
-// profiles and the console. It never handles clients' messages. Package management
-// mounts RabbitMQ's management API on the same logins and rights.
+// It has five jobs:
+//   - The server takes a request through login and rights, and on to the node that must answer
+//     (server.go, request.go, logins.go, session.go, rights.go, peers.go).
+//   - The API under /api/v1 shows and changes streams, users and the cluster.
+//   - The metrics serve Prometheus (metrics.go, metrics_streams.go, lag.go).
+//   - Health decides what /readyz and `millrace status` say (health.go, problems.go).
+//   - Inspection reads a stream's files, also those of a stopped node (inspect.go).
 //
-// Each topic has one file, such as streams.go or users.go. The file holds the topic's JSON
-// structs, its routes and its handlers. The handlers call the cluster, the broker and the
-// replicas directly, and read figures at the time of the request.
+// The packages below it mount the console, backups and RabbitMQ's management API on the same
+// logins and rights.
+//
+// A topic of the API has a file of its name, such as streams.go or users.go, with its JSON structs,
+// routes and handlers. A large topic has more files, such as deleted.go and deleted_change.go. The
+// handlers call the cluster, the broker and the replicas directly.
 //
 // The JSON structs are a public contract. openapi.yaml describes them, the command line
 // prints them with -o json, and the golden files in testdata pin them.

@@ -9,7 +9,8 @@
 //	            └ writer goroutine: outbox → answers, confirms, Deliver frames
 //
 // Read first: the table in dispatch.go, which names the handler of each command. Messages come in
-// through publish.go and go out through deliver.go. session.go lists the parts of a connection.
+// through publish.go, or from HTTP through publish_one.go, and go out through deliver.go. session.go
+// lists the parts of a connection.
 //
 // Client (client.go) is the part of a connection that knows no protocol. Package amqp builds its
 // sessions on it, so both protocols share logins, limits, alarms and the lists for operators.

@@ -1,6 +1,6 @@
 // Package management serves RabbitMQ's management API, so that RabbitMQ's tools work with a cluster.
 //
-// It has only the calls that concern streams. A stream appears
+// It has the calls for streams, exchanges, users and policies. A stream appears
 // as a queue, and a super stream as a direct exchange with one binding for each partition.
 // Package declare has the rules for declaring them, which the AMQP port shares.
 // Logins, tags and requests to other nodes come from package admin.
