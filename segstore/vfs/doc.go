@@ -4,7 +4,8 @@
 // long its operations take, and Reclaimer deletes large files gently. Package vfstest has the
 // file systems for tests.
 //
-// Syncer is the one place that makes segment files durable.
+// Syncer is the one place that makes segment files durable. Appender and Overwriter add to a log
+// without reading from the disk.
 //
 // Rules that every FS keeps, and that code above may build on:
 //
@@ -19,8 +20,8 @@
 //   - Errors work with errors.Is: fs.ErrNotExist, fs.ErrExist, syscall.ENOSPC,
 //     syscall.EIO, syscall.EMFILE.
 //
-// The package does not know segments, does not cache and does not log. There is
-// no memory mapping: a read error must be an error, not a signal.
+// The package does not know segments and does not log. It reads through no memory
+// mapping: a read error must be an error, not a signal.
 //
 // Read FS and File first, then Syncer.
 package vfs

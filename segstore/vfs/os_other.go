@@ -13,3 +13,12 @@ func blockSize(st *unix.Statfs_t) uint64 { return uint64(st.Bsize) }
 
 // SyncTree implements FS. These systems have no call that waits for a whole file system.
 func (OS) SyncTree(_ string, write func(covered bool) error) error { return write(false) }
+
+// Cached implements File. Only Linux is asked.
+func (*osFile) Cached(_, _ int64) bool { return true }
+
+// Prefetch implements File.
+func (*osFile) Prefetch(_, _ int64) {}
+
+// Evict implements File.
+func (*osFile) Evict(_, _ int64) {}

@@ -81,6 +81,7 @@ type File interface {
 	// Name returns the name the file was opened by.
 	Name() string
 	Named
+	Paged
 	io.Closer
 }
 

@@ -19,7 +19,7 @@ const (
 	KeepAny                   // any subset: the disk has its own order
 )
 
-// Tears is the set of contents that may follow the point where a file's last write was torn.
+// Tears is the set of ways in which a file's last write may be torn at a sector's border.
 type Tears uint8
 
 // The possible contents of the unwritten part of a torn write.
@@ -27,8 +27,9 @@ const (
 	TearOld     Tears = 1 << iota // what was there before
 	TearZero                      // zeros
 	TearGarbage                   // bytes of something else
+	TearFront                     // what was there before, and the unwritten part is the first one
 
-	TearAny = TearOld | TearZero | TearGarbage
+	TearAny = TearOld | TearZero | TearGarbage | TearFront
 )
 
 // sectorBytes is the unit that a disk writes wholly or not at all; its
@@ -247,10 +248,10 @@ func (c *crash) bytes(kept []byte, pending []change, size int64) []byte {
 
 // torn returns a write as it may have reached the disk: whole, or cut at a sector boundary.
 // Existing sectors after the cut keep their old bytes. Only new sectors can hold anything
-// else.
+// else. A disk may write the sectors in any order, so the first part may be the missing one.
 func (c *crash) torn(w change, durable []byte) change {
 	var rests []Tears
-	for _, rest := range []Tears{TearOld, TearZero, TearGarbage} {
+	for _, rest := range []Tears{TearOld, TearZero, TearGarbage, TearFront} {
 		if c.Tears&rest != 0 {
 			rests = append(rests, rest)
 		}
@@ -262,6 +263,11 @@ func (c *crash) torn(w change, durable []byte) change {
 	}
 	border := borders[(pick-1)/len(rests)]
 	rest := rests[(pick-1)%len(rests)]
+	if rest == TearFront {
+		w.at += border
+		w.bytes = w.bytes[border:]
+		return w
+	}
 	fresh := max(border, int64(len(durable))-w.at)
 	if rest == TearOld || fresh >= int64(len(w.bytes)) {
 		w.bytes = w.bytes[:border]

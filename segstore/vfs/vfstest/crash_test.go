@@ -198,6 +198,8 @@ func TestCrash_tearsAtSectorBorders(t *testing.T) {
 		"/a=o×500n×524o×1760×300",
 		"/a=o×500n×524o×176?×300",
 	}
+	want = append(want, "/a=o×512n×988", "/a=o×1024n×476") // only the later sectors
+	slices.Sort(want)
 	if !slices.Equal(got, want) {
 		t.Fatalf("states\n  %q\nwant\n  %q", got, want)
 	}

@@ -143,6 +143,11 @@ func (f *memFile) Found() error {
 	return f.mem.leads(f.name, f.node)
 }
 
+// Cached implements File. Mem has no disk to wait for.
+func (*memFile) Cached(_, _ int64) bool { return true }
+func (*memFile) Prefetch(_, _ int64)    {}
+func (*memFile) Evict(_, _ int64)       {}
+
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	err := f.begin(OpRead)
 	defer f.mem.mu.Unlock()
