@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"os"
@@ -19,6 +20,8 @@ type limits struct {
 	http *admission.HTTPGuard
 	// cache is how many bytes of messages are kept for readers; 0: the store's default.
 	cache int64
+	// replay is how many bytes of the page cache the readers of old messages may fill.
+	replay int64
 	// segments is how many segment files are open at a time; 0: the store's default.
 	segments int
 	// deleted is how many deleted files stay open while they are freed in steps.
@@ -40,6 +43,10 @@ const (
 	// further behind are served from the page cache.
 	cachePart     = 8
 	cacheBytesMax = 32 << 20
+	// Replays get 1/replayPart of the machine's memory as page cache, so that live streams keep their
+	// pages. replayBytesDefault applies where the machine does not tell its memory.
+	replayPart         = 4
+	replayBytesDefault = 1 << 30
 )
 
 // setLimits derives the limits from the settings and the machine. The shares of the cache and of
@@ -64,6 +71,7 @@ func (n *Node) setLimits(context.Context) error {
 		n.limits.cache = min(limit/cachePart, cacheBytesMax)
 		forClients = min(forClients, max(limit/clientsPart, clientsMemoryMin))
 	}
+	n.limits.replay = cmp.Or(found.Bytes/replayPart, replayBytesDefault)
 	n.limits.clients = admission.NewBudget(forClients)
 	n.log.Info("memory", "limit", humanize.IBytes(uint64(limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
 	n.shareFiles(machineFiles())

@@ -81,7 +81,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.files = vfs.NewReclaimer(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
 	store, err := segstore.NewStore(segstore.Options{
 		Dir: c.DataDir, FS: s.times.FS(s.files), CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
-		ReturnAfter: folderReturnsAfter,
+		ReplayBytes: limits.replay, ReturnAfter: folderReturnsAfter,
 	})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: %s", ErrInUse, c.DataDir)

@@ -165,7 +165,7 @@ func (w *writer) write(h *handle, run []*Chunk) error {
 		total += len(c.Head) + len(c.Data)
 	}
 	position := w.progress.summary.Size
-	n, err := h.WriteVAt(w.buffers, position)
+	n, err := h.segment.appender.Write(h.File, w.buffers, position)
 	clear(w.buffers)
 	if err != nil || n < total {
 		// A later recovery must not find any part of a failed append.

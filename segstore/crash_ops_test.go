@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -120,6 +121,11 @@ var rareOps = []op{
 	{'S', "raise the format, which starts the shared log", (*world).raise},
 	{'W', "write the older file of the shared log back", (*world).checkpoint},
 	{'L', "append more than the shared log takes", (*world).appendMuch},
+	{'E', "evict the files, so that each writes its last page again", func(w *world) (bool, error) {
+		w.process.cold = true
+		time.Sleep(vfs.CachedFor)
+		return true, nil
+	}},
 	{'Z', "die behind the rename of a MANIFEST, and start", func(w *world) (bool, error) { return true, w.dieAtRename() }},
 }
 

@@ -71,16 +71,7 @@ func logged(disk vfs.FS) (kinds []wal.Kind) {
 // sharedScripts returns the pointed scripts, and each nth of those that take one step after a
 // set-up. A long walk takes all of those, and all with two steps.
 func sharedScripts(t *testing.T, each int) (scripts []script) {
-	for _, text := range sharedPointed {
-		s, err := parseScript(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, _, idle, err := s.run(nil, 0); idle || err != nil {
-			t.Fatalf("script %s has a step that does nothing, or fails: %v", s, err)
-		}
-		scripts = append(scripts, s)
-	}
+	scripts = parseScripts(t, sharedPointed)
 	letters := "WL"
 	for _, o := range ops {
 		letters += string(o.letter)

@@ -46,6 +46,7 @@ type mortal struct {
 	killAt int // before this change; 0 = never
 	dead   bool
 	pinned bool   // segment files can't be removed
+	cold   bool   // the page cache keeps nothing
 	deadly string // the process is killed behind the rename of this file
 }
 
@@ -139,6 +140,8 @@ func (f *mortalFile) Truncate(size int64) error {
 	}
 	return f.File.Truncate(size)
 }
+
+func (f *mortalFile) Cached(_, _ int64) bool { return !f.process.cold }
 
 func (f *mortalFile) Sync() error { return f.Datasync() }
 

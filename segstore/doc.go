@@ -30,7 +30,7 @@
 //	writer, Reader                            chunks go in and become durable; chunks come out
 //	segmentList                               which segments there are, and the lock of cuts
 //	progress                                  tail, durable tail, commit and failure, and their lock
-//	folder, logCache                          the files, and the newest chunks in memory
+//	folder, logCache, loader                  the files, the newest chunks in memory, and the page cache
 //
 // The Compactor and the Scrubber schedule the upkeep across all logs of a store. Read Store, Log
 // and Reader first, then recover.go.

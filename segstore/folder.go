@@ -18,6 +18,7 @@ type folder struct {
 	fs         vfs.FS
 	syncer     *vfs.Syncer
 	handles    *handles
+	loader     *loader // nil: Readers wait for the disk themselves
 	shared     *wal.Log
 	quarantine quarantine
 	alarm      damageAlarm

@@ -48,7 +48,7 @@ func (s *Store) newLog(inc chunk.Incarnation, dir string, c Config) *Log {
 	l := &Log{config: c.orDefault(), cache: logCache{shared: &s.cache}}
 	l.unregister = func() { s.unregister(l) }
 	l.folder = folder{
-		inc: inc, dir: dir, fs: s.fs, syncer: s.syncer, handles: &s.handles, shared: s.shared, quarantine: s.quarantine,
+		inc: inc, dir: dir, fs: s.fs, syncer: s.syncer, handles: &s.handles, loader: s.loader, shared: s.shared, quarantine: s.quarantine,
 		alarm:    damageAlarm{found: func(d *DamageError) { s.damaged(l, d) }},
 		reopened: func() bool { return s.reopened(l) },
 	}

@@ -69,6 +69,7 @@ type Reader struct {
 
 	verified  checkedRun // ends at position
 	verifyAll bool
+	residence residence
 
 	split split // see NextUnshared
 }
@@ -258,6 +259,9 @@ func (r *Reader) forgetPlace() {
 func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
 	if r.segment == nil || r.segment.gone.Load() || r.cuts != r.segments.cuts.Load() {
 		r.forgetPlace()
+		if err := r.mayLocate(); err != nil {
+			return View{}, false, err
+		}
 		if err := r.locate(); err != nil || r.segment == nil || r.lsn > commit {
 			return View{}, false, err
 		}
@@ -349,6 +353,9 @@ func (r *Reader) bytes(n int) ([]byte, error) {
 	}
 	want := int(min(left, int64(max(n, ahead))))
 	r.Rest()
+	if err := r.mayRead(want); err != nil {
+		return nil, err
+	}
 	block := NewChunk(want)
 	block.Data = block.Data[:want]
 	if err := r.read(block.Data, r.position); err != nil {
@@ -375,6 +382,9 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
 	inMemory := r.verifyAll || r.split.wanted && h.Has(chunk.FlagShared)
 	if h.DataLength >= sendFileMin && !inMemory && r.segment.knownDamage() == nil && r.segment.checked.has(at) {
+		if err := r.mayRead(h.Length()); err != nil {
+			return View{}, err
+		}
 		r.verified = checkedRun{} // sending a chunk must not renew its check
 		file, err := r.segment.folder.handles.acquire(r.segment)
 		if err != nil {

@@ -20,7 +20,7 @@ func (w *writer) seal() error {
 	}
 	defer w.folder.handles.release(h)
 	sealed := w.progress.summary
-	if _, err := h.WriteAt(manifest.AppendFooter(nil, &sealed), sealed.Size); err != nil {
+	if _, err := s.appender.Write(h.File, [][]byte{manifest.AppendFooter(nil, &sealed)}, sealed.Size); err != nil {
 		return w.progress.poisonIf(fmt.Errorf("write footer of %s: %w", s.name, err), h.Truncate(sealed.Size))
 	}
 	if err := w.syncFooter(h, s); err != nil {
@@ -32,6 +32,7 @@ func (w *writer) seal() error {
 	case err != nil: // the record may have reached the disk, and keeping the footer is safe either way
 		return err
 	}
+	s.appender = vfs.Appender{} // frees the last page
 	w.writeIndex(s)
 	w.segments.seal(&sealed)
 	w.progress.save(nil)

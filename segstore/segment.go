@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // segment is one file of chunks as readers see it. Sealing does not replace the value.
@@ -38,7 +39,10 @@ type segment struct {
 	// it is asked for.
 	indexBytes atomic.Int64
 	checked    checkedSet
-	written    checkedRun // only the mutator uses it
+
+	// Only the mutator uses these.
+	written  checkedRun
+	appender vfs.Appender
 }
 
 func newSealedSegment(f *folder, sum *manifest.Summary) *segment {

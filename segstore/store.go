@@ -32,6 +32,9 @@ type Options struct {
 	// open segment files, 1,024 by default.
 	CacheBytes int64
 	HandlesMax int
+	// ReplayBytes bounds the page cache that Readers with Wake fill from the disk. With 0, all Readers
+	// wait for the disk themselves, and none starts a goroutine.
+	ReplayBytes int64
 	// SharedLogBytes is the size of the shared log. The default follows from the disk's size.
 	SharedLogBytes int64
 	// Damaged, if set, is called once for each damage that recovery, a reader, the scrub or
@@ -60,6 +63,7 @@ type Store struct {
 	shared     *wal.Log
 	sharedLost error
 	handles    handles
+	loader     *loader
 	cache      cache
 	candidates candidates
 	damaged    func(*Log, *DamageError)
@@ -100,6 +104,7 @@ func NewStore(o Options) (*Store, error) {
 	if s.syncer == nil {
 		s.syncer, s.ownsSyncer = vfs.NewSyncer(syncsMax), true
 	}
+	s.loader = newLoader(o.ReplayBytes)
 	s.returns.after = o.ReturnAfter
 	s.candidates.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes

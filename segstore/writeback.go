@@ -214,6 +214,11 @@ func (w *writeBack) openSegment(r *wal.Record) (err error) {
 
 func (w *writeBack) flush() (err error) {
 	if len(w.buffer) > 0 {
+		if !w.starting {
+			// The write would read these two pages with the file locked, and the stream's appends would wait.
+			vfs.Await(w.file, w.at)
+			vfs.Await(w.file, w.at+int64(len(w.buffer))-1)
+		}
 		_, err = w.file.WriteAt(w.buffer, w.at)
 		w.buffer = w.buffer[:0]
 	}

@@ -51,8 +51,9 @@ type recentLog struct {
 	// allowed tells whether the file may be used. Releases before 0.3 would not read it.
 	allowed func() bool
 
-	writing    sync.Mutex // held during a write; guards the next three fields
+	writing    sync.Mutex // held during a write; guards the next four fields
 	file       vfs.File   // nil until it exists in full
+	pages      vfs.Overwriter
 	generation uint64
 	end        int // of the records
 
@@ -102,7 +103,7 @@ func (l *recentLog) read() (err error) {
 }
 
 func (l *recentLog) write(b []byte, at int) error {
-	if _, err := l.file.WriteAt(b, int64(at)); err != nil {
+	if err := l.pages.Write(l.file, b, int64(at), recentBytes); err != nil {
 		return err
 	}
 	return l.file.Datasync()

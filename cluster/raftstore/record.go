@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// RecentFile starts with recentMagic, which is never written again. Records follow from recordsStart.
+// RecentFile starts with recentMagic, which never changes. Records follow from recordsStart.
 // Each holds the entries of one write, and starts at a multiple of recordAlign.
 //
 //	CRC-32 of all that follows u32 | generation u64 | position u32 | length u32 | JSON list of entries

@@ -58,6 +58,7 @@ type file struct {
 	synced  int64 // everything before this position is durable
 	waiting int   // syncs asked for and not answered
 	retired bool
+	end     vfs.Appender
 }
 
 // Stats counts a journal's work since it was opened.
@@ -325,7 +326,7 @@ func (j *Journal) write(record []byte) error {
 		j.suspect = err != nil
 		return err
 	}
-	if _, err := j.file.WriteAt(record, j.size); err != nil {
+	if _, err := j.file.end.Write(j.file.File, [][]byte{record}, j.size); err != nil {
 		// Half a record must not stay: the next one would make it look like
 		// damage.
 		j.suspect = j.file.Truncate(j.size) != nil
@@ -393,6 +394,7 @@ func (j *Journal) rewrite() error {
 	}
 	j.size = int64(len(b))
 	j.file = &file{File: f, synced: j.size}
+	j.file.end.Holds(b)
 	j.inForce.Store(uint32(j.format.Version))
 	j.stats.Rewrites++
 	return nil

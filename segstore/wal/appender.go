@@ -19,6 +19,7 @@ type appender struct {
 	vfs.File // nil: a Syncer calls only Datasync and Found
 	log      *Log
 	spacer   vfs.Spacer
+	pages    vfs.Overwriter // of the last batch's file; only Datasync uses it
 
 	// Log.mu guards these.
 	waiting []batch
@@ -65,7 +66,7 @@ func (a *appender) Datasync() error {
 		a.waiting = append(a.waiting[:0], a.waiting[1:]...)
 		f := l.files[b.file]
 		l.mu.Unlock()
-		err := b.write(&f)
+		err := a.write(&b, &f)
 		l.mu.Lock()
 		if err != nil {
 			a.err = fmt.Errorf("the shared log: %w", err)
@@ -79,9 +80,14 @@ func (a *appender) Datasync() error {
 	return a.err
 }
 
-func (b *batch) write(f *file) error {
+// write makes a batch durable. An appender fills each file from its head on, and never returns to a
+// file before that is emptied.
+func (a *appender) write(b *batch, f *file) error {
 	putBatchHead(b.bytes, f.salt, b.at, b.number)
-	if _, err := f.WriteAt(b.bytes, b.at); err != nil {
+	if b.at == fileHeadLength {
+		a.pages.Holds(appendFileHead(nil, f.salt))
+	}
+	if err := a.pages.Write(f.File, b.bytes, b.at, f.size); err != nil {
 		return err
 	}
 	if err := f.Datasync(); err != nil {

@@ -7,6 +7,8 @@
 //	                        ▲                                                 │
 //	                        └─────────────────────────────────────────────────┘
 //
+// A batch is written as whole pages, so it never waits for a read.
+//
 // A record leaves the log only through a write-back: the owner writes its bytes again, and syncs
 // them. So nothing depends on what the page cache has done with the first write. A checkpoint
 // writes back the older file, Release one stream, and a start or stop all of them. The records that

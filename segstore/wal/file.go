@@ -27,12 +27,19 @@ var zeros [256 << 10]byte
 
 // grow writes zeros beyond a position, if the file ends before it. Most syncs then overwrite
 // blocks that exist, which changes no metadata and needs no free space.
+//
+// It writes whole pages, so that the kernel reads none. The first one includes the head.
 func (f *file) grow(to, step int64) error {
 	for f.size < to {
-		if _, err := f.WriteAt(zeros[:step], f.size); err != nil {
+		var head []byte
+		if f.size == fileHeadLength {
+			head = appendFileHead(nil, f.salt)
+		}
+		added := step - f.size%step
+		if _, err := f.WriteVAt([][]byte{head, zeros[:added]}, f.size-int64(len(head))); err != nil {
 			return err
 		}
-		f.size += step
+		f.size += added
 	}
 	return nil
 }

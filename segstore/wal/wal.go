@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -156,8 +157,11 @@ func (l *Log) take(r *Record) bool {
 	return err == nil
 }
 
-// step is the size by which a file grows.
-func (l *Log) step() int64 { return min(l.fileBytes/8, int64(len(zeros))) }
+// step is the size by which a file grows. It is whole pages, unless the file is tiny.
+func (l *Log) step() int64 {
+	step := min(l.fileBytes/8, int64(len(zeros)))
+	return cmp.Or(step-step%vfs.PageBytes, step)
+}
 
 // Stats returns the current figures.
 func (l *Log) Stats() Stats {
