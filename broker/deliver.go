@@ -72,6 +72,9 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	used, skipped, atEnd, caughtUp := 0, 0, false, false
 	broken := sub.startIfReached()
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
+	if reader.Wake == nil {
+		reader.Wake = func() { d.out.advanced(sub.use) }
+	}
 	stale := sub.member != nil && d.groups.isStale()
 	if stale || broken != nil || sub.start.Ahead {
 		credit, atEnd = 0, true
@@ -83,7 +86,11 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		if errors.Is(failure, segstore.ErrNotAdmitted) {
 			break
 		}
-		caughtUp = reader.LSN() > commit
+		if errors.Is(failure, segstore.ErrNotReady) {
+			atEnd, caughtUp = true, false // the reader's Wake queues it again
+			break
+		}
+		caughtUp = reader.CaughtUp(commit)
 		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
 			d.overtaken(sub, jumps, expected, view.Header.BaseOffset)
 		}

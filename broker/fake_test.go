@@ -39,7 +39,7 @@ type fakeNode struct {
 }
 
 func newFakeNode(t testing.TB, fs vfs.FS, dir string) *fakeNode {
-	store, err := segstore.NewStore(segstore.Options{FS: fs, Dir: dir, CacheBytes: 1 << 20})
+	store, err := segstore.NewStore(segstore.Options{FS: fs, Dir: dir, CacheBytes: 1 << 20, ReplayBytes: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		return raise(amqp091.PreconditionFailed, "a connection may have %d consumers, including cancelled ones with unacknowledged messages", consumersMax)
 	}
 	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(ch.prefetch), shown: shown(q.Arguments)}
+	c.cursor.wake = func() { s.out.advanced(c) }
 	if err := s.place(c, q.Arguments); err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
 
 	c.unfollow = s.client.Follow(stream.Incarnation, c.replica, &broker.Follower{
-		Advanced: func() { s.out.advanced(c) },
+		Advanced: c.cursor.wake,
 		Changed:  func() { s.recheck(c) },
 	})
 	s.out.start(c, q.NoWait)

@@ -24,6 +24,7 @@ import (
 // the node has none, it drops the chunk and waits for the whole amount. So it never waits while it holds any.
 type cursor struct {
 	replica broker.Replica
+	wake    func()           // gives the consumer a turn, after its reader was not ready
 	matcher *chunk.Matcher   // nil without a filter
 	from    chunk.Offset     // no message below it is returned
 	reader  *segstore.Reader // nil while start is not reached, and after a chunk was dropped
@@ -89,6 +90,7 @@ func (c *cursor) open(replica broker.Replica, start route.Start, from chunk.Offs
 func (c *cursor) attach() (err error) {
 	if c.reader, err = c.replica.Attach(c.start.Spec); err == nil {
 		c.reader.VerifyAll() // so that the data is in memory
+		c.reader.Wake = c.wake
 		c.reader.Rest()
 		c.jumps = 0
 	}
@@ -172,16 +174,20 @@ func (c *cursor) nextChunk(t *turn) error {
 			t.starved = true
 			return nil
 		}
-		c.needs = 0
 	}
 	commit, _ := c.replica.Committed()
 	view, ok, err := c.reader.Next(commit)
+	if errors.Is(err, segstore.ErrNotReady) {
+		t.atEnd = true
+		return nil
+	}
+	c.needs = 0
 	if errors.Is(err, segstore.ErrNotAdmitted) {
 		t.starved = true
 		return nil
 	}
 	if err != nil || !ok {
-		t.atEnd, t.caughtUp = true, c.reader.LSN() > commit
+		t.atEnd, t.caughtUp = true, c.reader.CaughtUp(commit)
 		return err
 	}
 	again := c.dropped && view.Header.BaseOffset <= c.from
