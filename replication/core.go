@@ -50,6 +50,7 @@ type core struct {
 type run struct {
 	log      *segstore.Log
 	protocol *protocol.Replica
+	feeds    map[protocol.NodeID]feed
 
 	syncWanted bool // the protocol has asked for the sync wantedID
 	wantedID   uint64

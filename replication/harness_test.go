@@ -51,7 +51,7 @@ func newFixture(t testing.TB, fsys vfs.FS, dir string, change ...func(*fixture))
 func (f *fixture) start(isNew bool) {
 	f.t.Helper()
 	var err error
-	f.store, err = segstore.NewStore(segstore.Options{FS: f.fs, Dir: f.dir, CacheBytes: f.cache})
+	f.store, err = segstore.NewStore(segstore.Options{FS: f.fs, Dir: f.dir, CacheBytes: f.cache, ReplayBytes: 1 << 30})
 	f.must(err)
 	f.config.Store = f.store
 	f.config.Lost = func(_ chunk.Incarnation, err error) { f.lost <- err }

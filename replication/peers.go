@@ -219,6 +219,8 @@ const (
 )
 
 func (p *peers) queueRead(out *protocol.Output) {
+	// The protocol asks for one read at a time, so an earlier one belongs to a session that is over.
+	p.reads = slices.DeleteFunc(p.reads, func(old catchUpRead) bool { return old.peer == out.Peer })
 	p.reads = append(p.reads, catchUpRead{out.Peer, out.ID, out.LSN, out.Limit, out.Bytes})
 }
 
@@ -234,28 +236,72 @@ func (p *peers) serveReads() {
 		return
 	}
 	// A read may queue more reads, which wait for the next turn. Stepping down drops all.
+	waiting := 0
 	for n := len(p.reads); n > 0 && len(p.reads) > 0; n-- {
 		want := p.reads[0]
 		p.reads = slices.Delete(p.reads, 0, 1)
-		p.serveRead(want)
+		if !p.serveRead(want) {
+			p.reads = append(p.reads, want)
+			waiting++
+		}
 	}
-	if len(p.reads) > 0 {
+	if len(p.reads) > waiting {
 		p.core.inbox.wake()
 	}
 }
 
-func (p *peers) serveRead(want catchUpRead) {
+// feed is the reader of a follower that catches up. It lasts from one read to the next, because it
+// may wait for the disk in between.
+type feed struct {
+	reader *segstore.Reader
+	next   chunk.LSN // follows the last chunk that it has given out
+}
+
+// takeFeed returns a reader at the start of a read.
+func (p *peers) takeFeed(want catchUpRead) *segstore.Reader {
+	u := p.core.run
+	f, found := u.feeds[want.peer]
+	delete(u.feeds, want.peer)
+	if !found || f.next != want.lsn {
+		f.reader = u.log.AttachLSN(want.lsn)
+		f.reader.Wake = p.core.inbox.wake
+	}
+	return f.reader
+}
+
+// serveRead returns false if the first chunk is still on the disk. The reader then causes a turn when it has it.
+func (p *peers) serveRead(want catchUpRead) (served bool) {
+	c, u := p.core, p.core.run
+	if want.lsn >= u.log.LogStart().LSN { // else retention has come first, and the next session begins at the log start (C4)
+		reader := p.takeFeed(want)
+		last, err := p.sendChunks(want, reader)
+		reader.Rest()
+		cold := errors.Is(err, segstore.ErrNotReady)
+		switch {
+		case err != nil && !cold:
+			c.counters.fail(err) // the leader ends the session and starts a new one
+		case last < want.limit:
+			if u.feeds == nil {
+				u.feeds = map[protocol.NodeID]feed{}
+			}
+			u.feeds[want.peer] = feed{reader, last + 1}
+		}
+		if cold && last < want.lsn {
+			return false
+		}
+	}
+	c.step(protocol.Input{Kind: protocol.InReadEnd, Peer: want.peer, ID: want.id})
+	return true
+}
+
+// sendChunks gives the protocol a turn's share of a read, and returns the LSN of the last chunk.
+func (p *peers) sendChunks(want catchUpRead, reader *segstore.Reader) (last chunk.LSN, err error) {
 	c := p.core
-	reader := c.run.log.AttachLSN(want.lsn)
-	defer reader.Close()
 	last, bytes := want.lsn-1, int64(0)
 	for range readChunksMax {
 		view, ok, err := reader.Next(want.limit)
-		if err != nil {
-			c.counters.fail(err) // the leader ends the session and starts a new one
-		}
 		if !ok || err != nil {
-			break
+			return last, err
 		}
 		read := view.Chunk()
 		in := protocol.Input{
@@ -273,7 +319,7 @@ func (p *peers) serveRead(want catchUpRead) {
 			break
 		}
 	}
-	c.step(protocol.Input{Kind: protocol.InReadEnd, Peer: want.peer, ID: want.id})
+	return last, nil
 }
 
 // segmentsBetween lists the segments that begin between two chunks (C5).
