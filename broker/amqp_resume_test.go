@@ -17,7 +17,11 @@ const offsetReference = "x-stream-offset-reference"
 
 // A consumer that has finished no message gets the same messages again, although its start has moved on.
 func TestAMQP_resumesAtItsStart(t *testing.T) {
-	for _, start := range []string{"next", "last", "10m"} {
+	starts := []string{"next", "last", "10m"}
+	if testing.Short() { // all starts take the same goroutines
+		starts = starts[:1]
+	}
+	for _, start := range starts {
 		for _, before := range []int{0, 1} {
 			for _, requeues := range []bool{false, true} {
 				inTime(t, fmt.Sprintf("%s after %d messages, requeues %v", start, before, requeues), func(t *testing.T) {

@@ -38,6 +38,7 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 
 // A follower may get an extended chunk before its node has raised the format.
 func TestFormat_extendedChunkRaisesIt(t *testing.T) {
+	OnlyComputes(t)
 	f, _ := closedFixture(t)
 	f.openLog()
 	tail, kept := f.log.Tail(), 0

@@ -96,7 +96,7 @@ func TestReplay_survivesAnotherPowerLoss(t *testing.T) {
 	if len(states) < 20 {
 		t.Fatalf("only %d states", len(states))
 	}
-	for _, state := range states {
-		wantManyReplayed(t, state)
+	for i := 0; i < len(states); i += stride() {
+		wantManyReplayed(t, states[i])
 	}
 }

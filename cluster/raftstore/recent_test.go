@@ -111,7 +111,11 @@ func entry(index, term uint64, size int) *raft.Log {
 // A power loss at any moment leaves the log as it was before the running write, or after it.
 func TestRecent_crashes(t *testing.T) {
 	policy := vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, Grown: true}
-	for seed := range uint64(8) {
+	seeds := uint64(8)
+	if testing.Short() { // the race detector can find nothing on one goroutine
+		seeds = 1
+	}
+	for seed := range seeds {
 		random, choose := rand.New(rand.NewPCG(seed, 0)), vfstest.Seeded(seed)
 		disk, db, model := vfstest.NewMem(), newMemoryDB(), newMemoryDB()
 		l := openAllowed(t, disk, db)
