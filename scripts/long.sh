@@ -46,6 +46,7 @@ step cases make cases CASES=all
 step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$' RESTORE_SEEDS=60
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
+step outside-module env CASES=all go -C integration/goclient test -run '^TestOutsideModule$' -count 1 -v
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba

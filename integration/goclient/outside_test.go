@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/integration/harness"
 )
 
 // outsideTimer joins the test of docs/go.md. It reports the best of three starts, because other
@@ -39,6 +41,7 @@ func TestReady(t *testing.T) {
 // module has a module cache of its own, so that the snapshot stays out of the real one. Under
 // -trimpath it shares compiled packages with this module, which also knows Millrace as v0.0.0.
 func TestOutsideModule(t *testing.T) {
+	harness.LongCase(t)
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

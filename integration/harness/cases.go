@@ -9,7 +9,7 @@ import (
 func LongCase(t testing.TB) {
 	t.Helper()
 	if !allCases() {
-		t.Skip("runs in make cases CASES=all")
+		t.Skip("runs with CASES=all, as in make long")
 	}
 }
 

@@ -71,6 +71,7 @@ func TestCluster_behindRetention(t *testing.T) {
 // The leader of an idle stream moves several times, with restarts between the moves. Epochs without
 // messages must not keep the replicas apart.
 func TestCluster_movesWithoutData(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	s := c.Streams[0]

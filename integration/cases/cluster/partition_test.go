@@ -394,6 +394,9 @@ func TestPartition(t *testing.T) {
 	// Not parallel: it checks the publishers' longest gap.
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
 		t.Run(name, func(t *testing.T) {
+			if name != "minority" { // the torture and the simulator make such cuts for every change
+				harness.LongCase(t)
+			}
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)
 			c := rig.NewWatchedCluster(t, cluster, network)
 			cut(c)

@@ -59,6 +59,7 @@ func TestReplicaCases_restartSendsLittle(t *testing.T) {
 // The leader moves or is killed after each message and stored offset. The commit that clients
 // see never decreases, and queries return the last sequence and offset.
 func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	const rounds = 10
 	c := rig.NewLoadedCluster(t)

@@ -216,6 +216,7 @@ func TestDamage_sharedLogMissing(t *testing.T) {
 // Zeros overwrite or follow the end of the unsealed file. The node must treat them like a
 // truncation, also at its second start.
 func TestDamage_zeros(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	over := map[string]func(end []int64) int64{
 		"behind":     func(end []int64) int64 { return end[len(end)-1] },

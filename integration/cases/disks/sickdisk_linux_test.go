@@ -75,6 +75,7 @@ type sickDisks struct {
 // TestCluster_sickDisks lets disks hang and fill under a node that leads both a stream and the
 // metadata. Balancing is off, and the leader is pinned.
 func TestCluster_sickDisks(t *testing.T) {
+	harness.LongCase(t)
 	disks := []*loopDisk{newLoopDisk(t), newLoopDisk(t), newLoopDisk(t)}
 	var dirs []string
 	for _, d := range disks {
