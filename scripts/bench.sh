@@ -71,8 +71,8 @@ bench_peers() {
   local out=$PWD/build/bench-peers${ROWS:+-${ROWS//[ ,]/-}}
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -count 1 -timeout 0 -v -args -out "$out" \
     -rabbitmq "${RABBITMQ:-$PWD/build/rabbitmq}" ${STREAMS:+-streams "$STREAMS"} \
-    ${ROWS:+-rows "$ROWS"} ${ROUNDS:+-rounds "$ROUNDS"} ${TIME:+-time "$TIME"} ${PROFILE:+-profile} |
-    grep --line-buffered -vE '^ *--- PASS'
+    ${ROWS:+-rows "$ROWS"} ${ROUNDS:+-rounds "$ROUNDS"} ${TIME:+-time "$TIME"} ${PROFILE:+-profile} ${RECORD:+-record} |
+    grep --line-buffered -vE '^ *(--- PASS|=== NAME)'
 }
 
 bench_guard() {

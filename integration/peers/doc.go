@@ -1,9 +1,9 @@
 // Package peers measures Millrace beside RabbitMQ and NATS JetStream.
 //
-// `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the figures for
+// `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the tables of
 // docs/performance.md. Read rows_test.go first: it lists the loads and the goals. Each round is a
 // subtest, so a failure ends only that round's row. A missed goal is reported. It is a
-// failure only in the rows that compare Millrace with its last release.
+// failure only with ROWS=release, which compares Millrace with its last release.
 //
 // The package is a module of its own, which keeps NATS out of the product's dependencies. It needs
 // Linux.

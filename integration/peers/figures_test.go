@@ -5,29 +5,29 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/integration/speed"
 )
 
 // A figure is a measured quantity.
 type figure struct{ name, unit string }
 
 var (
-	rate       = figure{"rate", "/s"}
-	throughput = figure{"throughput", " MB/s"}
-	cpu        = figure{"CPU per message", " µs"}
-	busiestCPU = figure{"CPU per message, busiest node", " µs"}
-	p50        = figure{"p50", " ms"}
-	p99        = figure{"p99", " ms"}
-	p999       = figure{"p99.9", " ms"}
-	confirmP50 = figure{"confirm p50", " ms"}
-	confirmP99 = figure{"confirm p99", " ms"}
-	slowdown   = figure{"confirm p50 against no readers", " ×"}
-	readersP50 = figure{"delivery p50", " ms"}
-	queryP99   = figure{"query p99", " ms"}
-	creation   = figure{"creating all, one by one", " s"}
-	startTime  = figure{"start", " ms"}
-	idleMemory = figure{"idle", " MB"}
-	peakMemory = figure{"peak during P1", " MB"}
-	keptMemory = figure{"a minute after a heavy load", " MB"}
+	rate         = figure{"rate", "/s"}
+	written      = figure{"written by all nodes", " MB/s"}
+	cpu          = figure{"CPU per message", " µs"}
+	p50          = figure{"p50", " ms"}
+	p99          = figure{"p99", " ms"}
+	p999         = figure{"p99.9", " ms"}
+	confirmP50   = figure{"confirm p50", " ms"}
+	confirmP99   = figure{"confirm p99", " ms"}
+	slowdown     = figure{"confirm p50 against no consumers", " ×"}
+	readersP50   = figure{"delivery p50", " ms"}
+	messagesLeft = figure{"messages left", " %"}
+	startTime    = figure{"start", " ms"}
+	startCPU     = figure{"CPU of the start", " ms"}
+	idleMemory   = figure{"idle", " MB"}
+	peakMemory   = figure{"peak while publishing 100 B", " MB"}
 )
 
 // figures are the values of one round.
@@ -35,7 +35,7 @@ type figures map[figure]float64
 
 // better reports whether a is a better value than b.
 func (f figure) better(a, b float64) bool {
-	if f == rate || f == throughput || f.unit == " %" {
+	if f == rate || f.unit == written.unit || f.unit == messagesLeft.unit {
 		return a > b
 	}
 	return a < b
@@ -68,10 +68,10 @@ func (all figures) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// A goal judges Millrace's value of a figure, perhaps against a peer's.
+// A goal judges Millrace's rounds of a figure, perhaps against a peer's.
 type goal struct {
 	text func(figure) string
-	met  func(ours, theirs, ratio float64) bool
+	met  func(ours, theirs []float64) bool
 }
 
 var noGoal goal
@@ -79,34 +79,36 @@ var noGoal goal
 func atMost(bound float64) goal {
 	return goal{
 		func(f figure) string { return "≤ " + f.format(bound) },
-		func(ours, _, _ float64) bool { return ours <= bound },
+		func(ours, _ []float64) bool { return speed.Median(ours) <= bound },
 	}
 }
 
-func exactly(value float64) goal {
+func atLeast(bound float64) goal {
 	return goal{
-		func(f figure) string { return f.format(value) },
-		func(ours, _, _ float64) bool { return ours == value },
+		func(f figure) string { return "≥ " + f.format(bound) },
+		func(ours, _ []float64) bool { return speed.Median(ours) >= bound },
 	}
 }
+
+func ratio(ours, theirs []float64) float64 { return speed.Median(ours) / speed.Median(theirs) }
 
 func ratioAtLeast(bound float64) goal {
 	return goal{
 		func(figure) string { return "ratio ≥ " + number(bound) },
-		func(_, _, ratio float64) bool { return ratio >= bound },
+		func(ours, theirs []float64) bool { return ratio(ours, theirs) >= bound },
 	}
 }
 
 func ratioAtMost(bound float64) goal {
 	return goal{
 		func(figure) string { return "ratio ≤ " + number(bound) },
-		func(_, _, ratio float64) bool { return ratio <= bound },
+		func(ours, theirs []float64) bool { return ratio(ours, theirs) <= bound },
 	}
 }
 
-func excessAtMost(bound float64) goal {
-	return goal{
-		func(f figure) string { return "≤ peer + " + f.format(bound) },
-		func(ours, theirs, _ float64) bool { return ours <= theirs+bound },
-	}
+// withinNoise is missed if the upper quartile of our rates lies below the peer's lower one. With
+// three rounds, that means that every round of ours was slower than every one of the peer.
+var withinNoise = goal{
+	func(figure) string { return "as fast, within the noise" },
+	func(ours, theirs []float64) bool { return speed.Quantile(ours, 0.75) >= speed.Quantile(theirs, 0.25) },
 }

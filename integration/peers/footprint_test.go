@@ -3,54 +3,54 @@ package peers
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/millrace/millrace/integration/harness"
 )
 
-// heavy is the load after which a broker should give its memory back.
-var heavy = traffic(30, 1024, 100, 5000)
-
-// footprint measures the start and the resident memory. The brokers take their loads in turn, and
-// then rest together.
-func footprint(t *testing.T, run *run, into *result) {
-	var finishes []func()
-	var profiled *harness.Node
-	for range *rounds {
-		for _, s := range into.subjects() {
-			r := run.newRound(t, s)
-			if s == into.subject {
-				profiled = r.nodes[0]
-			}
-			loadMemory(r)
-			status := make(chan string, 1)
-			time.AfterFunc(scaled(time.Minute), func() { status <- procStatus(r.pids[0]) })
-			into.rounds[s] = append(into.rounds[s], r.figures)
-			finishes = append(finishes, func() {
-				r.figures[keptMemory] = megabytes(t, <-status, "VmRSS")
-				t.Logf("%s: %v", s.name, r.figures)
-			})
-		}
-	}
-	t.Parallel() // lets the remaining rows run meanwhile
-	for _, finish := range finishes {
-		finish()
-	}
-	if *profileAll || into.missesGoal() {
-		into.profile = topEntries(t, saveProfile(t, profiled, "allocs"))
-	}
-}
-
-func loadMemory(r *round) {
-	defer r.limitTime(5 * r.span)()
+// footprint measures the start of an empty broker, and its resident memory.
+func footprint(r *round) {
 	r.figures[startTime] = 1000 * r.startup.Seconds()
 	time.Sleep(r.span / 5)
 	r.figures[idleMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmRSS")
-	r.complete(r.driver.publish(r, lasting(small, r.span))())
+	r.measure(r.driver.publish(r, lasting(small, r.span)))
 	r.figures[peakMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmHWM")
-	r.complete(r.driver.publish(r, lasting(heavy, r.span/2))())
+}
+
+// restart measures the start of a node with ten times the usual number of streams, each with a
+// message. The rounds of a subject share its data directory.
+func restart(t *testing.T, run *run, into *result) {
+	var stopped []*round
+	for _, s := range into.subjects() {
+		r := run.newRound(t, s)
+		streams := r.newRunner(10**streamCount, nil).Streams
+		send, drain := r.senders(streams, func(int, []uint64) {})
+		for i := range streams {
+			check(t, send(i, make([]byte, single.Size)))
+		}
+		check(t, drain())
+		stopRegularly(r)
+		stopped = append(stopped, r)
+	}
+	for range *rounds {
+		for _, r := range stopped {
+			flushDisk(t)
+			node := r.nodes[0]
+			node.Restart()
+			measured := figures{startTime: 1000 * node.Ready.Seconds(), startCPU: 1000 * cpuTimes([]int{node.PID()})[node.PID()].Seconds()}
+			t.Logf("%s: %v", r.subject.name, measured)
+			into.rounds[r.subject] = append(into.rounds[r.subject], measured)
+			stopRegularly(r)
+		}
+		slices.Reverse(stopped)
+	}
+}
+
+func stopRegularly(r *round) {
+	if code := r.nodes[0].Stop(); code != 0 {
+		r.t.Fatalf("%s stopped with exit code %d", r.subject.name, code)
+	}
 }
 
 // procStatus returns the status file of a process, which is empty if the process is gone.

@@ -87,7 +87,11 @@ func createNATSStreams(r *round, streams []string) (leaders []string) {
 	return leaders
 }
 
-func (natsDriver) create(r *round, streams []string) { createNATSStreams(r, streams) }
+func (natsDriver) create(r *round, count int) []string {
+	streams := streamNames(count)
+	createNATSStreams(r, streams)
+	return streams
+}
 
 func (natsDriver) senders(r *round, streams []string) (send func(int, []byte) error, drain func() error) {
 	c := dialNATS(r, r.addrs[0], single.Window)

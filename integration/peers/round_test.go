@@ -64,7 +64,11 @@ func (r *round) limitTime(expected time.Duration) (done func()) {
 
 // play warms the broker up with a short run of the load, and then measures the load.
 func (r *round) play(l load) {
-	defer r.limitTime(5 * r.span)()
+	expected := 5 * r.span
+	if l.many {
+		expected += 2 * time.Minute // RabbitMQ creates streams slowly
+	}
+	defer r.limitTime(expected)()
 	if !l.cold {
 		warmUp := *r
 		warmUp.span, warmUp.figures, warmUp.startProfiler = r.span/8, figures{}, nil
@@ -87,12 +91,10 @@ func (r *round) measure(work work) {
 	result := r.complete(work())
 	r.stalledShare = r.freezes.stalledShare(begin, time.Now())
 	for pid, after := range cpuTimes(r.pids) {
-		each := 1e6 * (after - before[pid]).Seconds() / float64(result.Messages)
-		r.figures[cpu] += each
-		r.figures[busiestCPU] = max(r.figures[busiestCPU], each)
+		r.figures[cpu] += 1e6 * (after - before[pid]).Seconds() / float64(result.Messages)
 	}
 	for f, value := range (figures{
-		rate: result.PerSecond, throughput: result.MBPerSec, confirmP50: result.Confirm.P50, confirmP99: result.Confirm.P99,
+		rate: result.PerSecond, written: result.MBPerSec * float64(max(r.subject.nodes, 1)), confirmP50: result.Confirm.P50, confirmP99: result.Confirm.P99,
 		p50: result.EndToEnd.P50, p99: result.EndToEnd.P99, p999: result.EndToEnd.P9,
 	}) {
 		if value > 0 {

@@ -22,24 +22,21 @@ const (
 
 var (
 	outDir      = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
-	picked      = flag.String("rows", "", "rows to measure, such as M1,P9, or cluster, or release; the default is all M and P rows")
+	picked      = flag.String("rows", "", "rows to measure, such as K1,L4, or release, or extra; the default is those of the page")
 	span        = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
 	rounds      = flag.Int("rounds", defaultRounds, "rounds for each broker")
 	streamCount = flag.Int("streams", 1000, "streams of the rows with many")
 	rabbitDir   = flag.String("rabbitmq", "", "absolute path of RabbitMQ 4; micromamba installs it there")
-	profileAll  = flag.Bool("profile", false, "also profile the rows that miss no goal")
+	profileAll  = flag.Bool("profile", false, "add a round to each row, and profile Millrace in it")
+	record      = flag.Bool("record", false, "write the figures into docs/performance.md")
 	role        = flag.String("role", "", "run as a child process of TestPeers")
 )
 
-// These bounds keep a run within twelve minutes on a machine that is slow or freezes all the time.
+// These bounds keep a run short on a machine that freezes all the time.
 const (
 	repeatsMax           = 2 // of one round
-	rateRepeatTimeMax    = 20 * time.Second
-	latencyRepeatTimeMax = 50 * time.Second
-	// All rounds must end by roundsUntil, because P16 and P17 need the rest of the time.
-	roundsUntil = 560 * time.Second
-	// rowTime is about what one round of all a row's brokers takes.
-	rowTime = 10 * time.Second
+	rateRepeatTimeMax    = 10 * time.Second
+	latencyRepeatTimeMax = 30 * time.Second
 )
 
 // scaled adapts a time that suits rounds of the default length to -time.
@@ -67,7 +64,6 @@ type run struct {
 	rabbit   *rabbitCluster // nil if none is running
 	versions map[string]string
 	results  []*result
-	rowsLeft int // including the current one
 
 	rateTolerance, latencyTolerance tolerance
 }
@@ -84,6 +80,9 @@ func TestPeers(t *testing.T) {
 		t.Skip("measures for minutes; make bench-peers runs it")
 	}
 	rows := pickRows(t)
+	if *record && (*picked != "" || *span < defaultSpan || *rounds < defaultRounds) {
+		t.Fatal("the page takes only a whole run; leave out RECORD, or ROWS, TIME and ROUNDS")
+	}
 	check(t, os.MkdirAll(*outDir, 0o755))
 	run := &run{
 		begin: time.Now(), versions: map[string]string{},
@@ -92,32 +91,33 @@ func TestPeers(t *testing.T) {
 		rateTolerance:    tolerance{3 * time.Millisecond, 0.15, scaled(rateRepeatTimeMax)},
 		latencyTolerance: tolerance{500 * time.Microsecond, 0.003, scaled(latencyRepeatTimeMax)},
 	}
-	t.Cleanup(func() {
-		run.stopRabbit()
-		fmt.Printf("\n%s\n", run.save(t))
-	})
-	for i, row := range rows {
-		run.rowsLeft = len(rows) - i
+	t.Cleanup(run.stopRabbit)
+	for _, row := range rows {
 		result := &result{row: row, rounds: map[*subject][]figures{}}
 		run.results = append(run.results, result)
 		t.Run(row.id, func(t *testing.T) { run.measureRow(t, result) })
-		if *picked == "release" {
-			result.requireGoals(t)
+		fmt.Printf("\nAfter %v:\n%s\n", time.Since(run.begin).Round(time.Second), result.markdown())
+		if *picked == "release" && result.verdict(row.lines[0]) != met {
+			t.Errorf("%s misses its goal", row.id)
 		}
 		run.save(t) // an interrupted run keeps its finished rows
+	}
+	fmt.Printf("\n%s\n", run.save(t))
+	if *record {
+		check(t, os.WriteFile(pagePath, pageWith(t, run.page()), 0o644))
 	}
 }
 
 func pickRows(t *testing.T) []row {
 	switch *picked {
 	case "":
-		return peerRows
-	case "cluster":
-		return clusterRows
+		return pageRows
 	case "release":
 		return releaseRows
+	case "extra":
+		return extraRows
 	}
-	all := slices.Concat(peerRows, clusterRows, releaseRows)
+	all := slices.Concat(pageRows, extraRows)
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
@@ -134,19 +134,15 @@ func (run *run) measureRow(t *testing.T, result *result) {
 			t.Skip(result.skipped)
 		}
 	}
+	subjects := result.subjects()
+	if c := run.rabbit; c != nil && (!slices.Contains(subjects, c.subject) || c.many != nil && !result.load.many) {
+		run.stopRabbit()
+	}
 	if result.load.whole != nil {
 		result.load.whole(t, run, result)
 		return
 	}
-	subjects := result.subjects()
-	if run.rabbit != nil && !slices.Contains(subjects, run.rabbit.subject) {
-		run.stopRabbit()
-	}
-	for done := range *rounds {
-		if done > 0 && !run.hasTimeFor(1) {
-			result.work += fmt.Sprintf(" (time ran out after round %d)", done)
-			break
-		}
+	for range *rounds {
 		// A broker that fails leaves the row, and the others go on.
 		var healthy []*subject
 		for _, s := range subjects {
@@ -157,18 +153,9 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		subjects = healthy
 		slices.Reverse(subjects) // a place in the order can be worth a tenth
 	}
-	if *profileAll || result.missesGoal() && run.hasTimeFor(1) {
+	if *profileAll {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
 	}
-}
-
-// hasTimeFor reports whether each remaining row can still have so many rounds. A run with longer or
-// more rounds than the default has no time limit.
-func (run *run) hasTimeFor(roundsEach int) bool {
-	if *span > defaultSpan || *rounds > defaultRounds {
-		return true
-	}
-	return time.Since(run.begin)+time.Duration(run.rowsLeft*roundsEach)*rowTime < roundsUntil
 }
 
 // measureRound adds one round to the result. It repeats a frozen round, and keeps the attempt with
@@ -194,26 +181,29 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 			limit.repeatTimeLeft -= time.Since(begin)
 		}
 		attempts = append(attempts, r)
-		outOfTime := limit.repeatTimeLeft <= 0 || !run.hasTimeFor(min(2, *rounds))
-		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || outOfTime {
+		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || limit.repeatTimeLeft <= 0 {
 			break
 		}
 	}
 	kept := slices.MinFunc(attempts, func(a, b *round) int { return cmp.Compare(a.stalledShare, b.stalledShare) })
 	result.rounds[s] = append(result.rounds[s], kept.figures)
-	for _, r := range attempts {
-		if r != kept {
-			result.notes = append(result.notes, fmt.Sprintf("left out %s (%.1f %%)", s.name, 100*r.stalledShare))
-		} else if r.stalledShare > limit.stalledShareMax {
-			result.notes = append(result.notes, fmt.Sprintf("had to keep %s (%.1f %%)", s.name, 100*r.stalledShare))
-		}
+	if kept.stalledShare > limit.stalledShareMax {
+		result.notes = append(result.notes, fmt.Sprintf("%s (%.1f %%)", s.name, 100*kept.stalledShare))
 	}
 	return true
 }
 
-// save writes the report to table.md and returns it.
+// save writes the page's text and the profiles to table.md, and returns them.
 func (run *run) save(t *testing.T) string {
-	text := fmt.Sprintf("Medians of %d rounds on %d cores, measured in %v.", *rounds, runtime.NumCPU(), time.Since(run.begin).Round(time.Second))
+	text := run.page() + profiles(run.results)
+	check(t, os.WriteFile(filepath.Join(*outDir, "table.md"), []byte(text), 0o644))
+	return text
+}
+
+// page returns the part of docs/performance.md that has the figures.
+func (run *run) page() string {
+	text := "\n" + headlineTable(run.results) + "\n## All figures\n\n"
+	text += fmt.Sprintf("These are medians of %d rounds on %d cores, from one run of %v.", *rounds, runtime.NumCPU(), time.Since(run.begin).Round(time.Second))
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
 		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
 	}
@@ -224,11 +214,10 @@ func (run *run) save(t *testing.T) string {
 		text += fmt.Sprintf(" The rows for 1,000 streams had %d.", *streamCount)
 	}
 	if !canWatchFreezes() {
-		text += " Frozen rounds were not detected, because that needs real-time priority."
+		text += " Stalled rounds were not detected, because that needs real-time priority."
 	}
-	text += "\n\n" + table(run.results)
-	check(t, os.WriteFile(filepath.Join(*outDir, "table.md"), []byte(text), 0o644))
-	return text
+	text += "\nThe ratio is Millrace's figure divided by the peer's. It is **bold** where another broker is ahead."
+	return text + "\n\n" + table(run.results) + "\n"
 }
 
 func check(t *testing.T, err error) {

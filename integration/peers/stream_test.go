@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +27,7 @@ func (streamDriver) endToEnd(r *round, l bench.Load) work {
 	return func() (bench.Result, error) { return runner.EndToEnd(r.ctx, l) }
 }
 
-func (streamDriver) create(r *round, streams []string) { r.createStreams(streams, nil) }
+func (streamDriver) create(r *round, count int) []string { return r.createStreams(count, nil) }
 
 // publishersPerConn stays below the protocol's limit of 256.
 const publishersPerConn = 250
@@ -86,33 +87,49 @@ func (r *round) dial(addr string) *client.Conn {
 	return conn
 }
 
-// deletionsMax is the number of streams above which a new start is quicker than deleting them.
-const deletionsMax = 100
-
-func (r *round) createStreams(streams []string, arguments map[string]string) *client.Conn {
-	if r.stop != nil && len(streams) > deletionsMax {
-		r.t.Cleanup(r.stop)
-	}
-	conn := r.dial(r.addrs[0])
-	for _, stream := range streams {
-		check(r.t, conn.Create(r.ctx, stream, arguments))
-		if r.stop != nil && len(streams) <= deletionsMax {
+// newRunner creates streams for this round alone.
+func (r *round) newRunner(count int, limits map[string]string) *bench.Runner {
+	streams := r.createStreams(count, limits)
+	if r.stop != nil {
+		conn := r.dial(r.addrs[0])
+		for _, stream := range streams {
 			r.t.Cleanup(func() { check(r.t, conn.Delete(context.Background(), stream)) })
 		}
 	}
-	return conn
+	return &bench.Runner{Config: clientConfig(r.addrs[0]), Streams: streams}
 }
 
-// newRunner creates streams, and waits until each has a replica on every node. The first node leads
-// a single stream. The leaders of several streams are spread over the nodes.
-func (r *round) newRunner(count int, limits map[string]string) *bench.Runner {
+// creatorsMax is the number of connections that create streams at once.
+const creatorsMax = 16
+
+// createStreams waits until each stream has a replica on every node. The first node leads a single
+// stream. The leaders of several streams are spread over the nodes.
+func (r *round) createStreams(count int, limits map[string]string) []string {
 	arguments := map[string]string{"queue-leader-locator": "client-local"}
 	if count > 1 {
 		arguments["queue-leader-locator"] = "least-leaders"
 	}
 	maps.Copy(arguments, limits)
-	streams := streamNames(count)
-	conn := r.createStreams(streams, arguments)
+	streams, errs := streamNames(count), make([]error, min(count, creatorsMax))
+	var creators sync.WaitGroup
+	for k := range errs {
+		conn := r.dial(r.addrs[0])
+		creators.Go(func() {
+			for i := k; i < count && errs[k] == nil; i += len(errs) {
+				errs[k] = conn.Create(r.ctx, streams[i], arguments)
+			}
+		})
+	}
+	creators.Wait()
+	check(r.t, errors.Join(errs...))
+	if len(r.addrs) > 1 {
+		r.awaitReplicas(streams)
+	}
+	return streams
+}
+
+func (r *round) awaitReplicas(streams []string) {
+	conn := r.dial(r.addrs[0])
 	await(r.t, "the replicas", func() error {
 		metadata, err := conn.Metadata(r.ctx, streams...)
 		check(r.t, err)
@@ -123,5 +140,4 @@ func (r *round) newRunner(count int, limits map[string]string) *bench.Runner {
 		}
 		return nil
 	})
-	return &bench.Runner{Config: clientConfig(r.addrs[0]), Streams: streams}
 }

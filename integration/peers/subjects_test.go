@@ -30,11 +30,11 @@ func (s *subject) isOtherBroker() bool {
 }
 
 var (
-	millrace1   = &subject{name: "Millrace on 1 node", nodes: 1, start: startMillrace}
+	millrace1   = &subject{name: "Millrace", nodes: 1, start: startMillrace}
 	millrace3   = &subject{name: "Millrace", nodes: 3, start: startMillrace}
 	millraceTLS = &subject{name: "Millrace with TLS", nodes: 3, start: startMillraceTLS}
+	withoutTLS  = &subject{name: "without TLS", nodes: 3, start: startMillrace}
 	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
-	oneStream3  = &subject{name: "one stream", nodes: 3, start: startMillrace, oneStream: true}
 	released1   = &subject{name: "Millrace 0.3", nodes: 1, start: startReleased}
 	released3   = &subject{name: "Millrace 0.3", nodes: 3, start: startReleased}
 	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: useRabbit}
@@ -42,7 +42,6 @@ var (
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
 	nats3       = &subject{name: "NATS", nodes: 3, start: natsSyncing("2m")}
 	natsSync1   = &subject{name: "NATS, sync always", nodes: 1, start: natsSyncing("always")}
-	natsSync3   = &subject{name: "NATS, sync always", nodes: 3, start: natsSyncing("always")}
 	disk        = &subject{name: "append + fdatasync", start: func(*testing.T, *run, *subject) *broker { return &broker{driver: diskDriver{}} }}
 )
 
@@ -55,6 +54,7 @@ type broker struct {
 	nodes   []*harness.Node // of Millrace only
 	// stop is set if the broker outlives the round. The round must then delete its streams, or stop it.
 	stop func()
+	many []string // see manyStreams
 }
 
 // A driver runs loads over one protocol. Each method prepares new streams, and returns the work to
@@ -90,19 +90,6 @@ func millraceOf(nodes ...*harness.Node) *broker {
 		b.addrs, b.pids = append(b.addrs, n.Stream), append(b.pids, n.PID())
 	}
 	return b
-}
-
-// diskDriver stands for a broker that costs nothing but append and fdatasync.
-type diskDriver struct{}
-
-func (diskDriver) publish(r *round, _ bench.Load) work  { return appendAndSync(r, 1<<20, r.span) }
-func (diskDriver) endToEnd(r *round, _ bench.Load) work { return appendAndSync(r, 4<<10, r.span/4) }
-
-func appendAndSync(r *round, size int, span time.Duration) work {
-	return func() (bench.Result, error) {
-		d, err := bench.Disk(r.ctx, r.t.TempDir(), size, span)
-		return bench.Result{Messages: uint64(d.Appends), MBPerSec: d.MBPerSec, EndToEnd: d.Latency}, err
-	}
 }
 
 // startProcess starts a process that is killed when the test ends.

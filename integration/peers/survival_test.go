@@ -8,64 +8,35 @@ import (
 	"github.com/millrace/millrace/internal/cli/bench"
 )
 
-// A survivalCase stores offsets on a stream whose messages stay well below its limit of 5 MB. So
-// only stored offsets can push a message out.
-type survivalCase struct {
-	name                               string
-	references, storeRate, publishRate int
-}
-
-var survivalCases = []survivalCase{
-	{"no offsets stored", 0, 0, 0},
-	{"20 consumers, 200 stores/s", 20, 200, 0},
-	{"20 consumers, 2,000 stores/s", 20, 2000, 0},
-	{"1,000 consumers, 20,000 stores/s", 1000, 20_000, 0},
-	{"the same, and 10 messages/s", 1000, 20_000, 10},
-}
-
-func (c survivalCase) figure() figure { return figure{c.name, " %"} }
-
-func (c survivalCase) load() bench.TrackingLoad {
-	publish := lasting(single, scaled(50*time.Second))
-	publish.Rate, publish.Producers = c.publishRate, min(c.publishRate, 1)
-	return bench.TrackingLoad{References: c.references, Connections: 4, StoreRate: c.storeRate, QueryEvery: 1000, Fill: 10_000, Publish: publish}
-}
-
-func survivalLines() (lines []line) {
-	for _, c := range survivalCases {
-		lines = append(lines, line{c.figure(), rabbit1, exactly(100)})
-	}
-	return lines
-}
-
-// survival counts messages and measures no time. So it runs all cases on both brokers at once, in
-// a single round.
+// survival stores offsets on a stream whose messages fill a fifth of its limit of 5 MB. So only
+// stored offsets can push a message out. It counts messages and measures no time, so all rounds of
+// both brokers run at once.
 func survival(t *testing.T, run *run, into *result) {
-	var mu sync.Mutex // guards the figures
-	var cases []func()
+	l := bench.TrackingLoad{References: 1000, Connections: 4, StoreRate: 20_000, QueryEvery: 1000, Fill: 10_000, Publish: lasting(single, scaled(20*time.Second))}
+	l.Publish.Producers = 0
+	var plays []func()
 	for _, s := range into.subjects() {
 		r := run.newRound(t, s)
-		defer r.limitTime(scaled(time.Minute) + time.Minute)()
-		into.rounds[s] = []figures{r.figures}
-		for _, c := range survivalCases {
+		defer r.limitTime(l.Publish.Time + time.Minute)()
+		for range *rounds {
+			measured := figures{}
+			into.rounds[s] = append(into.rounds[s], measured)
 			runner := r.newRunner(1, map[string]string{"max-length-bytes": "5000000", "stream-max-segment-size-bytes": "500000"})
 			runner.Server = &bench.Process{} // watches nothing
-			cases = append(cases, func() {
-				result, err := runner.Tracking(r.ctx, c.load())
+			plays = append(plays, func() {
+				result, err := runner.Tracking(r.ctx, l)
 				if err != nil {
-					t.Errorf("%s, %s: %v", s.name, c.name, err)
+					t.Errorf("%s: %v", s.name, err)
 					return
 				}
-				t.Logf("%s, %s: %d stores, %d of %d messages left", s.name, c.name, result.Stores, result.Readable, result.Published)
-				mu.Lock()
-				defer mu.Unlock()
-				r.figures[c.figure()] = 100 * float64(result.Readable) / float64(result.Published)
+				t.Logf("%s: %d stores, %d of %d messages left", s.name, result.Stores, result.Readable, result.Published)
+				measured[messagesLeft] = 100 * float64(result.Readable) / float64(result.Published)
 			})
 		}
 	}
 	var running sync.WaitGroup
-	for _, c := range cases {
-		running.Go(c)
+	for _, play := range plays {
+		running.Go(play)
 	}
 	running.Wait()
 }

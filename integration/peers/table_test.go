@@ -16,51 +16,41 @@ type result struct {
 	rounds  map[*subject][]figures
 	failed  bool
 	skipped error    // why this machine can't run the row
-	notes   []string // about frozen rounds
-	profile string   // top entries, if the row missed a goal
+	notes   []string // the rounds that count although they stalled
+	profile string   // top entries, with -profile
 }
 
 // subjects returns Millrace and then the peers.
 func (r row) subjects() []*subject {
 	list := []*subject{r.subject}
 	for _, l := range r.lines {
-		if !slices.Contains(list, l.peer) {
+		if l.peer != nil && !slices.Contains(list, l.peer) {
 			list = append(list, l.peer)
 		}
 	}
 	return list
 }
 
-func (r *result) median(s *subject, f figure) (median float64, ok bool) {
-	var values []float64
+// values returns a figure of each round that has it.
+func (r *result) values(s *subject, f figure) (values []float64) {
 	for _, round := range r.rounds[s] {
 		if value, ok := round[f]; ok {
 			values = append(values, value)
 		}
 	}
-	if len(values) == 0 {
-		return 0, false
-	}
-	return speed.Median(values), true
+	return values
 }
 
-// ratio compares Millrace with the line's peer. For a release it returns the median of the ratios
-// of single rounds, because a machine's speed drifts by more than two versions differ.
-func (r *result) ratio(l line) float64 {
-	if l.peer != released1 && l.peer != released3 {
-		ours, _ := r.median(r.subject, l.figure)
-		theirs, _ := r.median(l.peer, l.figure)
-		return ours / theirs
+// cell returns the median of a figure as text. It says so if rounds are missing.
+func (r *result) cell(s *subject, f figure) string {
+	values := r.values(s, f)
+	switch {
+	case len(values) == 0:
+		return "–"
+	case r.failed && len(values) < *rounds:
+		return fmt.Sprintf("%s (%d of %d rounds)", f.format(speed.Median(values)), len(values), *rounds)
 	}
-	var ratios []float64
-	ours, theirs := r.rounds[r.subject], r.rounds[l.peer]
-	for i := range min(len(ours), len(theirs)) {
-		ratios = append(ratios, ours[i][l.figure]/theirs[i][l.figure])
-	}
-	if len(ratios) == 0 {
-		return 0
-	}
-	return speed.Median(ratios)
+	return f.format(speed.Median(values))
 }
 
 const (
@@ -69,122 +59,108 @@ const (
 	failed = "**failed**"
 )
 
+// verdict judges a line by its own rounds, so a peer that fails spoils no other peer's lines.
 func (r *result) verdict(l line) string {
-	ours, haveOurs := r.median(r.subject, l.figure)
-	theirs, haveTheirs := r.median(l.peer, l.figure)
+	ours, theirs := r.values(r.subject, l.figure), r.values(l.peer, l.figure)
+	complete := func(values []float64) bool { return len(values) > 0 && (!r.failed || len(values) >= *rounds) }
 	switch {
 	case r.skipped != nil:
 		return "skipped"
-	case r.failed || !haveOurs || !haveTheirs:
-		return failed
-	case min(ours, theirs) <= 0 && l.figure.unit != " %": // only a share can really be zero
+	case !complete(ours) || l.peer != nil && !complete(theirs):
 		return failed
 	case l.goal.met == nil:
 		return ""
-	case l.goal.met(ours, theirs, r.ratio(l)):
+	case l.goal.met(ours, theirs):
 		return met
 	}
 	return missed
-}
-
-func (r *result) missesGoal() bool {
-	return slices.ContainsFunc(r.lines, func(l line) bool { return r.verdict(l) == missed })
-}
-
-// requireGoals prints the ratio of each line with a goal, and fails the test unless the goal is met.
-func (r *result) requireGoals(t *testing.T) {
-	for _, l := range r.lines {
-		if l.goal.met == nil {
-			continue
-		}
-		t.Logf("FIGURE %s, %s: %s × %s; goal: %s", r.work, l.figure.name, number(r.ratio(l)), l.peer.name, l.goal.text(l.figure))
-		if r.verdict(l) != met {
-			t.Errorf("%s misses its goal", r.id)
-		}
-	}
 }
 
 // markdown returns the row's lines of the table.
 func (r *result) markdown() (text string) {
 	id, work := r.id, r.work
 	for _, l := range r.lines {
-		var millrace, peer, ratio, goal string
-		ours, haveOurs := r.median(r.subject, l.figure)
-		if haveOurs {
-			millrace = l.figure.format(ours)
+		var peer, quotient, goal string
+		if l.peer != nil {
+			peer = l.peer.name + ": " + r.cell(l.peer, l.figure)
 		}
-		if theirs, ok := r.median(l.peer, l.figure); ok {
-			peer = l.peer.name + ": " + l.figure.format(theirs)
-			if haveOurs && theirs > 0 {
-				ratio = number(r.ratio(l))
-				if l.peer.isOtherBroker() && l.figure.better(theirs, ours) {
-					ratio = "**" + ratio + "**"
-				}
+		if ours, theirs := r.values(r.subject, l.figure), r.values(l.peer, l.figure); len(ours) > 0 && len(theirs) > 0 && speed.Median(theirs) > 0 {
+			quotient = number(ratio(ours, theirs))
+			if l.peer.isOtherBroker() && l.figure.better(speed.Median(theirs), speed.Median(ours)) {
+				quotient = "**" + quotient + "**"
 			}
 		}
 		if l.goal.text != nil {
-			goal = l.goal.text(l.figure)
+			goal = l.goal.text(l.figure) + ": "
 		}
-		text += "| " + strings.Join([]string{id, work, l.figure.name, millrace, peer, ratio, goal, r.verdict(l)}, " | ") + " |\n"
+		text += "| " + strings.Join([]string{id, work, l.figure.name, r.cell(r.subject, l.figure), peer, quotient, goal + r.verdict(l)}, " | ") + " |\n"
 		id, work = "", ""
 	}
 	return text
 }
 
-// table returns the results in the order of their numbers, followed by the notes and the profiles.
+// table returns the results in the order of their ids, followed by the notes.
 func table(results []*result) string {
-	text := "| row | work | figure | Millrace | peer | ratio | goal | result |\n|---|---|---|---|---|---|---|---|\n"
-	var skips, notes, profiles string
-	for _, r := range slices.SortedStableFunc(slices.Values(results), func(a, b *result) int {
-		return cmp.Or(cmp.Compare(a.id[0], b.id[0]), cmp.Compare(len(a.id), len(b.id)), cmp.Compare(a.id, b.id))
-	}) {
+	text := "| row | work | figure | Millrace | peer | ratio | goal |\n|---|---|---|---|---|---|---|\n"
+	var remarks, stalls string
+	for _, r := range slices.SortedStableFunc(slices.Values(results), func(a, b *result) int { return cmp.Compare(a.id, b.id) }) {
 		text += r.markdown()
 		if r.skipped != nil {
-			skips += fmt.Sprintf("\n%s was skipped, because %v.\n", r.id, r.skipped)
+			remarks += fmt.Sprintf("\n%s was skipped, because %v.\n", r.id, r.skipped)
+		} else if r.failed {
+			remarks += fmt.Sprintf("\nA part of %s failed; the run's output says why.\n", r.id)
 		}
 		if len(r.notes) > 0 {
-			notes += fmt.Sprintf("- %s: %s.\n", r.id, strings.Join(r.notes, "; "))
+			stalls += fmt.Sprintf("- %s: %s.\n", r.id, strings.Join(r.notes, "; "))
 		}
+	}
+	if stalls != "" {
+		remarks += "\nThe machine stood still for a share of these rounds. Their tails say more about the machine than about the broker.\n\n" + stalls
+	}
+	return text + remarks
+}
+
+func profiles(results []*result) (text string) {
+	for _, r := range results {
 		if r.profile != "" {
-			profiles += fmt.Sprintf("\nProfile of %s, %s:\n\n```\n%s```\n", r.id, r.work, r.profile)
+			text += fmt.Sprintf("\nProfile of %s, %s:\n\n```\n%s```\n", r.id, r.work, r.profile)
 		}
 	}
-	text += skips
-	if notes != "" {
-		text += "\nFrozen rounds, with the share of their time for which the machine stood still:\n\n" + notes
-	}
-	return text + profiles
+	return text
 }
 
 func TestTable_judgesMedians(t *testing.T) {
 	r := &result{
-		row: row{id: "P1", work: "publish", subject: millrace1, lines: []line{
-			{rate, rabbit1, ratioAtLeast(7)}, {cpu, rabbit1, atMost(0.25)}, {rate, nats1, ratioAtLeast(1)}, {p50, rabbit1, noGoal},
+		row: row{id: "K1", work: "publish", subject: millrace1, lines: []line{
+			{rate, rabbit1, ratioAtLeast(7)}, {cpu, nil, atMost(0.25)}, {rate, nats1, ratioAtLeast(1)}, {p50, rabbit1, noGoal},
 		}},
 		rounds: map[*subject][]figures{
 			millrace1: {{rate: 9e6, cpu: 0.1, p50: 3}, {rate: 3e6, cpu: 0.2}, {rate: 2e6, cpu: 0.9}},
 			rabbit1:   {{rate: 5e5, cpu: 2, p50: 2}},
 		},
 	}
-	want := "| P1 | publish | rate | 3M/s | RabbitMQ: 500k/s | 6 | ratio ≥ 7 | **missed** |\n" +
-		"|  |  | CPU per message | 0.2 µs | RabbitMQ: 2 µs | 0.1 | ≤ 0.25 µs | met |\n" +
-		"|  |  | rate | 3M/s |  |  | ratio ≥ 1 | **failed** |\n" +
-		"|  |  | p50 | 3 ms | RabbitMQ: 2 ms | **1.5** |  |  |\n"
+	want := "| K1 | publish | rate | 3M/s | RabbitMQ: 500k/s | 6 | ratio ≥ 7: **missed** |\n" +
+		"|  |  | CPU per message | 0.2 µs |  |  | ≤ 0.25 µs: met |\n" +
+		"|  |  | rate | 3M/s | NATS: – |  | ratio ≥ 1: **failed** |\n" +
+		"|  |  | p50 | 3 ms | RabbitMQ: 2 ms | **1.5** |  |\n"
 	if got := r.markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
-func TestTable_comparesReleasesRoundByRound(t *testing.T) {
-	l := line{rate, released1, ratioAtLeast(0.95)}
-	// The machine halves its speed between the two brokers' second rounds.
-	for want, rounds := range map[string]map[*subject][]figures{
-		met:    {millrace1: {{rate: 100}, {rate: 50}, {rate: 50}}, released1: {{rate: 100}, {rate: 100}, {rate: 50}}},
-		missed: {millrace1: {{rate: 90}, {rate: 90}, {rate: 45}}, released1: {{rate: 100}, {rate: 50}, {rate: 50}}},
-	} {
-		r := &result{row: row{subject: millrace1}, rounds: rounds}
-		if got := r.verdict(l); got != want {
-			t.Errorf("the verdict at ratio %v is %s, want %s", r.ratio(l), got, want)
+func TestTable_keepsTheLinesOfThePeersThatDidNotFail(t *testing.T) {
+	all := slices.Repeat([]figures{{rate: 1}}, *rounds)
+	r := &result{row: row{subject: millrace1}, failed: true, rounds: map[*subject][]figures{millrace1: all, rabbit1: all, nats1: all[1:]}}
+	for peer, want := range map[*subject]string{rabbit1: met, nats1: failed} {
+		if got := r.verdict(line{rate, peer, ratioAtLeast(1)}); got != want {
+			t.Errorf("the verdict beside %s is %s, want %s", peer.name, got, want)
 		}
+	}
+}
+
+func TestWithinNoise(t *testing.T) {
+	theirs := []float64{100, 110, 90}
+	if !withinNoise.met([]float64{80, 85, 91}, theirs) || withinNoise.met([]float64{80, 85, 89}, theirs) {
+		t.Error("three rounds must miss the goal exactly if all are slower than all of the peer's")
 	}
 }

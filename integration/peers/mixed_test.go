@@ -1,0 +1,4 @@
+package peers
+
+// mixedRows measure live traffic beside other work.
+var mixedRows []row

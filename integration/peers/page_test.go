@@ -1,0 +1,48 @@
+package peers
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The run's figures stand between these lines of the page.
+const (
+	pagePath  = "../../docs/performance.md"
+	pageBegin = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
+	pageEnd   = "<!-- to here -->\n"
+)
+
+// headlineTable returns the headlines of the rows that were measured.
+func headlineTable(results []*result) string {
+	text := "| | Millrace | RabbitMQ |\n|---|---|---|\n"
+	for _, h := range headlines {
+		for _, r := range results {
+			at := slices.IndexFunc(r.lines, func(l line) bool { return l.peer == rabbit1 || l.peer == rabbit3 })
+			if r.id == h.id && at >= 0 {
+				l := r.lines[at]
+				text += "| " + strings.Join([]string{h.text, r.cell(r.subject, l.figure), r.cell(l.peer, l.figure)}, " | ") + " |\n"
+			}
+		}
+	}
+	return text
+}
+
+// pageWith returns the page with new figures.
+func pageWith(t *testing.T, figures string) []byte {
+	page, err := os.ReadFile(pagePath)
+	check(t, err)
+	before, rest, _ := strings.Cut(string(page), pageBegin)
+	_, after, found := strings.Cut(rest, pageEnd)
+	if !found {
+		t.Fatalf("%s lacks the lines %q and %q", pagePath, pageBegin, pageEnd)
+	}
+	return []byte(before + pageBegin + figures + pageEnd + after)
+}
+
+func TestPage_hasAPlaceForTheFigures(t *testing.T) {
+	if page := string(pageWith(t, "new\n")); !strings.Contains(page, pageBegin+"new\n"+pageEnd) || !strings.Contains(page, "## Method") {
+		t.Errorf("the page has become:\n%s", page)
+	}
+}
