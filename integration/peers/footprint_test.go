@@ -3,10 +3,11 @@ package peers
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/integration/speed"
 )
 
 // footprint measures the start of an empty broker, and its resident memory.
@@ -19,37 +20,33 @@ func footprint(r *round) {
 }
 
 // restart measures the start of a node with ten times the usual number of streams, each with a
-// message. The rounds of a subject share its data directory.
+// message. Filling the node takes longer than all starts, so the last release fills it and has its
+// rounds first. The node is then upgraded.
 func restart(t *testing.T, run *run, into *result) {
-	var stopped []*round
-	for _, s := range into.subjects() {
-		r := run.newRound(t, s)
-		streams := r.newRunner(10**streamCount, nil).Streams
-		send, drain := r.senders(streams, func(int, []uint64) {})
-		for i := range streams {
-			check(t, send(i, make([]byte, single.Size)))
+	r := run.newRound(t, released1)
+	node, streams := r.nodes[0], r.newRunner(10**streamCount, nil).Streams
+	send, drain := r.senders(streams, func(int, []uint64) {})
+	for i := range streams {
+		check(t, send(i, make([]byte, single.Size)))
+	}
+	check(t, drain())
+	startAgain := func(start func() error) figures {
+		if code := node.Stop(); code != 0 {
+			t.Fatalf("the node stopped with exit code %d", code)
 		}
-		check(t, drain())
-		stopRegularly(r)
-		stopped = append(stopped, r)
+		flushDisk(t)
+		check(t, start())
+		used, err := speed.CPUTime(node.PID())
+		check(t, err)
+		measured := figures{startTime: 1000 * node.Ready.Seconds(), startCPU: 1000 * used.Seconds()}
+		t.Log(measured)
+		return measured
 	}
 	for range *rounds {
-		for _, r := range stopped {
-			flushDisk(t)
-			node := r.nodes[0]
-			node.Restart()
-			measured := figures{startTime: 1000 * node.Ready.Seconds(), startCPU: 1000 * cpuTimes([]int{node.PID()})[node.PID()].Seconds()}
-			t.Logf("%s: %v", r.subject.name, measured)
-			into.rounds[r.subject] = append(into.rounds[r.subject], measured)
-			stopRegularly(r)
-		}
-		slices.Reverse(stopped)
+		into.rounds[released1] = append(into.rounds[released1], startAgain(node.TryRestart))
 	}
-}
-
-func stopRegularly(r *round) {
-	if code := r.nodes[0].Stop(); code != 0 {
-		r.t.Fatalf("%s stopped with exit code %d", r.subject.name, code)
+	for range *rounds {
+		into.rounds[millrace1] = append(into.rounds[millrace1], startAgain(node.TryUpgrade))
 	}
 }
 

@@ -83,11 +83,11 @@ func spread(writesMax int) load {
 		l.needs = canCapDisk
 	}
 	l.round = func(r *round) {
-		traffic, span := single, 2*r.span
+		traffic, span := single, r.span
 		var streams []string
 		switch {
 		case r.subject == disk:
-			r.measure(r.driver.endToEnd(r, paced(traffic, 10_000, r.span)))
+			r.measure(r.driver.endToEnd(r, paced(traffic, 10_000, span)))
 			return
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams

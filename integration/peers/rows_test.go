@@ -65,7 +65,7 @@ var releaseRows = []row{
 // come last among them, because RabbitMQ keeps these streams.
 var peerRows = []row{
 	{"L7", "start with 10,000 streams after a regular stop", millrace1, load{whole: restart}, []line{
-		{startTime, released1, ratioAtMost(1.0 / 3)}}},
+		{startTime, released1, ratioAtMost(1.0 / 3)}, {startCPU, released1, noGoal}}},
 	{"N7", "start and memory", millrace1, load{round: footprint, cold: true}, []line{
 		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, noGoal}}},
 
@@ -76,7 +76,7 @@ var peerRows = []row{
 	{"N2", "publish 100 B, one message a frame, 3 nodes", millrace3, publish(single), []line{
 		{rate, rabbit3, noGoal}}},
 	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread(0), []line{
-		{cpu, rabbit3, ratioAtMost(0.3)}, {confirmP50, rabbit3, noGoal}, {confirmP99, rabbit3, ratioAtMost(2)}, {confirmP99, disk, noGoal}}},
+		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}, {confirmP99, rabbit3, ratioAtMost(2)}, {confirmP99, disk, noGoal}}},
 
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
 		{rate, rabbit1, ratioAtLeast(5)}, {rate, natsSync1, noGoal}, {cpu, rabbit1, noGoal}}},

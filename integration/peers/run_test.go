@@ -34,9 +34,8 @@ var (
 
 // These bounds keep a run short on a machine that freezes all the time.
 const (
-	repeatsMax           = 2 // of one round
-	rateRepeatTimeMax    = 10 * time.Second
-	latencyRepeatTimeMax = 30 * time.Second
+	repeatsMax    = 2               // of one round
+	repeatTimeMax = 6 * time.Second // of one row
 )
 
 // scaled adapts a time that suits rounds of the default length to -time.
@@ -64,16 +63,20 @@ type run struct {
 	rabbit   *rabbitCluster // nil if none is running
 	versions map[string]string
 	results  []*result
-
-	rateTolerance, latencyTolerance tolerance
 }
 
-// A tolerance says when a kind of round counts as frozen, and how much time is left to repeat it.
+// A tolerance says when a kind of round counts as frozen.
 type tolerance struct {
 	watchInterval   time.Duration // watching takes CPU time from the brokers
 	stalledShareMax float64
-	repeatTimeLeft  time.Duration
 }
+
+// A broker at full speed causes stalls of up to a tenth by itself, and a repeat would not remove
+// those. A p99 is spoiled long before the stalls reach 1 %.
+var (
+	rateTolerance    = tolerance{3 * time.Millisecond, 0.15}
+	latencyTolerance = tolerance{500 * time.Microsecond, 0.003}
+)
 
 func TestPeers(t *testing.T) {
 	if *outDir == "" {
@@ -84,13 +87,7 @@ func TestPeers(t *testing.T) {
 		t.Fatal("the page takes only a whole run; leave out RECORD, or ROWS, TIME and ROUNDS")
 	}
 	check(t, os.MkdirAll(*outDir, 0o755))
-	run := &run{
-		begin: time.Now(), versions: map[string]string{},
-		// A broker at full speed causes stalls of up to a tenth by itself, and a repeat would not
-		// remove those. A p99 is spoiled long before the stalls reach 1 %.
-		rateTolerance:    tolerance{3 * time.Millisecond, 0.15, scaled(rateRepeatTimeMax)},
-		latencyTolerance: tolerance{500 * time.Microsecond, 0.003, scaled(latencyRepeatTimeMax)},
-	}
+	run := &run{begin: time.Now(), versions: map[string]string{}}
 	t.Cleanup(run.stopRabbit)
 	for _, row := range rows {
 		result := &result{row: row, rounds: map[*subject][]figures{}}
@@ -161,9 +158,9 @@ func (run *run) measureRow(t *testing.T, result *result) {
 // measureRound adds one round to the result. It repeats a frozen round, and keeps the attempt with
 // the fewest stalls. The figures play no part in that choice.
 func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool) {
-	limit := &run.rateTolerance
+	limit := rateTolerance
 	if result.load.latency {
-		limit = &run.latencyTolerance
+		limit = latencyTolerance
 	}
 	var attempts []*round
 	for {
@@ -174,14 +171,15 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 			r.freezes = watchFreezes(t, limit.watchInterval)
 			r.play(result.load)
 			t.Logf("%v; stalled %.2f %%", r.figures, 100*r.stalledShare)
-		}) {
+		}) || r == nil { // -run may leave a broker out
 			return false
 		}
+		took := time.Since(begin)
 		if len(attempts) > 0 {
-			limit.repeatTimeLeft -= time.Since(begin)
+			result.repeated += took
 		}
 		attempts = append(attempts, r)
-		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || limit.repeatTimeLeft <= 0 {
+		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || result.repeated+took > scaled(repeatTimeMax) {
 			break
 		}
 	}

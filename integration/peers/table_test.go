@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/integration/speed"
 )
@@ -13,11 +14,12 @@ import (
 // A result holds the rounds of a row that count.
 type result struct {
 	row
-	rounds  map[*subject][]figures
-	failed  bool
-	skipped error    // why this machine can't run the row
-	notes   []string // the rounds that count although they stalled
-	profile string   // top entries, with -profile
+	rounds   map[*subject][]figures
+	failed   bool
+	skipped  error         // why this machine can't run the row
+	repeated time.Duration // spent on repeats of stalled rounds
+	notes    []string      // the rounds that count although they stalled
+	profile  string        // top entries, with -profile
 }
 
 // subjects returns Millrace and then the peers.
