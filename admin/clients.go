@@ -58,6 +58,8 @@ type Consumer struct {
 	Lag      *uint64 `json:"lag_messages,omitempty"`
 	Consumed uint64  `json:"consumed"` // messages sent
 	Credit   int     `json:"credit"`   // in chunks, or with AMQP in messages
+	// Source is the node whose replica it reads. It is empty while its node looks for one.
+	Source string `json:"source,omitempty"`
 	// Only AMQP consumers have these. Their reference is the consumer tag.
 	Channel  int `json:"channel,omitempty"`
 	Prefetch int `json:"prefetch,omitempty"`
@@ -137,7 +139,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 			out := Consumer{
 				AtStream: c.identify(&conn, s.SubscriptionID, s.Stream, s.Properties["name"]),
 				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,
-				Channel: s.Channel, Prefetch: s.Prefetch,
+				Channel: s.Channel, Prefetch: s.Prefetch, Source: s.Source,
 			}
 			if s.Offset >= 0 {
 				out.Offset, out.Lag = new(uint64(s.Offset)), new(uint64(s.Lag))

@@ -77,6 +77,11 @@ var trafficMetrics = []metric[broker.Stats]{
 	}, "outcome"),
 	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
 	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
+	family("relayed_bytes_total", "Bytes of chunks fetched from other nodes' replicas for this node's consumers, by racks: within this node's rack, or across racks.", func(s *broker.Stats, add addSeries) {
+		add(float64(s.Relayed.AcrossRacks), "across")
+		add(float64(s.Relayed.WithinRack), "within")
+	}, "racks"),
+	scalar("relay_memory_bytes", "Memory held by chunks from other nodes' replicas; stream.relay_memory bounds it.", func(s *broker.Stats) int64 { return s.Relayed.Memory }),
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),

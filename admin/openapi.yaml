@@ -2065,6 +2065,7 @@ components:
         lag_messages: {type: integer, description: committed behind that}
         consumed: {type: integer, description: messages sent}
         credit: {type: integer, description: 'chunks that it may be sent, or with AMQP messages'}
+        source: {type: string, description: 'the node whose replica it reads; missing while its node looks for one'}
         channel: {type: integer, description: of an AMQP consumer}
         prefetch: {type: integer, description: of an AMQP consumer}
         properties: {type: object, additionalProperties: {type: string}, description: "The properties of the subscription, without filter values"}

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -76,6 +77,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	}
 	// The other half of the memory is for partial frames and unread answers.
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
+	config.RelayMemory = min(config.RelayMemory, config.Memory.Max()/relayPart)
 	b := &Broker{
 		config: config, directory: directory,
 		logins: guard, catchUps: catchUps{turn: make(chan struct{}, 1)},
@@ -97,6 +99,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
+		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)
@@ -269,7 +272,12 @@ func (b *Broker) ServePeer(node string, method Method, body []byte, reply func(S
 	b.server.Serve(node, method, body, reply)
 }
 
-// PeerGone ends the forwarded publishers of both directions after the link to a node broke.
+// ServeRead carries out another node's MethodRead; see route.Server.Read.
+func (b *Broker) ServeRead(node string, body []byte, reply func(Status, *segstore.Chunk)) {
+	b.server.Read(node, body, reply)
+}
+
+// PeerGone ends the forwarded publishers and the watches of both directions after the link to a node broke.
 // Call it before the first request of the next link.
 func (b *Broker) PeerGone(node string) {
 	b.server.PeerGone(node)

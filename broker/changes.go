@@ -76,6 +76,15 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 }
 
+// relayFailed lets the consumers of a stream find that its Relay has given up.
+func (b *Broker) relayFailed(stream chunk.Incarnation) {
+	if now, exists := b.directory.View().Incarnation(stream); exists { // a deletion comes as a change
+		for _, uses := range b.users.of(stream) {
+			uses.streamChanged(now, now)
+		}
+	}
+}
+
 // streamUser is a connection's streamUses, or a Follower.
 type streamUser interface {
 	streamChanged(before, after *catalog.Stream)

@@ -93,14 +93,12 @@ func (c *Client) Messages(stream string) (uint64, error) {
 // Readers counts this node's AMQP consumers of a stream, and its stream connections that consume it.
 func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.Listeners(stream) }
 
-// Replica finds the replica of a stream on this node.
-func (c *Client) Replica(stream string) (Replica, error) {
-	return awaitStream(&c.streams, func() (Replica, error) { return c.broker.router.Local(c.access.vhost, stream) })
-}
+// OpenRelay returns the Relay through which this node reads a stream. The caller must release it.
+func (c *Client) OpenRelay(stream string) (*route.Relay, error) { return c.streams.openRelay(stream) }
 
 // FindStart is route.Router.FindStart, and waits a moment for a leader.
-func (c *Client) FindStart(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (route.Start, error) {
-	return c.streams.findStart(stream, replica, spec)
+func (c *Client) FindStart(relay *route.Relay, spec segstore.Spec) (route.Start, error) {
+	return awaitLeader(&c.streams, func() (route.Start, error) { return c.broker.router.FindStart(&c.waiter, relay, spec) })
 }
 
 // StoredOffset asks a stream's leader for the offset of a reference. The value may be tracking.AtStart.
@@ -130,24 +128,26 @@ func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
 	}
 }
 
-// Follower is a consumer of a local replica. Any goroutine calls its functions, which must not block.
+// Follower is a consumer of a stream. Any goroutine calls its functions, which must not block.
 type Follower struct {
 	Advanced func() // messages were committed
-	Changed  func() // the catalog has changed or deleted the stream
+	Changed  func() // the catalog has changed or deleted the stream, or its Relay has given up
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
 
-// Follow counts a consumer, and tells it about its stream. Any goroutine may call cancel, once.
-func (c *Client) Follow(stream chunk.Incarnation, replica Replica, f *Follower) (cancel func()) {
+// Follow counts a consumer, and tells it about its stream. Any goroutine may call cancel, once. That
+// releases the Relay too.
+func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Follower) (cancel func()) {
 	b := c.broker
 	b.users.add(stream, f)
 	b.stats.consumers.Add(1)
-	unwatch := b.waker.Watch(stream, replica.Watch, f.Advanced)
+	unwatch := b.waker.Watch(stream, relay.Watch, f.Advanced)
 	return func() {
 		unwatch()
 		b.stats.consumers.Add(-1)
 		b.users.remove(stream, f)
+		relay.Release()
 	}
 }
 

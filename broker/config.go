@@ -141,6 +141,9 @@ type Config struct {
 	// takes from the log before answers and confirms get their turn again; one
 	// chunk always fits. Default 256 KiB.
 	DeliverBytes int
+	// RelayMemory [stream.relay_memory] bounds the chunks that the node holds from other nodes'
+	// replicas. They count towards Memory, and get a quarter of it at most. Default 64 MiB.
+	RelayMemory int64
 	// Streams [stream.streams_per_node] is how many streams clients may create, for
 	// each node of the cluster. Default 10,000.
 	Streams int
@@ -166,6 +169,8 @@ const (
 	creditMax              = 65535
 	// memoryMin has room for the buffers of some dozen busy connections.
 	memoryMin = 64 << 20
+	// relayPart says which part of Memory the chunks from other nodes may take.
+	relayPart = 4
 )
 
 // Defaults returns the configuration with every default filled in. FrameMax stays 0, because its
@@ -203,6 +208,7 @@ func (config Config) withDefaults() Config {
 	fill(&config.UnconfirmedBytesNode, 256<<20)
 	fill(&config.AnswerBytes, 1<<20)
 	fill(&config.DeliverBytes, 256<<10)
+	fill(&config.RelayMemory, 64<<20)
 	fill(&config.Streams, 10_000)
 	fill(&config.Credit, creditMax)
 	if config.LoopbackUsers == nil {
@@ -283,6 +289,7 @@ func (config Config) Validate() error {
 	within("stream.unconfirmed_bytes_node", config.UnconfirmedBytesNode, config.UnconfirmedBytes, 1<<50)
 	within("stream.answer_bytes", int64(config.AnswerBytes), 64<<10, 1<<30)
 	within("stream.deliver_bytes", int64(config.DeliverBytes), 4<<10, 1<<30)
+	within("stream.relay_memory", config.RelayMemory, 2<<20, 1<<40)
 	within("stream.streams_per_node", int64(config.Streams), 1, 1<<20)
 	within("stream.credit", int64(config.Credit), 1, creditMax)
 	for _, limit := range []struct {

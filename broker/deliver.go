@@ -80,7 +80,7 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		credit, atEnd = 0, true
 	}
 	for most := d.socket.RoundBytes(turnBytes); used < credit && bytes < most && !d.socket.Full(); {
-		commit, _ := sub.replica.Committed()
+		commit, _ := sub.relay.Committed()
 		expected := reader.Offset()
 		view, ok, failure := d.next(reader, commit)
 		if errors.Is(failure, segstore.ErrNotAdmitted) {
@@ -140,10 +140,10 @@ func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.Vi
 
 // startIfReached opens the real reader once a lagging replica has reached the subscription's start.
 func (sub *subscription) startIfReached() error {
-	if !sub.start.Ahead || !route.Reached(sub.replica, sub.start.Spec) {
+	if !sub.start.Ahead || !route.Reached(sub.relay, sub.start.Spec) {
 		return nil
 	}
-	reader, err := sub.replica.Attach(sub.start.Spec)
+	reader, err := sub.relay.Attach(sub.start.Spec)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	d.stats.deliveredChunks.Add(1)
 	size := chunk.ClientHeaderLength + int(h.DataLength)
 	if d.handshake.deliverV2.Load() {
-		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.use.committedChunk(sub.replica, h)), size)
+		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.use.committedChunk(sub.relay, h)), size)
 	} else {
 		d.socket.Buf = wire.AppendDeliverV1(d.socket.Buf, sub.id, size)
 	}
@@ -208,10 +208,11 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 // committedChunk returns the base offset of the last committed chunk with messages, as far as this
 // node knows. A reader at the tail is delivering that chunk. For other readers it is looked up
 // once per advance of the commit. Only the writer calls it.
-func (use *streamUse) committedChunk(replica Replica, delivered *chunk.Header) chunk.Offset {
+func (use *streamUse) committedChunk(replica route.Log, delivered *chunk.Header) chunk.Offset {
 	if _, next := replica.Committed(); next > delivered.Next() && next != use.committedNext {
 		if reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last}); err == nil {
-			use.committedBase, use.committedNext = reader.Offset(), next
+			use.committedBase = max(use.committedBase, reader.Offset()) // the next source may lag
+			use.committedNext = next
 			reader.Close()
 		} else if errors.Is(err, segstore.ErrDamaged) {
 			use.committedNext = next // the search would fail again

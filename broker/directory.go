@@ -61,6 +61,9 @@ type (
 	Status   = route.Status
 )
 
+// MethodRead is the Method that Broker.ServeRead answers.
+const MethodRead = route.MethodRead
+
 // ErrPeerBusy is the error of Peers for a full link.
 var ErrPeerBusy = route.ErrPeerBusy
 

@@ -61,6 +61,11 @@ func (l *fakeLink) Ask(
 	return nil
 }
 
+// AskInto is never called: the leader's node has no Peers, and so refuses to be watched.
+func (l *fakeLink) AskInto(string, broker.Method, []byte, []byte, time.Time, func(broker.Status, []byte, error)) error {
+	return errLinkCut
+}
+
 func (l *fakeLink) answer(id int, status broker.Status, body []byte) {
 	l.mu.Lock()
 	done := l.waiting[id]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -42,23 +43,27 @@ func (l *locator) storer(stream string) (route.Target, error) {
 	return l.router.Storer(l.waiter, l.access.vhost, stream)
 }
 
-// openReader opens a reader of the local replica at the position that the client asks for. If the
-// replica has not reached it, the reader is a placeholder until startIfReached replaces it.
-func (l *locator) openReader(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
-	start, err := l.findStart(stream, replica, spec)
-	if err != nil {
-		return nil, start, err
-	}
-	at := start.Spec
-	if start.Ahead {
-		at = segstore.Spec{Kind: segstore.Next}
-	}
-	reader, err := replica.Attach(at)
-	return reader, start, err
+// openRelay returns the Relay of a stream, which the caller must release.
+func (l *locator) openRelay(stream string) (*route.Relay, error) {
+	return awaitStream(l, func() (*route.Relay, error) {
+		return l.router.OpenRelay(l.waiter, l.access.vhost, stream, l.config.MetadataWait)
+	})
 }
 
-func (l *locator) findStart(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (route.Start, error) {
-	return awaitLeader(l, func() (route.Start, error) { return l.router.FindStart(l.waiter, stream, replica, spec) })
+// openReader opens a reader at the position that the client asks for. If the Relay's
+// source has not reached it, the reader is a placeholder until startIfReached replaces it.
+func (l *locator) openReader(relay *route.Relay, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
+	var start route.Start
+	reader, err := awaitLeader(l, func() (_ *segstore.Reader, err error) {
+		if start, err = l.router.FindStart(l.waiter, relay, spec); err != nil {
+			return nil, err
+		}
+		if start.Ahead {
+			return relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: math.MaxInt64})
+		}
+		return relay.Attach(start.Spec)
+	})
+	return reader, start, err
 }
 
 // leaderPause is the time between two attempts of awaitLeader. It polls, because no event tells

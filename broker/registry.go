@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -60,6 +61,8 @@ type Consumer struct {
 	Properties map[string]string
 	// Activity is up, or for a single active consumer single_active or waiting.
 	Activity string
+	// Source is the node whose replica it reads. It is empty while the node looks for one.
+	Source string
 }
 
 // Connections lists the connections that are open now, sorted by name.
@@ -117,7 +120,7 @@ func (s *session) Describe(c *Connection) {
 }
 
 func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) {
-	var replicas []Replica
+	var relays []*route.Relay
 	us.mu.Lock()
 	for _, p := range us.publishers {
 		publishers = append(publishers, Publisher{
@@ -126,13 +129,14 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 		})
 	}
 	for _, sub := range us.subscriptions {
-		consumers, replicas = append(consumers, sub.describe()), append(replicas, sub.replica)
+		consumers = append(consumers, sub.describe())
+		relays = append(relays, sub.relay)
 	}
 	us.mu.Unlock()
-	for i, replica := range replicas { // without the lock, because counting may wait for the disk
+	for i, relay := range relays { // without the lock, because counting may wait for the disk
 		if c := &consumers[i]; c.Offset >= 0 {
-			_, next := replica.Committed()
-			c.Lag = int64(replica.Count(chunk.Offset(c.Offset+1), next))
+			_, next := relay.Committed()
+			c.Lag = int64(relay.Count(chunk.Offset(c.Offset+1), next))
 		}
 	}
 	slices.SortFunc(publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
@@ -144,7 +148,7 @@ func (sub *subscription) describe() Consumer {
 	return Consumer{
 		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name,
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
-		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(),
+		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
 	}
 }
 

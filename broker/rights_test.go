@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
@@ -220,7 +221,7 @@ func TestRights_changeWhileSomethingIsMade(t *testing.T) {
 	}
 }
 
-// losing does something once when a replica is looked for.
+// losing does something once when a reader is opened.
 type losing struct {
 	broker.Replicas
 	mu   sync.Mutex
@@ -234,6 +235,17 @@ func (l *losing) arm(then func()) {
 }
 
 func (l *losing) Replica(i chunk.Incarnation) (broker.Replica, bool) {
+	replica, ok := l.Replicas.Replica(i)
+	return losingReplica{replica, l}, ok
+}
+
+type losingReplica struct {
+	broker.Replica
+	of *losing
+}
+
+func (r losingReplica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
+	l := r.of
 	l.mu.Lock()
 	then := l.then
 	l.then = nil
@@ -241,5 +253,5 @@ func (l *losing) Replica(i chunk.Incarnation) (broker.Replica, bool) {
 	if then != nil {
 		then()
 	}
-	return l.Replicas.Replica(i)
+	return r.Replica.Attach(spec)
 }

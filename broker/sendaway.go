@@ -30,6 +30,7 @@ const (
 // costs nothing. The lists must not change afterwards.
 func (b *Broker) SetObstacles(o Obstacles) {
 	b.obstacles.Store(&o)
+	b.router.SetBehind(o.Behind)
 	b.sentAway.expire()
 	if o.None() {
 		return
@@ -69,7 +70,8 @@ func (s *session) RecheckService() {
 	for _, use := range s.uses.all() {
 		stream := use.stream.Incarnation
 		_, service := s.Service(stream)
-		if service == (Service{}) {
+		stuck := s.uses.stuck(use)
+		if service == (Service{}) && !stuck {
 			continue
 		}
 		var which selection
@@ -79,7 +81,7 @@ func (s *session) RecheckService() {
 		if service.PublishersMove {
 			which.offsetsBefore = math.MaxUint64
 		}
-		if service.ConsumersMove {
+		if service.CutOff || stuck {
 			waiting := s.out.waiting(use)
 			which.subscription = func(sub *subscription) bool {
 				// A node that is cut off delivers nothing to members of groups.
@@ -92,6 +94,18 @@ func (s *session) RecheckService() {
 		}
 		s.uses.drop(stream, which)
 	}
+}
+
+// stuck reports whether a stream's subscriptions read a replica that is behind, for lack of a better one.
+func (us *streamUses) stuck(use *streamUse) bool {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	for _, sub := range us.subscriptions {
+		if sub.use == use {
+			return sub.relay.Stuck()
+		}
+	}
+	return false
 }
 
 // waiting returns the subscriptions that have read all of the replica, or start beyond its end.

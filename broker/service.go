@@ -33,11 +33,9 @@ type Service struct {
 	Refuses bool
 	// PublishersMove is set if another node may do better.
 	PublishersMove bool
-	// ConsumersMove is set if another node may have messages that this one won't get. A consumer
-	// moves once it has read what is here.
-	ConsumersMove bool
 	// CutOff is set if the node would not hear of a new leader, and so names none. It can't tell
-	// whether the other nodes go on or are dead, so it still serves the consumers that come back.
+	// whether the other nodes go on or are dead. So it sends consumers away once they have read what
+	// is here, and still serves those that come back.
 	CutOff bool
 }
 
@@ -46,10 +44,10 @@ type Service struct {
 func (o *Obstacles) Service(node string, s *catalog.Stream) Service {
 	_, stuck := slices.BinarySearch(o.Stuck, s.Incarnation)
 	reached := s.Led() && !slices.Contains(o.Unreached, string(s.Leader.Node))
-	service := Service{ConsumersMove: o.behind(node, s)}
+	var service Service
 	switch {
 	case o.Stale && (stuck || !reached):
-		return Service{Refuses: true, PublishersMove: true, ConsumersMove: true, CutOff: true}
+		return Service{Refuses: true, PublishersMove: true, CutOff: true}
 	case stuck, !reached && !o.ReachesMajority(s):
 		service.Refuses = true
 	case s.Led() && !reached: // the leader lives, or its majority would have replaced it

@@ -20,7 +20,7 @@ func TestService(t *testing.T) {
 		served   = broker.Service{}
 		refuses  = broker.Service{Refuses: true}
 		detached = broker.Service{Refuses: true, PublishersMove: true}
-		cutOff   = broker.Service{Refuses: true, PublishersMove: true, ConsumersMove: true, CutOff: true}
+		cutOff   = broker.Service{Refuses: true, PublishersMove: true, CutOff: true}
 		stuck    = []chunk.Incarnation{7}
 		behind   = replication.Behind{"a": stuck}
 	)
@@ -36,7 +36,7 @@ func TestService(t *testing.T) {
 		{"commits are slow", "a", broker.Obstacles{Slow: stuck}, served},
 		{"the metadata is gone, and the stream works", "a", broker.Obstacles{Unreached: []string{"c", "d"}, Stale: true}, served},
 		{"only the leader is reached, and it commits", "b", broker.Obstacles{Unreached: []string{"c", "d"}, Stale: true}, served},
-		{"this follower is behind", "b", broker.Obstacles{Behind: behind}, broker.Service{ConsumersMove: true}},
+		{"this follower is behind, so its relay reads another", "b", broker.Obstacles{Behind: behind}, served},
 		{"the leader commits nothing", "b", broker.Obstacles{Stuck: stuck}, refuses},
 		{"the majority is dead, and a learner does not count", "b", broker.Obstacles{Unreached: []string{"b", "c"}}, refuses},
 		{"no election can end", "", broker.Obstacles{Unreached: []string{"b", "c"}}, refuses},
@@ -354,7 +354,7 @@ func TestAMQP_consumerIsClosedAndNotCancelled(t *testing.T) {
 			h.suffers(7, behind(s))
 			p.wantSilence()
 			h.suffers(1, behind(s))
-		}, "does not follow"},
+		}, "no replica that follows"},
 		{"it catches up in time, and falls behind again", func(_ *testing.T, h *server, s chunk.Incarnation, p *amqpPeer) {
 			h.suffers(7, behind(s))
 			h.suffers(20, broker.Obstacles{})
@@ -369,19 +369,19 @@ func TestAMQP_consumerIsClosedAndNotCancelled(t *testing.T) {
 			h.suffers(7, behind(s))
 			p.wantSilence()
 			h.suffers(1, behind(s))
-		}, "does not follow"},
-		{"the node is cut off", func(_ *testing.T, h *server, s chunk.Incarnation, _ *amqpPeer) { h.suffers(8, h.cutOff(s)) }, "does not follow"},
+		}, "no replica that follows"},
+		{"the node is cut off", func(_ *testing.T, h *server, s chunk.Incarnation, _ *amqpPeer) { h.suffers(8, h.cutOff(s)) }, "no replica that follows"},
 		{"the replica moves away", func(t *testing.T, h *server, _ chunk.Incarnation, _ *amqpPeer) {
 			h.depose(t, "s")
 			h.electOther(t, "s", "other")
 			h.takeAway(t, "s", nodeName)
-		}, "has left this node"},
+		}, "reaches no replica"},
 		{"the log fails", func(t *testing.T, h *server, _ chunk.Incarnation, _ *amqpPeer) {
 			if err := h.replica(t, "s").log.Close(); err != nil {
 				t.Fatal(err)
 			}
 			h.replica(t, "s").advance()
-		}, "can't read its replica"},
+		}, "can't read it"},
 	} {
 		inTime(t, row.name, func(t *testing.T) {
 			h, s := serveShared(t, nil)
@@ -411,6 +411,6 @@ func TestCutOff_overAMQP(t *testing.T) {
 		h.suffers(58, h.cutOff(s))
 		returned.wantSilence()
 		h.suffers(2, h.cutOff(s))
-		returned.wantClose(amqp091.ConnectionForced, "does not follow")
+		returned.wantClose(amqp091.ConnectionForced, "no replica that follows")
 	})
 }

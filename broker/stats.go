@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
@@ -79,6 +80,8 @@ type Stats struct {
 	OffsetsHeld    int    // now: stored offsets that wait for a leader
 	OffsetsDropped uint64 // stored offsets that were overtaken, or found no leader
 
+	Relayed route.RelayStats // chunks from other nodes' replicas
+
 	// ConfirmTimes has, for each entry, the time from reading its frame to writing its confirm.
 	ConfirmTimes Histogram
 
@@ -114,6 +117,7 @@ func (b *Broker) Stats() Stats {
 		Errors:      map[wire.ResponseCode]uint64{},
 	}
 	s.OffsetsHeld, s.OffsetsDropped = b.router.HeldOffsets()
+	s.Relayed = b.router.RelayStats()
 	s.Connections, s.Unopened = b.admission.Counts()
 	for code := range c.answers {
 		if n := c.answers[code].Load(); n > 0 {

@@ -19,7 +19,7 @@ import (
 type subscription struct {
 	id         uint8
 	use        *streamUse
-	replica    Replica // on this node
+	relay      *route.Relay
 	properties map[string]string
 	matcher    chunk.Matcher
 	filtered   bool
@@ -80,6 +80,9 @@ func (s *session) subscribe(q *wire.Subscribe) error {
 		return nil
 	}
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
+	if err := sub.relay.Err(); err != nil {
+		s.uses.fail(sub, err) // it gave up before the subscription was registered
+	}
 	s.recheckUnless(s.access.may(catalog.Read, q.Stream))
 	return nil
 }
@@ -102,24 +105,29 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 	if err := s.access.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return nil, err
 	}
-	replica, err := awaitStream(&s.streams, func() (Replica, error) { return s.broker.router.Local(s.access.vhost, q.Stream) })
+	relay, err := s.streams.openRelay(q.Stream)
 	if err != nil {
 		return nil, err
 	}
 	if idInUse {
+		relay.Release()
 		return nil, errSubscriptionInUse
 	}
-	return s.openSubscription(q, replica)
+	sub, err := s.openSubscription(q, relay)
+	if err != nil {
+		relay.Release()
+	}
+	return sub, err
 }
 
 // openSubscription creates a subscription and registers it.
-func (s *session) openSubscription(q *wire.Subscribe, replica Replica) (*subscription, error) {
+func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subscription, error) {
 	use, err := s.uses.reserve(q.Stream)
 	if err != nil {
 		return nil, err
 	}
 	sub := &subscription{
-		id: q.SubscriptionID, use: use, replica: replica, properties: shownProperties(q.Properties),
+		id: q.SubscriptionID, use: use, relay: relay, properties: shownProperties(q.Properties),
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
 	}
 	sub.matcher, sub.filtered = matcherOf(q.Properties)
@@ -128,7 +136,7 @@ func (s *session) openSubscription(q *wire.Subscribe, replica Replica) (*subscri
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
 		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active
 	} else {
-		sub.reader, sub.start, err = s.streams.openReader(use.stream.Incarnation, replica, specOf(q.Offset))
+		sub.reader, sub.start, err = s.streams.openReader(relay, specOf(q.Offset))
 	}
 	if err != nil {
 		s.uses.cancel(use)

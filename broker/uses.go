@@ -23,7 +23,7 @@ type streamUse struct {
 	subscriptions int
 	offsetsEpoch  chunk.Epoch // in which an offset was last stored or queried; 0 if never
 	reserved      int         // calls of reserve that await their attach or cancel
-	unwatch       func()      // ends the watch on the replica's commit
+	unwatch       func()      // ends the watch on the stream's Relay
 
 	// Owned by the writer: the base offset of the last committed chunk, and the offset after it.
 	committedBase, committedNext chunk.Offset
@@ -159,7 +159,7 @@ func (us *streamUses) addSubscription(sub *subscription, waker *socket.Waker) bo
 		us.subscriptions[sub.id] = sub
 		use.subscriptions++
 		if use.unwatch == nil {
-			use.unwatch = waker.Watch(use.stream.Incarnation, sub.replica.Watch, func() { us.out.advanced(use) })
+			use.unwatch = waker.Watch(use.stream.Incarnation, sub.relay.Watch, func() { us.out.advanced(use) })
 		}
 	})
 }

@@ -3,7 +3,6 @@ package broker
 import (
 	"math"
 
-	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -120,6 +119,7 @@ func (us *streamUses) release(sub *subscription) {
 		reader.Close()
 	}
 	sub.slot.free()
+	sub.relay.Release()
 }
 
 // removePublisher frees a publisher's id and closes it. It returns false if it was removed already.
@@ -177,7 +177,7 @@ func (us *streamUses) dropForbidden(a *access) {
 // streamChanged follows a stream's change in the catalog. Publishers and the use of offsets belong
 // to one epoch. They are dropped only once the next leader is known, so that the client finds it.
 // The change may arrive late, and then spares what already belongs to the new epoch. Subscriptions
-// survive an election, because they read the local replica.
+// survive elections and moves, and end only if their Relay has given up.
 func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 	// A snapshot can skip a deletion, and show the stream undeleted under another name.
 	if after == nil || before != nil && before.Name != after.Name {
@@ -190,7 +190,7 @@ func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 	}
 	us.drop(after.Incarnation, selection{
 		publisher:     func(p *publisher) bool { return p.epoch < led },
-		subscription:  func(*subscription) bool { return !route.HasReplica(after, us.streams.config.NodeName) },
+		subscription:  func(sub *subscription) bool { return sub.relay.Err() != nil },
 		offsetsBefore: led,
 	})
 }

@@ -111,7 +111,7 @@ func TestDelays_followTheLinks(t *testing.T) {
 				synctest.Wait()
 				service := here.Load().Service("n1", stream)
 				got += map[broker.Service]string{
-					{}: ".", {Refuses: true}: "r", {Refuses: true, PublishersMove: true, ConsumersMove: true, CutOff: true}: "C",
+					{}: ".", {Refuses: true}: "r", {Refuses: true, PublishersMove: true, CutOff: true}: "C",
 				}[service]
 				_, named := d.stuckStreams()
 				at := fmt.Sprint(row.name, ", second ", second)

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
 )
 
 // forwarder sends clients' commands to the brokers of other nodes.
@@ -16,12 +17,19 @@ type forwarder struct{ transport *transport }
 func (f forwarder) Ask(
 	node string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
 ) error {
+	return f.AskInto(node, method, body, nil, deadline, done)
+}
+
+// AskInto implements broker.Peers.
+func (f forwarder) AskInto(
+	node string, method broker.Method, body, room []byte, deadline time.Time, done func(broker.Status, []byte, error),
+) error {
 	links := f.transport.opened()
 	if links == nil {
 		return link.ErrUnreachable
 	}
 	to := protocol.NodeID(node)
-	err := links.Ask(to, groupForward<<8+uint16(method), body, deadline, func(r link.Response, err error) {
+	err := links.AskInto(to, groupForward<<8+uint16(method), body, room, deadline, func(r link.Response, err error) {
 		done(broker.Status(r.Status), r.Body, peerError(err))
 	})
 	if errors.Is(err, link.ErrUnreachable) {
@@ -43,6 +51,12 @@ func peerError(err error) error {
 func (n *network) serveForwarded(b *broker.Broker) {
 	n.broker.Store(b) // first, so that b hears of the end of every link that it has served
 	n.requests.handle(groupForward, func(peer protocol.NodeID, r *link.Request) {
+		if broker.Method(r.Method) == broker.MethodRead {
+			b.ServeRead(string(peer), r.Body, func(status broker.Status, block *segstore.Chunk) {
+				r.ReplyHeld(uint16(status), block.Data, block)
+			})
+			return
+		}
 		b.ServePeer(string(peer), broker.Method(r.Method), r.Body, func(status broker.Status, body []byte) {
 			r.Reply(uint16(status), body)
 		})

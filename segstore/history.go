@@ -96,11 +96,14 @@ func NewReader(c Cursor, from chunk.Offset) *Reader {
 	return &Reader{cursor: c, offset: from, split: split{from: from}}
 }
 
-// Through is NewReader for the start of a Reader that was just attached. If that start is not committed
-// yet, the Cursor may begin earlier, and the new Reader skips what precedes the start.
+// Through is NewReader for the start of a Reader that was just attached. If that Reader is Pending,
+// the Cursor may begin earlier, and the new Reader skips what precedes the start.
 func (r *Reader) Through(c Cursor) *Reader {
 	return &Reader{cursor: c, offset: r.offset, pending: r.pending, split: split{from: r.split.from}}
 }
+
+// Pending reports whether the Reader's start is not committed, or not found yet.
+func (r *Reader) Pending() bool { return r.pending != nil }
 
 // InHistory reports whether the Reader's next chunk comes from a Cursor. Offset is then only a lower
 // bound for a start by time, and may lie inside a chunk.

@@ -43,7 +43,7 @@ type consumer struct {
 	tag       string
 	channel   *channel
 	stream    *catalog.Stream // as it was at the start
-	replica   broker.Replica  // on this node
+	relay     *route.Relay
 	prefetch  int
 	reference string // under which its acks are stored, or ""
 	shown     map[string]string
@@ -120,7 +120,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
 
-	c.unfollow = s.client.Follow(stream.Incarnation, c.replica, &broker.Follower{
+	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.Follower{
 		Advanced: c.cursor.wake,
 		Changed:  func() { s.recheck(c) },
 	})
@@ -142,13 +142,21 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 		return err
 	}
 	name := c.stream.Name
-	if c.replica, err = s.client.Replica(name); errors.Is(err, route.ErrNoReplica) {
-		return fmt.Errorf("%w: connect to a node that holds %q", err, name)
+	if c.relay, err = s.client.OpenRelay(name); errors.Is(err, route.ErrNoReplica) {
+		return fmt.Errorf("%w: connect to a node that holds %q, or upgrade one of those", err, name)
 	} else if err != nil {
 		return err
 	}
+	if err = s.openCursor(c, spec); err != nil {
+		c.relay.Release()
+	}
+	return err
+}
+
+// openCursor places a consumer after its stored offset, or else where spec says.
+func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	if c.reference != "" {
-		switch stored, known, err := s.client.StoredOffset(name, c.reference); {
+		switch stored, known, err := s.client.StoredOffset(c.stream.Name, c.reference); {
 		case err != nil:
 			return err
 		case stored == tracking.AtStart:
@@ -158,11 +166,11 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 			spec = segstore.Spec{Kind: segstore.AtOffset, Offset: c.resumeAt}
 		}
 	}
-	start, err := s.client.FindStart(c.stream.Incarnation, c.replica, spec)
+	start, err := s.client.FindStart(c.relay, spec)
 	if err != nil {
 		return err
 	}
-	if err := c.cursor.open(c.replica, start, spec.Offset); err != nil {
+	if err := c.cursor.open(c.relay, start, spec.Offset); err != nil {
 		return err
 	}
 	if c.reference == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
@@ -183,7 +191,7 @@ func (s *session) storeStart(c *consumer) error {
 	case start.Ahead:
 		return route.ErrUnavailable // no node can tell which offset has that time
 	default:
-		_, next := c.replica.Committed()
+		_, next := c.relay.Committed()
 		c.resumeAt = min(c.cursor.reader.Offset(), next) // uncommitted messages may be truncated
 	}
 	return s.client.StoreStart(c.stream, c.reference, c.resumeAt)
@@ -312,8 +320,8 @@ func (s *session) endConsumers(consumers ...*consumer) {
 }
 
 // recheck cancels a consumer whose stream is deleted or forbidden. Nothing else cancels one, because
-// libraries take basic.cancel as final, and recover only from a lost connection. An election does not
-// affect a consumer, because it reads the local replica. Any goroutine may call recheck.
+// libraries take basic.cancel as final, and recover only from a lost connection. Elections and moves
+// don't affect a consumer, because its Relay finds another source. Any goroutine may call recheck.
 func (s *session) recheck(c *consumer) (goesOn bool) {
 	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
 	switch {
@@ -321,19 +329,19 @@ func (s *session) recheck(c *consumer) (goesOn bool) {
 		if s.out.end(c, &amqp091.BasicCancel{Tag: c.tag, NoWait: true}) {
 			c.unfollow()
 		}
-	case !route.HasReplica(now, s.client.Config().NodeName):
-		s.sendAway(c, "its replica has left this node")
+	case c.relay.Err() != nil:
+		s.sendAway(c, "this node reaches no replica that it can read")
 	default:
 		return true
 	}
 	return false
 }
 
-// logFailed handles a consumer that can't read its replica. The writer calls it.
+// logFailed handles a consumer that can't read its stream. The writer calls it.
 func (s *session) logFailed(c *consumer, err error) {
 	if s.recheck(c) {
 		s.client.Log().Warn("consumer lost its log", "stream", c.stream.Name, "error", err)
-		s.sendAway(c, "this node can't read its replica")
+		s.sendAway(c, "this node can't read it")
 	}
 }
 

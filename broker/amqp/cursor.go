@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/wire/convert"
 )
 
-// cursor reads the messages of a replica one by one.
+// cursor reads the messages of a stream one by one.
 //
 // Credit counts messages, so a turn often ends within a chunk. The cursor then keeps the chunk, as
 // far as readerMemory allows. Otherwise it drops the chunk, and reads it again for the next turn.
@@ -23,7 +23,7 @@ import (
 // During a turn, the memory for a large chunk is reserved. If the cursor then finds that it needs more, and
 // the node has none, it drops the chunk and waits for the whole amount. So it never waits while it holds any.
 type cursor struct {
-	replica broker.Replica
+	relay   *route.Relay
 	wake    func()           // gives the consumer a turn, after its reader was not ready
 	matcher *chunk.Matcher   // nil without a filter
 	from    chunk.Offset     // no message below it is returned
@@ -79,8 +79,10 @@ type turn struct {
 }
 
 // open places the cursor. The position "next" must be fixed before the client gets its answer.
-func (c *cursor) open(replica broker.Replica, start route.Start, from chunk.Offset) error {
-	c.replica, c.start, c.from = replica, start, from
+func (c *cursor) open(relay *route.Relay, start route.Start, from chunk.Offset) error {
+	c.relay = relay
+	c.start = start
+	c.from = from
 	if start.Ahead {
 		return nil
 	}
@@ -88,7 +90,7 @@ func (c *cursor) open(replica broker.Replica, start route.Start, from chunk.Offs
 }
 
 func (c *cursor) attach() (err error) {
-	if c.reader, err = c.replica.Attach(c.start.Spec); err == nil {
+	if c.reader, err = c.relay.Attach(c.start.Spec); err == nil {
 		c.reader.VerifyAll() // so that the data is in memory
 		c.reader.Wake = c.wake
 		c.reader.Rest()
@@ -159,7 +161,7 @@ func (c *cursor) reserve(t *turn, bytes int) bool {
 
 func (c *cursor) nextChunk(t *turn) error {
 	if c.reader == nil {
-		if c.start.Ahead && !route.Reached(c.replica, c.start.Spec) {
+		if c.start.Ahead && !route.Reached(c.relay, c.start.Spec) {
 			t.atEnd, t.caughtUp = true, true
 			return nil
 		}
@@ -175,7 +177,7 @@ func (c *cursor) nextChunk(t *turn) error {
 			return nil
 		}
 	}
-	commit, _ := c.replica.Committed()
+	commit, _ := c.relay.Committed()
 	view, ok, err := c.reader.Next(commit)
 	if errors.Is(err, segstore.ErrNotReady) {
 		t.atEnd = true

@@ -251,9 +251,10 @@ func (o *outbox) describe() (all []broker.Consumer) {
 		if !live {
 			continue
 		}
+		d.Source = c.relay.Source()
 		if sentEnd > 0 { // without the lock, because counting may wait for the disk
-			_, next := c.replica.Committed()
-			d.Lag = int64(c.replica.Count(sentEnd, next))
+			_, next := c.relay.Committed()
+			d.Lag = int64(c.relay.Count(sentEnd, next))
 		}
 		all = append(all, d)
 	}

@@ -198,8 +198,8 @@ func (s *session) RecheckService() {
 	patience := s.client.Config().RequestTimeout
 	for _, c := range s.out.consumersOf(nil) {
 		_, service := s.client.Service(c.stream.Incarnation)
-		if service.ConsumersMove && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, patience) {
-			s.sendAway(c, "its replica on this node does not follow a leader")
+		if (service.CutOff || c.relay.Stuck()) && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, patience) {
+			s.sendAway(c, "this node reaches no replica that follows a leader")
 		}
 	}
 	for _, o := range s.outlets.all() {

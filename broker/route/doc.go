@@ -7,8 +7,10 @@
 //	session → Target ┬ local ─────────────────────────────→ Replica
 //	                 └ remote → peer ═ Peers ═ Server ────→ Replica
 //
-// Read first: router.go. Publishers are in local.go and remote.go, stored offsets in offsets.go.
-// queries.go has both ends of each question that a replica answers, and format.go has the bytes.
+// Consumers read through a Relay, which takes chunks from the replica on this node or on another.
+//
+// Read first: router.go and relay.go. Publishers are in local.go and remote.go, stored offsets in
+// offsets.go. queries.go has both ends of each question that a replica answers, and format.go has the bytes.
 //
 // The package knows nothing of sockets or users. The client's node checks permissions beforehand.
 //
@@ -16,4 +18,5 @@
 //   - The frames of one publisher reach the replica in the order in which the client sent them.
 //   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap).
 //   - A query for an offset sees the stores that this node's clients made before, unless they were dropped.
+//   - A Relay's Reader gives out each committed chunk once and in order, whichever replicas supply them.
 package route

@@ -48,6 +48,17 @@ const (
 	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
 	// empty, and comes when the reference has a committed value.
 	methodStoreFirst
+	// MethodRead: stream u64, offset u64, bytes u32, part u8 (0 or 1), position u32. Server.Read answers it
+	// with at most that many bytes: next u64, too large u32, and whole committed user chunks as they are
+	// stored. They begin with the one that holds the offset or follows it, and end at next. If the first does
+	// not fit, its length is in "too large". With part, the answer is that chunk's bytes from the position on.
+	MethodRead
+	// methodWatch, for each stream: stream u64, on u8 (0 or 1). The node then sends methodAdvanced for the
+	// streams that are on, at once and after each commit, until the link breaks.
+	methodWatch
+	// methodAdvanced, for each stream: stream u64, readable u8 (0 or 1), base offset of the last committed
+	// user chunk u64, offset after it u64.
+	methodAdvanced
 )
 
 // declaration is the body of methodDeclare.

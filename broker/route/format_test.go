@@ -27,7 +27,15 @@ func goldenRequests() map[string][]byte {
 	late := tracking.Parcel{Stream: 0x0102030405060708, To: tracking.Leader{Epoch: 9}, Stores: []tracking.Held{
 		{Ref: "reader", Offset: 11, Since: 25, Age: 26, Cleared: 8},
 	}}
+	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}
+	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, part: true, position: 30}
 	return map[string][]byte{
+		"read":     whole.append(nil),
+		"part":     part.append(nil),
+		"chunks":   answerWith(30, 0, userChunk(28, 0, 2)),
+		"large":    answerWith(28, 5000),
+		"watch":    watchChange{2, false}.append(watchChange{0x0102030405060708, true}.append(nil)),
+		"advanced": progress{stream: 2}.append(progress{0x0102030405060708, true, 31, 32}.append(nil)),
 		"late":     appendLate(nil, &late),
 		"judged":   appendLateReceipt(nil, tracking.Receipt{Verdict: tracking.Ended, Clock: 27, Overtaken: []int{0, 3}}),
 		"declare":  d.append(nil),
@@ -110,6 +118,22 @@ func FuzzRequests(f *testing.F) {
 		same("late", err, appendLate(nil, &late))
 		receipt, err := decodeLateReceipt(body)
 		same("judged", err, appendLateReceipt(nil, receipt))
+		read, err := decodeRead(body)
+		same("read", err, read.append(nil))
+		chunks, found, err := decodeAnswer(testStream, 28, body)
+		same("chunks", err, answerWith(found.next, found.tooLarge, chunks))
+		watches, err := decodeWatches(body)
+		again = nil
+		for _, w := range watches {
+			again = w.append(again)
+		}
+		same("watch", err, again)
+		advanced, err := decodeProgress(body)
+		again = nil
+		for _, p := range advanced {
+			again = p.append(again)
+		}
+		same("advanced", err, again)
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -32,14 +31,11 @@ type Replica interface {
 	// BeginChangeTracking calls done once, from any goroutine, when the changes are committed.
 	BeginChangeTracking(changes []replication.TrackingChange, done func(changed []string, err error))
 	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
-	// Committed returns the last committed chunk and the offset after its records.
-	Committed() (chunk.LSN, chunk.Offset)
+	Log
 	// Count returns the number of records between two offsets. It may read from the disk.
 	Count(from, to chunk.Offset) uint64
 	// Watch calls wake whenever the commit advances. wake must not block.
 	Watch(wake func()) (cancel func())
-	// Attach opens a reader.
-	Attach(segstore.Spec) (*segstore.Reader, error)
 }
 
 // localPublisher publishes to a leader on this node, for a client of this node or of another.

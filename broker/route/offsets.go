@@ -279,6 +279,7 @@ func (r *Router) StreamChanged(before, after *catalog.Stream) {
 	if before == nil {
 		return
 	}
+	r.relays.review(before.Incarnation)
 	c := r.offsets
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,6 +15,9 @@ type Peers interface {
 	// If Ask fails, nothing was sent and done is not called. The body must not change afterwards.
 	// Both report a full link as ErrPeerBusy. Any other error means that the node was not reached.
 	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
+	// AskInto is Ask for a large answer, which it reads into room if that fits. After an error it may
+	// still write there.
+	AskInto(node string, method Method, body, room []byte, deadline time.Time, done func(Status, []byte, error)) error
 }
 
 // busyPause is the time between two attempts while the link is full.
@@ -46,11 +49,12 @@ func (r *Router) peer(node string) *peer {
 	return p
 }
 
-// PeerGone marks the publishers on a node as lost, because the link to it broke.
+// PeerGone marks the publishers on a node as lost, and moves the Relays away, because the link to it broke.
 func (r *Router) PeerGone(node string) {
 	p := r.peer(node)
 	p.publishers.loseAll()
 	p.window.room.Announce()
+	r.relays.peerGone(node)
 }
 
 func (c *caller) ask(method Method, body []byte, timeout time.Duration, done func(Status, []byte, error)) error {

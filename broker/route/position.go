@@ -64,64 +64,65 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 // Start is where a subscription starts.
 type Start struct {
 	Spec  segstore.Spec
-	Ahead bool // the local replica has not reached Spec yet
+	Ahead bool // the Relay's source has not reached Spec yet
 }
 
 // FindStart finds the position that a subscriber asks for. It fails with ErrUnavailable if no node
 // can tell at the moment.
 //
-// The local replica may lag, and the end of its log then looks like the end of the stream. A reader
+// The source may lag, and the end of its log then looks like the end of the stream. A reader
 // that asks for offset 1950 could start at 1000, and one that asks for "next" would get everything
-// that the replica still lacks. So if the replica does not hold the position, FindStart asks other
+// that the source still lacks. So unless the local replica holds the position, FindStart asks other
 // nodes. The subscription then waits until Reached is true.
-func (r *Router) FindStart(w *wait.Waiter, incarnation chunk.Incarnation, replica Replica, spec segstore.Spec) (Start, error) {
+func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (Start, error) {
 	here := Start{Spec: spec}
-	stream, ok := r.config.Catalog.View().Incarnation(incarnation)
+	stream, ok := r.config.Catalog.View().Incarnation(relay.stream)
+	local := relay.source.Load().isLocal()
 	switch {
 	case !ok:
 		return here, ErrStreamMissing
-	case r.config.Peers == nil, r.leads(stream):
+	case r.config.Peers == nil, local && r.leads(stream):
 		return here, nil
-	}
-	if ok, _ := holds(replica, spec); ok { // after an error, another node may know the position
-		return here, nil
+	case local:
+		if ok, _ := holds(relay, spec); ok { // after an error, another node may know the position
+			return here, nil
+		}
 	}
 	offset, err := r.remoteStart(w, stream, spec)
-	_, next := replica.Committed()
+	_, next := relay.Committed()
 	switch {
 	case err == nil:
 		return Start{segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, offset > next}, nil
-	case spec.Kind == segstore.AtOffset, spec.Kind == segstore.AtTimestamp:
+	case spec.Kind == segstore.AtOffset, local && spec.Kind == segstore.AtTimestamp:
 		return Start{spec, true}, nil
-	case spec.Kind == segstore.Last:
+	case local && spec.Kind == segstore.Last:
 		return here, nil // without a majority, readers get the last chunk that is known here
 	}
 	return here, err // "next" is refused, since no new message can reach this node now
 }
 
 // Reached reports whether a subscription can stop waiting for its position. Damage on the way
-// there ends the wait too, so that Attach reports it.
-func Reached(replica Replica, spec segstore.Spec) bool {
-	ok, err := holds(replica, spec)
-	return ok || errors.Is(err, segstore.ErrDamaged)
+// there ends the wait too, so that Attach reports it. So does a time, once the source is not local.
+func Reached(relay *Relay, spec segstore.Spec) bool {
+	ok, err := holds(relay, spec)
+	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !relay.source.Load().isLocal()
 }
 
-// holds reports whether a position is in the committed part of a replica's log, on which all
-// replicas agree.
-func holds(replica Replica, spec segstore.Spec) (bool, error) {
-	commit, next := replica.Committed()
+// holds reports whether a position is in the committed part of a log, on which all replicas agree.
+func holds(log Log, spec segstore.Spec) (bool, error) {
+	commit, next := log.Committed()
 	switch spec.Kind {
 	case segstore.First:
 		return true, nil
 	case segstore.AtOffset:
 		return spec.Offset < next, nil
 	case segstore.AtTimestamp:
-		reader, err := replica.Attach(spec)
+		reader, err := log.Attach(spec)
 		if err != nil {
 			return false, err
 		}
 		defer reader.Close()
-		return reader.LSN() <= commit && reader.Offset() < next, nil
+		return !reader.CaughtUp(commit) && reader.Offset() < next, nil
 	}
 	return false, nil
 }
@@ -134,10 +135,12 @@ func (r *Router) remoteStart(w *wait.Waiter, stream *catalog.Stream, spec segsto
 		bounds, err := target.Bounds()
 		offset := chunk.Offset(bounds.Next)
 		switch {
-		case err != nil:
+		case err != nil, bounds.First < 0:
+		case spec.Kind == segstore.First:
+			offset = chunk.Offset(bounds.First)
 		case spec.Kind == segstore.AtOffset:
-			offset = min(offset, spec.Offset)
-		case spec.Kind == segstore.Last && bounds.Last >= 0:
+			offset = max(min(offset, spec.Offset), chunk.Offset(bounds.First))
+		case spec.Kind == segstore.Last:
 			offset = chunk.Offset(bounds.Last)
 		case spec.Kind == segstore.AtTimestamp:
 			var at chunk.Offset

@@ -3,6 +3,7 @@ package route
 import (
 	"testing"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -17,12 +18,23 @@ func (failingReplica) Committed() (chunk.LSN, chunk.Offset) { return 5, 10 }
 
 func (r failingReplica) Attach(segstore.Spec) (*segstore.Reader, error) { return nil, r.err }
 
+// noStreams is a catalog in which a Relay finds no other source.
+type noStreams struct{ Catalog }
+
+func (noStreams) View() *catalog.State { return catalog.New() }
+
+func failingWith(err error) *Relay {
+	r := &Relay{all: &relays{config: Config{Catalog: noStreams{}}}, users: 1}
+	r.source.Store(&source{replica: failingReplica{err: err}})
+	return r
+}
+
 func TestReached_doesNotWaitForDamage(t *testing.T) {
 	at := segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 1}
-	if !Reached(failingReplica{err: &segstore.DamageError{}}, at) {
+	if !Reached(failingWith(&segstore.DamageError{}), at) {
 		t.Error("a subscription would wait at the damage without an error")
 	}
-	if Reached(failingReplica{err: segstore.ErrClosed}, at) {
+	if Reached(failingWith(segstore.ErrClosed), at) {
 		t.Error("a closed log has reached the position")
 	}
 }

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Catalog is the part of the cluster's metadata that routing needs.
@@ -30,6 +32,11 @@ type Config struct {
 	Replicas       Replicas
 	Peers          Peers // nil if this node is alone
 	RequestTimeout time.Duration
+	// RelayBytes bounds the chunks from other nodes, and Memory counts them.
+	RelayBytes int64
+	Memory     *admission.Budget
+	// RelayFailed is called when Relay.Err is set, in a goroutine of its own. It may be nil.
+	RelayFailed func(chunk.Incarnation)
 }
 
 // Router finds the replicas of streams for the clients of one node.
@@ -38,6 +45,7 @@ type Router struct {
 	context context.Context // ends when the broker closes
 	holders holders
 	offsets *courier
+	relays  *relays
 
 	mu    sync.Mutex // guards peers
 	peers map[string]*peer
@@ -47,7 +55,7 @@ type Router struct {
 func New(ctx context.Context, config Config) *Router {
 	return &Router{
 		config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}},
-		offsets: newCourier(config), peers: map[string]*peer{},
+		offsets: newCourier(config), relays: newRelays(ctx, config), peers: map[string]*peer{},
 	}
 }
 

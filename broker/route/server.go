@@ -18,6 +18,8 @@ type Server struct {
 	quotas *admission.Quotas
 	alarm  func() bool // reports whether an alarm blocks publishers
 	held   alarmQueue
+	// audiences are the nodes whose Relays follow this node's replicas.
+	audiences audiences
 	// refusedAt is when a replica last refused a forwarded store, or nil.
 	refusedAt atomic.Pointer[time.Time]
 
@@ -31,7 +33,10 @@ const publishersMax = 4 << 20
 
 // NewServer returns the Server of the router's node.
 func NewServer(router *Router, quotas *admission.Quotas, alarm func() bool) *Server {
-	return &Server{router: router, quotas: quotas, alarm: alarm, publishers: map[string]map[uint64]*localPublisher{}}
+	return &Server{
+		router: router, quotas: quotas, alarm: alarm,
+		audiences: audiences{byNode: map[string]*audience{}}, publishers: map[string]map[uint64]*localPublisher{},
+	}
 }
 
 // replyFunc answers a request.
@@ -71,6 +76,10 @@ func (s *Server) Serve(node string, method Method, body []byte, answer func(Stat
 		reply.with(nil, s.declare(node, body))
 	case method == methodClose:
 		reply.with(nil, s.close(node, body))
+	case method == methodWatch:
+		reply.with(nil, s.watch(node, body))
+	case method == methodAdvanced:
+		reply.with(nil, s.router.relays.advanced(node, body))
 	case method == methodCount:
 		user, vhost, err := decodeCounted(body)
 		reply.with(appendCounts(nil, s.quotas.CountsFor(node, user, vhost)), err)
@@ -234,8 +243,9 @@ func (s *Server) Linger(ctx context.Context) {
 // AlarmEnded publishes the batches that arrived during an alarm.
 func (s *Server) AlarmEnded() { s.held.publish(time.Now(), s.alarm) }
 
-// PeerGone closes all publishers of a node, because the link to it broke.
+// PeerGone closes all publishers and watches of a node, because the link to it broke.
 func (s *Server) PeerGone(node string) {
+	s.audiences.remove(node)
 	s.held.forget(node)
 	s.mu.Lock()
 	publishers := s.publishers[node]

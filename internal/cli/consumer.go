@@ -31,7 +31,7 @@ func consumerList(t *terminal.Terminal) *cobra.Command {
 		Long: `Lists the subscriptions on all nodes. LAG is how many committed messages the node has not
 sent yet. To see how far consumers have stored their offsets, connected or not, use consumer
 lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
-Exits with 8 if a node does not answer.`,
+SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does not answer.`,
 		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
@@ -42,7 +42,8 @@ Exits with 8 if a node does not answer.`,
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
-			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
+			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
+			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
 			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
@@ -53,7 +54,7 @@ Exits with 8 if a node does not answer.`,
 				offset, lag = output.Count(*k.Offset), output.Count(*k.Lag)
 			}
 			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
-				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}
+				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}
 		})
 	}
 	return cmd

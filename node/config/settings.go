@@ -141,6 +141,8 @@ func (c *Config) settings() []setting {
 			"bytes that may wait to be written to a connection, deliveries apart"),
 		brokerRow("stream.deliver_bytes", &c.Broker.DeliverBytes, sized(anyValue), serverOnly,
 			"bytes of one round of deliveries"),
+		brokerRow("stream.relay_memory", &c.Broker.RelayMemory, sized(anyValue), serverOnly,
+			"bytes of chunks that the node holds for consumers of other nodes' replicas; at most a quarter of the memory for connections"),
 		brokerRow("stream.streams_per_node", &c.Broker.Streams, anyValue, serverOnly,
 			"streams that clients may create, for each node of the cluster"),
 		brokerRow("stream.credit", &c.Broker.Credit, anyValue, serverOnly,

@@ -106,11 +106,15 @@ func (q *queue) line(s chunk.Incarnation) *line {
 	return l
 }
 
-// pushPlain queues a request or response with its body.
-func (q *queue) pushPlain(c *control, body []byte) {
+// pushPlain queues a request or response with its body. held may be nil.
+func (q *queue) pushPlain(c *control, body []byte, held Held) {
 	it := q.plain.items.Extend()
 	it.size = len(appendControl(it.header[:0], c))
 	it.data = body
+	it.held = held
+	if held != nil {
+		held.Retain()
+	}
 	q.plain.bytes += it.bytes()
 	q.bytes += it.bytes()
 	q.place(&q.plain)

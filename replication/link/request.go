@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +38,10 @@ const (
 
 // Reply sends the response. Any goroutine may call it, and only the first call counts. The
 // body must not change afterwards.
-func (r *Request) Reply(status uint16, body []byte) {
+func (r *Request) Reply(status uint16, body []byte) { r.ReplyHeld(status, body, nil) }
+
+// ReplyHeld is Reply for a body in pooled memory. The link retains that until it has written the body.
+func (r *Request) ReplyHeld(status uint16, body []byte, held Held) {
 	if r.answered.Swap(true) {
 		return
 	}
@@ -52,7 +56,7 @@ func (r *Request) Reply(status uint16, body []byte) {
 	if len(body) > bodyMax || c.queue.plain.bytes+len(body) > 2*c.b.peer.links.config.RequestBytes {
 		status, body = statusBacklog, nil
 	}
-	c.queue.pushPlain(&control{kind: kindResponse, id: r.id, method: status, body: len(body)}, body)
+	c.queue.pushPlain(&control{kind: kindResponse, id: r.id, method: status, body: len(body)}, body, held)
 	c.poke()
 }
 
@@ -70,6 +74,7 @@ type ask struct {
 	done     func(Response, error) // nil after the request has timed out
 	bytes    int
 	deadline time.Time
+	into     []byte // takes an answer that fits; may be nil
 }
 
 func (a *asks) init() {
@@ -80,11 +85,17 @@ func (a *asks) init() {
 // is called once, on a goroutine of the link, and must not block. The body must not change
 // until then.
 func (l *Links) Ask(to protocol.NodeID, method uint16, body []byte, deadline time.Time, done func(Response, error)) error {
-	_, err := l.ask(to, method, body, deadline, done)
+	return l.AskInto(to, method, body, nil, deadline, done)
+}
+
+// AskInto is like Ask, but reads an answer that fits into the given memory. It may still write there
+// after done has got an error.
+func (l *Links) AskInto(to protocol.NodeID, method uint16, body, into []byte, deadline time.Time, done func(Response, error)) error {
+	_, err := l.ask(to, method, body, into, deadline, done)
 	return err
 }
 
-func (l *Links) ask(to protocol.NodeID, method uint16, body []byte, deadline time.Time, done func(Response, error)) (room chan struct{}, err error) {
+func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadline time.Time, done func(Response, error)) (room chan struct{}, err error) {
 	if len(body) > bodyMax {
 		return nil, fmt.Errorf("request of %d bytes: %w", len(body), ErrTooLarge)
 	}
@@ -111,10 +122,10 @@ func (l *Links) ask(to protocol.NodeID, method uint16, body []byte, deadline tim
 		return a.room, ErrBacklog
 	}
 	a.last++
-	a.waiting[a.last] = &ask{done, len(body), deadline}
+	a.waiting[a.last] = &ask{done, len(body), deadline, into}
 	a.bytes += len(body)
 	ctl := control{kind: kindRequest, id: a.last, method: method, timeout: uint32(min(left, 1<<31)), body: len(body)}
-	c.queue.pushPlain(&ctl, body)
+	c.queue.pushPlain(&ctl, body, nil)
 	c.poke()
 	return nil, nil
 }
@@ -135,7 +146,7 @@ func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, 
 	}
 	came := make(chan outcome, 1)
 	for {
-		room, err := l.ask(to, method, body, deadline, func(r Response, err error) { came <- outcome{r, err} })
+		room, err := l.ask(to, method, body, nil, deadline, func(r Response, err error) { came <- outcome{r, err} })
 		if err == nil {
 			break
 		}
@@ -158,7 +169,13 @@ func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, 
 
 // answered takes a response.
 func (c *conn) answered(ctl *control) error {
-	body, err := c.body(ctl.body)
+	var into []byte
+	c.mu.Lock()
+	if a := c.asks.waiting[ctl.id]; a != nil {
+		into = a.into
+	}
+	c.mu.Unlock()
+	body, err := c.body(ctl.body, into)
 	if err != nil {
 		return err
 	}
@@ -188,14 +205,19 @@ func (c *conn) answered(ctl *control) error {
 	return nil
 }
 
-func (c *conn) body(n int) ([]byte, error) {
+// body reads n bytes, into the given memory if they fit.
+func (c *conn) body(n int, into []byte) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
 	if c.reader.Buffered() < n {
 		c.in.allow(n)
 	}
-	return c.grow(n)
+	if n > len(into) {
+		return c.grow(n)
+	}
+	_, err := io.ReadFull(c.reader, into[:n])
+	return into[:n], err
 }
 
 // asked takes a request. More than the peer has credit for breaks the link.
@@ -209,7 +231,7 @@ func (c *conn) asked(ctl *control) error {
 	if over || twice {
 		return fmt.Errorf("request %d, %d wait: %w", ctl.id, config.Requests, ErrCredit)
 	}
-	body, err := c.body(ctl.body)
+	body, err := c.body(ctl.body, nil)
 	if err != nil {
 		return err
 	}
@@ -233,6 +255,7 @@ func (c *conn) expire(now time.Time) {
 	for _, a := range c.asks.waiting {
 		if a.done != nil && now.After(a.deadline) {
 			given = append(given, a.done)
+			a.into = nil
 			a.done = nil // it counts against the limits until the peer answers
 		}
 	}

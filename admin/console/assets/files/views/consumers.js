@@ -68,6 +68,7 @@ export const subscriptionColumns = [
   referenceColumn,
   connectionColumn,
   text("Node", (c) => c.node),
+  text("Source", (c) => c.source, undefined, "The node whose replica the consumer reads"),
   number("Delivered", (c) => c.consumed),
   number("Lag", (c) => c.lag_messages, count, "Messages that the node has not sent yet"),
   number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive; with AMQP, messages"),

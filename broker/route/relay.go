@@ -1,0 +1,202 @@
+package route
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Log is a stream's committed chunks. Replica and Relay implement it.
+type Log interface {
+	// Committed returns the last committed chunk and the offset after its records.
+	Committed() (chunk.LSN, chunk.Offset)
+	// Attach opens a reader.
+	Attach(segstore.Spec) (*segstore.Reader, error)
+}
+
+// Relay is how the consumers of one node read one stream. It has one source at a time: the replica on
+// this node, or one on another node. Its Readers go on at their offsets when the source changes.
+//
+//	Reader → cursor ┬ the local replica's Reader
+//	                └ block ← supplier ═ methodRead ═════▶ Server.Read → Replica
+//	         Relay ←───────────────────═ methodAdvanced ═ audience ←───┘
+//
+// relay_source.go chooses the source, relay_fetch.go fetches blocks of chunks, relay_memory.go bounds
+// them, and relay_serve.go is the other node's end. Any goroutine may use a Relay. None of its
+// methods waits for another node.
+type Relay struct {
+	all    *relays
+	stream chunk.Incarnation
+
+	source atomic.Pointer[source] // nil while there is none
+	// next is the highest committed offset that any source but the present local one has shown.
+	// last is the base offset of the chunk before it. Only a recovery lowers them.
+	next, last atomic.Uint64
+	resets     atomic.Uint64 // counts the recoveries that have ended its Readers
+	watchers   atomic.Pointer[[]*func()]
+
+	// Guarded by all.mu.
+	users  int
+	err    error          // why it has given up, until it has a source again
+	found  wait.Broadcast // announces a source, or err
+	search search
+	blocks blockList
+}
+
+// source is the replica that a Relay follows.
+type source struct {
+	node    string
+	replica Replica // nil on another node
+	unwatch func()
+}
+
+func (s *source) isLocal() bool { return s != nil && s.replica != nil }
+
+// errRecovered ends the Readers of a stream that an operator has continued from an older state.
+var errRecovered = fmt.Errorf("%w: it was recovered, and may have lost messages", ErrUnavailable)
+
+// OpenRelay returns the Relay of a stream, once that has a source. It waits at most for patience. The
+// caller must release it.
+//
+// Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica if no node with a replica can relay.
+func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, patience time.Duration) (*Relay, error) {
+	stream, ok := r.config.Catalog.View().Stream(vhost, name)
+	switch {
+	case !ok:
+		return nil, r.Missing()
+	case stream.Restoring():
+		return nil, ErrUnavailable
+	}
+	relay := r.relays.open(stream)
+	if err := relay.awaitSource(w, patience); err != nil {
+		relay.Release()
+		return nil, err
+	}
+	return relay, nil
+}
+
+func (r *Relay) awaitSource(w *wait.Waiter, patience time.Duration) error {
+	for until := time.Now().Add(patience); ; {
+		found := r.found.Next()
+		if r.source.Load() != nil {
+			return nil
+		}
+		if err := r.Err(); err != nil && !errors.Is(err, ErrUnavailable) {
+			return err
+		}
+		if r.all.config.Peers == nil {
+			return ErrUnavailable // the local replica is being opened
+		}
+		if _, err := wait.For(w, found, time.After(time.Until(until))); err != nil {
+			return ErrUnavailable
+		}
+	}
+}
+
+// Release ends one use of the Relay. After the last, its Readers get nothing more from other nodes.
+func (r *Relay) Release() {
+	r.all.mu.Lock()
+	defer r.all.unlock()
+	if r.users--; r.users == 0 {
+		delete(r.all.byStream, r.stream)
+		r.stopSearch()
+		r.dropSource()
+		r.dropBlocks()
+	}
+}
+
+// Err returns why the Relay has given up, or nil. Its consumers must then try another node.
+func (r *Relay) Err() error {
+	r.all.mu.Lock()
+	defer r.all.mu.Unlock()
+	return r.err
+}
+
+// Source names the node whose replica the Relay reads, or is empty while it looks for one.
+func (r *Relay) Source() string {
+	if s := r.source.Load(); s != nil {
+		return s.node
+	}
+	return ""
+}
+
+// Committed implements Log. The LSN is 0 unless the source is local; the Relay's Readers don't need it.
+func (r *Relay) Committed() (chunk.LSN, chunk.Offset) {
+	if s := r.source.Load(); s.isLocal() {
+		return s.replica.Committed()
+	}
+	return 0, chunk.Offset(r.next.Load())
+}
+
+// Count returns the number of records between two offsets. It may read from the disk. Without a
+// local source it knows only the holes that the catalog lists.
+func (r *Relay) Count(from, to chunk.Offset) uint64 {
+	if s := r.source.Load(); s.isLocal() {
+		return s.replica.Count(from, to)
+	}
+	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
+	if !ok || from >= to {
+		return 0
+	}
+	return uint64(to-from) - stream.Holes.Between(from, to)
+}
+
+// Watch calls wake whenever a Reader at the end may get more. wake must not block. Whoever uses a
+// Reader must watch, because the Relay wakes a crowd of Readers this way, in place of Reader.Wake.
+func (r *Relay) Watch(wake func()) (cancel func()) {
+	change := func(edit func([]*func()) []*func()) {
+		r.all.mu.Lock()
+		defer r.all.mu.Unlock()
+		r.watchers.Store(new(edit(slices.Clone(*r.watchers.Load()))))
+	}
+	change(func(list []*func()) []*func() { return append(list, &wake) })
+	return func() {
+		change(func(list []*func()) []*func() {
+			return slices.DeleteFunc(list, func(w *func()) bool { return w == &wake })
+		})
+	}
+}
+
+// notify takes no lock, because the local replica's turns call it.
+func (r *Relay) notify() {
+	for _, wake := range *r.watchers.Load() {
+		(*wake)()
+	}
+}
+
+// Attach implements Log. A source on another node can't find a time without waiting, so FindStart
+// turns every start into an offset first.
+func (r *Relay) Attach(spec segstore.Spec) (*segstore.Reader, error) {
+	c := &cursor{relay: r, resets: r.resets.Load()}
+	s := r.source.Load()
+	if s.isLocal() {
+		switch reader, err := c.attach(s, spec); {
+		case reader != nil, err != nil && !r.failOver(s, err):
+			return reader, err
+		case spec.Kind == segstore.AtOffset:
+		case errors.Is(err, segstore.ErrDamaged):
+			return nil, err
+		default:
+			return nil, errors.Join(ErrUnavailable, err) // the next source can tell
+		}
+	}
+	_, next := r.Committed()
+	next = max(next, chunk.Offset(r.next.Load()))
+	switch {
+	case spec.Kind == segstore.AtOffset:
+		c.moveTo(min(spec.Offset, next))
+	case s == nil, spec.Kind == segstore.AtTimestamp:
+		return nil, ErrUnavailable
+	case spec.Kind == segstore.Last:
+		c.moveTo(chunk.Offset(r.last.Load()))
+	case spec.Kind == segstore.Next:
+		c.moveTo(next)
+	}
+	return segstore.NewReader(c, c.at), nil
+}

@@ -1,0 +1,255 @@
+package route
+
+import (
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// cursor is one Reader's place in a Relay. It implements segstore.Cursor.
+type cursor struct {
+	relay  *Relay
+	resets uint64 // the Relay's at the start
+	// at is the offset to read next. It differs from the Reader's, which is given, before a start that is
+	// not committed, and after offsets that retention has deleted.
+	at, given chunk.Offset
+	source    *source // of the last call
+
+	// For the local replica.
+	reader *segstore.Reader // nil until the replica has a chunk at the offset
+	commit chunk.LSN        // the replica's, as last seen
+	last   chunk.Header     // of the chunk that reader has just given out, or zero
+	detour time.Time        // until then it reads other nodes, to pass damage; or zero
+
+	// For other nodes. The cursor does not keep its block in memory while it rests.
+	block    *block    // that it reads or waits for
+	entered  time.Time // when it first took that
+	position int       // in the block's chunks
+	held     *segstore.Chunk
+	chunks   []byte // inside held
+	brisk    bool   // it takes full blocks fast enough for reading ahead
+}
+
+// attach starts the cursor in the local replica. It returns nothing if that lacks an offset which another
+// source has shown, because it would move the start to its own end.
+func (c *cursor) attach(s *source, spec segstore.Spec) (*segstore.Reader, error) {
+	_, next := s.replica.Committed()
+	if spec.Kind == segstore.AtOffset && next < spec.Offset && spec.Offset <= chunk.Offset(c.relay.next.Load()) {
+		return nil, nil
+	}
+	reader, err := s.replica.Attach(spec)
+	if err != nil {
+		return nil, err
+	}
+	c.source = s
+	c.reader = reader
+	c.given = reader.Offset()
+	c.at = c.given
+	if reader.Pending() { // a new leader may replace what is not committed
+		c.at = min(c.given, next)
+	}
+	return reader.Through(c), nil
+}
+
+func (c *cursor) moveTo(offset chunk.Offset) {
+	c.detach()
+	c.at = offset
+	c.given = offset
+}
+
+func (c *cursor) detach() {
+	c.Rest()
+	if c.reader != nil {
+		c.reader.Close()
+	}
+	c.reader = nil
+	c.commit = 0
+	c.position = 0
+}
+
+// Rest implements segstore.Cursor.
+func (c *cursor) Rest() {
+	if c.reader != nil {
+		c.reader.Rest()
+	}
+	if c.held != nil {
+		c.held.Release()
+		c.held = nil
+		c.chunks = nil
+	}
+}
+
+// CaughtUp implements segstore.Cursor.
+func (c *cursor) CaughtUp() bool {
+	if c.reader != nil && c.source == c.relay.source.Load() {
+		return c.reader.CaughtUp(c.commit) && (!c.seeCommit() || c.reader.CaughtUp(c.commit))
+	}
+	_, next := c.relay.Committed()
+	return c.at >= next
+}
+
+// seeCommit reports whether the local replica's commit has changed.
+func (c *cursor) seeCommit() bool {
+	before := c.commit
+	c.commit, _ = c.source.replica.Committed()
+	return c.commit != before
+}
+
+// Next implements segstore.Cursor.
+func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) {
+	switch {
+	case q.From == c.given:
+	case c.reader != nil && q.From >= c.last.Start() && q.From < c.last.Next():
+		c.reader.Unread(&c.last) // a new Reader would search the disk
+		c.at = q.From
+		c.given = q.From
+	default:
+		c.moveTo(q.From)
+	}
+	c.last = chunk.Header{}
+	for c.readsLocally() {
+		if v, ok, err = c.fromReplica(q); ok {
+			c.last = v.Header
+			c.passed(&v.Header)
+			return v, true, nil
+		}
+		if err == nil || errors.Is(err, segstore.ErrNotAdmitted) || errors.Is(err, segstore.ErrNotReady) || !c.relay.failOver(c.source, err) {
+			return v, false, err
+		}
+		c.detach()
+		c.detour = time.Now().Add(shunFor)
+	}
+	return c.fromBlock(q)
+}
+
+func (c *cursor) passed(h *chunk.Header) {
+	c.at = h.Next()
+	c.given = c.at
+}
+
+// readsLocally follows the Relay to its present source, and reports whether the cursor reads the local replica.
+func (c *cursor) readsLocally() bool {
+	if s := c.relay.source.Load(); s != c.source || !c.detour.IsZero() && time.Now().After(c.detour) {
+		c.detach()
+		c.source = s
+		c.detour = time.Time{}
+	}
+	return c.source.isLocal() && c.detour.IsZero() && c.resets == c.relay.resets.Load()
+}
+
+// fromReplica uses the replica's own commit. Another node's could cover chunks that this log must still replace.
+func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err error) {
+	if c.reader == nil {
+		if _, next := c.source.replica.Committed(); c.at >= next {
+			return v, false, nil
+		}
+		if c.reader, err = c.source.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: c.at}); err != nil {
+			return v, false, err
+		}
+	}
+	for {
+		if v, ok, err = q.ReadFrom(c.reader, c.commit); ok || err != nil || !c.seeCommit() {
+			return v, ok, err
+		}
+	}
+}
+
+func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
+	if c.held == nil {
+		if err := c.take(q.Wake); c.held == nil {
+			return segstore.View{}, false, err
+		}
+	}
+	h, _ := chunk.Decode(c.relay.stream, c.chunks[c.position:]) // the block was verified when it arrived
+	for h.Next() <= c.at {
+		c.position += h.Length()
+		h, _ = chunk.Decode(c.relay.stream, c.chunks[c.position:])
+	}
+	v, err := q.View(c.held, &h, c.chunks[c.position:])
+	if err != nil {
+		return v, false, err
+	}
+	c.passed(&h)
+	c.position += h.Length()
+	if c.position == len(c.chunks) {
+		c.Rest()
+	}
+	return v, true, nil
+}
+
+// take holds the block with the cursor's offset. It returns nil without one at the stream's end.
+//
+// Errors: segstore.ErrNotReady, or why no node supplies the block.
+func (c *cursor) take(wake func()) error {
+	r := c.relay
+	r.all.mu.Lock()
+	defer r.all.unlock()
+	now := time.Now()
+	switch {
+	case r.users == 0:
+		return nil
+	case c.resets != r.resets.Load():
+		return errRecovered
+	case c.block != nil && c.block.err != nil && c.block.from == c.at && now.Sub(c.block.used) < r.all.config.RequestTimeout:
+		return c.block.err
+	}
+	bytes := c.leaveBlock(now)
+	for {
+		if _, next := r.Committed(); c.at >= next {
+			r.blocks.awaited = true
+			return nil
+		}
+		b := r.blocks.find(c.at)
+		if b == nil {
+			b = r.fetch(c.at, bytes, false)
+		}
+		if c.brisk {
+			r.readAhead(b, blocksAhead)
+		}
+		if b != c.block {
+			c.block = b
+			c.entered = time.Time{}
+			c.position = 0
+		}
+		switch {
+		case b.state != arrived:
+			b.await(c, wake)
+			return segstore.ErrNotReady
+		case len(b.chunks) == 0: // retention has deleted these offsets
+			c.at = b.next
+			continue
+		case c.entered.IsZero():
+			c.entered = now
+		}
+		r.all.memory.touch(b, now)
+		b.data.Retain()
+		c.held = b.data
+		c.chunks = b.chunks
+		return nil
+	}
+}
+
+// briskWithin is the time in which a Reader must finish a block to get a larger one.
+const briskWithin = time.Second
+
+// leaveBlock returns how much to ask for if the next block is missing. That grows while the Reader keeps
+// pace, so a slow one holds what it reads in a few seconds.
+func (c *cursor) leaveBlock(now time.Time) (bytes int) {
+	b := c.block
+	switch {
+	case b == nil || c.entered.IsZero() && b.state != dropped:
+		return readBytesFirst
+	case c.entered.IsZero() || c.at < b.next:
+		c.brisk = c.brisk && b.state != dropped
+		return b.readBytes(0)
+	}
+	c.relay.all.memory.spend(b, now)
+	keepsPace := now.Sub(c.entered) < briskWithin
+	c.brisk = keepsPace && 2*b.length > readBytesFull
+	if keepsPace {
+		return b.readBytes(2 * b.length)
+	}
+	return b.readBytes(b.length / 4)
+}

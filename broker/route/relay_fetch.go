@@ -1,0 +1,307 @@
+package route
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file sends the Relays' requests to other nodes. Unless they say otherwise, its methods need the lock.
+
+// supplier holds what all Relays have under way to one other node.
+type supplier struct {
+	all  *relays
+	node string
+
+	watches  map[chunk.Incarnation]bool // the changes that are not sent yet
+	watching bool                       // a methodWatch is under way
+
+	tails, others ring.Queue[*block] // wait to be asked for; they may have been dropped
+	tailsInRow    int
+	askedBytes    int
+	listed        bool // it is in relays.turns
+}
+
+const (
+	// askedBytesMax bounds the answers that are under way from one node; one always fits. Forwarded
+	// publishes share their connection, and their confirms wait behind them.
+	askedBytesMax = 1 << 20
+	// tailsInRowMax is how many reads at the tail may overtake another read.
+	tailsInRowMax = 16
+	// readPart says which part of RequestTimeout a node has for a read, so that others can be tried.
+	readPart = 3
+)
+
+func (rs *relays) supplier(node string) *supplier {
+	s := rs.suppliers[node]
+	if s == nil {
+		s = &supplier{all: rs, node: node, watches: map[chunk.Incarnation]bool{}}
+		rs.suppliers[node] = s
+	}
+	return s
+}
+
+// watch begins or ends the node's announcements of a stream.
+func (s *supplier) watch(stream chunk.Incarnation, on bool) {
+	s.watches[stream] = on
+	s.sendWatches()
+}
+
+// sendWatches has one request under way, so that thousands of streams change their source with two.
+func (s *supplier) sendWatches() {
+	if s.watching || len(s.watches) == 0 {
+		return
+	}
+	rs, sent := s.all, s.watches
+	s.watches = map[chunk.Incarnation]bool{}
+	s.watching = true
+	var body []byte
+	for stream, on := range sent {
+		body = watchChange{stream, on}.append(body)
+	}
+	done := func(status Status, _ []byte, err error) {
+		rs.mu.Lock()
+		defer rs.unlock()
+		for stream, on := range sent {
+			if r := rs.byStream[stream]; on && r != nil && failureOf(status, err) != nil {
+				r.fail(s.node, failureOf(status, err))
+			}
+		}
+		s.watching = false
+		s.sendWatches()
+	}
+	if err := rs.config.Peers.Ask(s.node, methodWatch, body, time.Now().Add(attemptTimeout), done); err != nil {
+		go done(0, nil, err)
+	}
+}
+
+// assign queues a block for the source, or else for the best node that has not failed it.
+func (b *block) assign() {
+	r := b.relay
+	b.state = queued
+	b.node = r.Source()
+	if b.node == "" || b.node == r.all.config.Node || slices.Contains(b.tried, b.node) {
+		untried := slices.DeleteFunc(r.remoteCandidates(), func(c candidate) bool { return slices.Contains(b.tried, c.node) })
+		b.node = pick(untried, r.search.failures, "", time.Now())
+	}
+	if b.node == "" {
+		b.pause(ErrUnavailable)
+		return
+	}
+	b.enqueue()
+}
+
+func (b *block) enqueue() {
+	s := b.relay.all.supplier(b.node)
+	if b.atTail {
+		s.tails.Push(b)
+	} else {
+		s.others.Push(b)
+	}
+	s.list()
+}
+
+// pause tries all nodes again after a moment, or gives the block up if that has gone on for too long.
+func (b *block) pause(cause error) {
+	r, now := b.relay, time.Now()
+	b.tried = nil
+	if b.failing.IsZero() {
+		b.failing = now
+	}
+	r.all.after(retryPause, func() {
+		switch {
+		case b.state == dropped:
+		case time.Since(b.failing) >= r.all.config.RequestTimeout, allOld(r.remoteCandidates(), r.search.failures):
+			b.err = fmt.Errorf("no replica supplies offset %d: %w", b.from, unreached(cause))
+			b.used = time.Now()
+			b.drop()
+		default:
+			b.assign()
+		}
+	})
+}
+
+func (s *supplier) list() {
+	if !s.listed {
+		s.listed = true
+		s.all.turns.Push(s)
+	}
+}
+
+// front returns the queue whose first block is to be asked for now, or nil.
+func (s *supplier) front() *ring.Queue[*block] {
+	for _, q := range [...]*ring.Queue[*block]{&s.tails, &s.others} {
+		for q.Len() > 0 && (*q.At(0)).state == dropped {
+			q.Pop()
+		}
+	}
+	q := &s.others
+	if s.tails.Len() > 0 && (q.Len() == 0 || s.tailsInRow < tailsInRowMax) {
+		q = &s.tails
+	}
+	if q.Len() == 0 || s.askedBytes > 0 && s.askedBytes+(*q.At(0)).bytes > askedBytesMax {
+		return nil
+	}
+	return q
+}
+
+// dispatch lets the suppliers take turns to ask for a block. All wait while one waits for memory.
+func (rs *relays) dispatch() {
+	for rs.turns.Len() > 0 {
+		s := *rs.turns.At(0)
+		q := s.front()
+		if q != nil && !rs.memory.reserve(*q.At(0), segstore.BlockBytes((*q.At(0)).bytes), time.Now()) {
+			if !rs.starved {
+				rs.starved = true
+				rs.after(holdFor/5, func() { rs.starved = false })
+			}
+			return
+		}
+		rs.turns.Pop()
+		s.listed = false
+		if q == nil {
+			continue
+		}
+		s.tailsInRow++
+		if q == &s.others {
+			s.tailsInRow = 0
+		}
+		b := q.Pop()
+		b.state = asked
+		s.askedBytes += b.bytes
+		s.list()
+		f := &fetch{supplier: s, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes}
+		rs.later = append(rs.later, f.start)
+	}
+}
+
+// fetch is one attempt to get a block from one node. Its methods run without the lock.
+type fetch struct {
+	supplier *supplier
+	block    *block
+	stream   chunk.Incarnation
+	from     chunk.Offset
+	bytes    int
+	inParts  bool
+
+	data *segstore.Chunk
+	got  int // bytes of data
+}
+
+func (f *fetch) start() {
+	f.data = segstore.NewBlock(f.bytes)
+	f.ask()
+}
+
+func (f *fetch) ask() {
+	config := &f.supplier.all.config
+	q := readRequest{stream: f.stream, offset: f.from, bytes: f.bytes}
+	if f.inParts {
+		q.bytes = min(f.bytes-f.got, askedBytesMax)
+		q.part = true
+		q.position = f.got
+	}
+	room := f.data.Data[f.got:][:q.bytes]
+	done := func(status Status, answer []byte, err error) {
+		if err = failureOf(status, err); err == nil && (len(answer) > len(room) || f.inParts && len(answer) < len(room)) {
+			err = errBadAnswer
+		}
+		if err != nil {
+			f.finish(nil, contents{}, err)
+			return
+		}
+		f.supplier.all.count(f.supplier.node, len(answer))
+		f.got += len(answer)
+		f.answered()
+	}
+	deadline := time.Now().Add(config.RequestTimeout / readPart)
+	if err := config.Peers.AskInto(f.supplier.node, MethodRead, q.append(nil), room, deadline, done); err != nil {
+		go done(0, nil, err)
+	}
+}
+
+// answered verifies the chunks, or asks for the next part of one.
+func (f *fetch) answered() {
+	switch {
+	case f.inParts && f.got < f.bytes:
+		f.ask()
+	case f.inParts:
+		found, err := verifyChunks(f.stream, f.from, f.data.Data)
+		f.finish(f.data.Data, found, err)
+	default:
+		if segstore.BlockBytes(f.got) < cap(f.data.Data) {
+			smaller := segstore.NewBlock(f.got)
+			copy(smaller.Data, f.data.Data)
+			f.data.Release()
+			f.data = smaller
+		}
+		chunks, found, err := decodeAnswer(f.stream, f.from, f.data.Data[:f.got])
+		if err == nil && found.tooLarge > 0 && answerHead+found.tooLarge <= f.bytes {
+			err = errBadAnswer
+		}
+		f.finish(chunks, found, err)
+	}
+}
+
+// errLagging says that a replica has not committed the offset that it was asked for.
+var errLagging = errors.New("the replica lags")
+
+// finish ends the attempt. After an error it leaves the buffer to the garbage collector, because the
+// link may still be filling it.
+func (f *fetch) finish(chunks []byte, found contents, err error) {
+	s, b := f.supplier, f.block
+	s.all.mu.Lock()
+	defer s.all.unlock()
+	s.askedBytes -= f.bytes
+	s.list()
+	if err == nil && found.next > f.from && b.state != dropped {
+		b.arrive(f.data, chunks, found)
+		return
+	}
+	s.all.memory.free(b)
+	if err == nil {
+		f.data.Release()
+	}
+	switch {
+	case b.state == dropped:
+	case err == nil && found.tooLarge > 0:
+		b.state = queued
+		b.inParts = answerHead+found.tooLarge > readBytesMax
+		b.bytes = found.tooLarge
+		if !b.inParts {
+			b.bytes = segstore.BlockBytes(answerHead + found.tooLarge)
+		}
+		b.enqueue()
+	default:
+		b.retry(cmp.Or(err, errLagging))
+	}
+}
+
+// retry follows a failed read. A node that lags, or that can't read this part of its log, stays the source.
+func (b *block) retry(cause error) {
+	r := b.relay
+	b.state = queued
+	b.inParts = false
+	b.bytes = min(b.bytes, readBytesMax)
+	if errors.Is(cause, ErrPeerBusy) {
+		b.pause(cause)
+		return
+	}
+	if b.failing.IsZero() {
+		b.failing = time.Now()
+	}
+	b.tried = append(b.tried, b.node)
+	if !errors.Is(cause, errLagging) && !errors.Is(cause, ErrPeerFailed) {
+		r.noteFailure(b.node, cause)
+		r.review()
+	}
+	if b.state != dropped {
+		b.assign()
+	}
+}

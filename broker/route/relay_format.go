@@ -1,0 +1,149 @@
+package route
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/internal/fields"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file has the bodies of the relay's methods. format.go describes them.
+
+// readRequest is the body of MethodRead.
+type readRequest struct {
+	stream chunk.Incarnation
+	offset chunk.Offset
+	bytes  int
+	// part asks for the bytes of one chunk from a position on.
+	part     bool
+	position int
+}
+
+func (q *readRequest) append(body []byte) []byte {
+	body = appendU64(body, uint64(q.stream), uint64(q.offset))
+	body = appendFlag(binary.BigEndian.AppendUint32(body, uint32(q.bytes)), q.part)
+	return binary.BigEndian.AppendUint32(body, uint32(q.position))
+}
+
+// chunkBytesMax is the length of the largest chunk.
+const chunkBytesMax = chunk.HeadLengthMax + chunk.DataLengthMax
+
+func decodeRead(body []byte) (readRequest, error) {
+	r := fields.NewReader(body)
+	q := readRequest{chunk.Incarnation(r.U64()), chunk.Offset(r.U64()), int(r.U32()), flagOf(&r), int(r.U32())}
+	r.Require(q.bytes > 0 && q.bytes <= readBytesMax && q.position >= 0 && q.position < chunkBytesMax)
+	r.Require(q.part || q.position == 0 && q.bytes >= answerHead)
+	return q, endOf(&r)
+}
+
+// answerHead is the length of MethodRead's answer before the chunks.
+const answerHead = 8 + 4
+
+func putAnswerHead(answer []byte, next chunk.Offset, tooLarge int) {
+	binary.BigEndian.PutUint64(answer, uint64(next))
+	binary.BigEndian.PutUint32(answer[8:], uint32(tooLarge))
+}
+
+// contents describes the chunks of an answer.
+type contents struct {
+	last, next      chunk.Offset // the last chunk's base offset, and where the following read begins
+	length, largest int          // in bytes: all chunks, and the largest one
+	tooLarge        int          // the length of a first chunk that did not fit, or 0
+}
+
+var errBadAnswer = errors.New("another node's chunks are malformed")
+
+// decodeAnswer verifies the answer to a read from an offset.
+func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (chunks []byte, found contents, err error) {
+	r := fields.NewReader(answer)
+	next, tooLarge := chunk.Offset(r.U64()), int(r.U32())
+	chunks = r.Rest()
+	switch {
+	case r.Failed(), next < from, tooLarge < 0, tooLarge > chunkBytesMax, tooLarge > 0 && (len(chunks) > 0 || next != from):
+		return nil, found, errBadAnswer
+	case len(chunks) == 0:
+		return nil, contents{next: next, tooLarge: tooLarge}, nil
+	}
+	if found, err = verifyChunks(stream, from, chunks); err == nil && found.next != next {
+		err = errBadAnswer
+	}
+	return chunks, found, err
+}
+
+// verifyChunks checks that b is whole user chunks of the stream without a gap, of which the first
+// ends after an offset.
+func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found contents, err error) {
+	found.next = from
+	for len(b) > 0 {
+		h, err := chunk.Decode(stream, b)
+		if err == nil && h.Length() > len(b) {
+			err = chunk.ErrShort
+		}
+		if err == nil {
+			err = h.VerifyData(b[h.HeadLength():h.Length()])
+		}
+		if err != nil {
+			return found, fmt.Errorf("%w: after offset %d: %w", errBadAnswer, found.next, err)
+		}
+		if h.Type != chunk.User || h.Next() <= found.next || found.length > 0 && h.Start() != found.next {
+			return found, fmt.Errorf("%w: a %s chunk at offset %d follows %d", errBadAnswer, h.Type, h.BaseOffset, found.next)
+		}
+		found = contents{last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
+		b = b[h.Length():]
+	}
+	return found, nil
+}
+
+// watchChange is one stream in methodWatch.
+type watchChange struct {
+	stream chunk.Incarnation
+	on     bool
+}
+
+func (w watchChange) append(body []byte) []byte {
+	return appendFlag(appendU64(body, uint64(w.stream)), w.on)
+}
+
+func decodeWatches(body []byte) (list []watchChange, err error) {
+	r := fields.NewReader(body)
+	for r.More() {
+		list = append(list, watchChange{chunk.Incarnation(r.U64()), flagOf(&r)})
+	}
+	return list, endOf(&r)
+}
+
+// progress is one stream in methodAdvanced.
+type progress struct {
+	stream     chunk.Incarnation
+	readable   bool
+	last, next chunk.Offset
+}
+
+func (p progress) append(body []byte) []byte {
+	return appendU64(appendFlag(appendU64(body, uint64(p.stream)), p.readable), uint64(p.last), uint64(p.next))
+}
+
+func decodeProgress(body []byte) (list []progress, err error) {
+	r := fields.NewReader(body)
+	for r.More() {
+		p := progress{chunk.Incarnation(r.U64()), flagOf(&r), chunk.Offset(r.U64()), chunk.Offset(r.U64())}
+		r.Require(p.last <= p.next && (p.readable || p.next == 0))
+		list = append(list, p)
+	}
+	return list, endOf(&r)
+}
+
+func appendFlag(body []byte, on bool) []byte {
+	if on {
+		return append(body, 1)
+	}
+	return append(body, 0)
+}
+
+func flagOf(r *fields.Reader) bool {
+	flag := r.U8()
+	r.Require(flag <= 1)
+	return flag == 1
+}

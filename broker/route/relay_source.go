@@ -1,0 +1,244 @@
+package route
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file changes a Relay's source. Unless they say otherwise, its methods need the lock.
+
+// search is what a Relay knows about its possible sources.
+type search struct {
+	// attempt is the node that was asked to become the source, or "". The present source serves until it answers.
+	attempt   string
+	attempted time.Time
+	failures  map[string]failure
+	orphaned  time.Time   // when the last source went
+	behind    time.Time   // since when the source is behind, or zero
+	recovered chunk.Epoch // as the catalog showed it last
+	timer     *time.Timer // of the next review, or nil
+}
+
+const (
+	// attemptTimeout is how long a node may take to answer a watch.
+	attemptTimeout = time.Second
+	// leaveWithin is how long a Relay may try to leave a source that is behind, before it counts as stuck.
+	leaveWithin = 3 * attemptTimeout
+)
+
+// review takes the next step towards the best source. It may be called at any time.
+func (r *Relay) review() {
+	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
+	if !ok {
+		r.giveUp(ErrStreamMissing)
+		return
+	}
+	r.followRecovery(stream)
+	list, now := r.candidates(stream), time.Now()
+	if s := r.source.Load(); s != nil && !r.stillServes(s, list) {
+		r.dropSource()
+	}
+	if node := r.search.attempt; node != "" && now.Sub(r.search.attempted) >= attemptTimeout {
+		r.noteFailure(node, errPeerTimeout)
+	}
+	if node := pick(list, r.search.failures, r.Source(), now); node == r.all.config.Node {
+		r.adoptLocal()
+	} else if node != "" && r.search.attempt == "" {
+		r.search.attempt = node
+		r.search.attempted = now
+		r.all.supplier(node).watch(r.stream, true)
+	}
+	if c, _ := findCandidate(list, r.Source()); !c.behind {
+		r.search.behind = time.Time{}
+	} else if r.search.behind.IsZero() {
+		r.search.behind = now
+	}
+	orphan := r.source.Load() == nil
+	switch {
+	case !orphan:
+	case !HasReplica(stream, r.all.config.Node) && (r.all.config.Peers == nil || allOld(list, r.search.failures)):
+		r.giveUp(ErrNoReplica)
+	case now.Sub(r.search.orphaned) >= r.all.config.RequestTimeout:
+		r.giveUp(ErrUnavailable)
+	}
+	if (orphan || r.search.attempt != "") && r.search.timer == nil {
+		r.search.timer = r.all.after(retryPause, func() {
+			r.search.timer = nil
+			if r.users > 0 {
+				r.review()
+			}
+		})
+	}
+}
+
+func (r *Relay) candidates(stream *catalog.Stream) []candidate {
+	config, s := &r.all.config, r.source.Load()
+	return candidatesOf(config.Catalog.View(), stream, config.Node, r.all.behind, func(node string) bool {
+		if node != config.Node {
+			return config.Peers != nil && config.Catalog.Up(node)
+		}
+		replica, open := config.Replicas.Replica(r.stream)
+		if !open || s == nil || s.isLocal() {
+			return open
+		}
+		commit, _ := replica.Committed()
+		return commit > 0 // a replica that was just opened knows no commit
+	})
+}
+
+// remoteCandidates returns the other nodes from which chunks may be fetched.
+func (r *Relay) remoteCandidates() []candidate {
+	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
+	if !ok {
+		return nil
+	}
+	return slices.DeleteFunc(r.candidates(stream), func(c candidate) bool { return c.node == r.all.config.Node })
+}
+
+func (r *Relay) stillServes(s *source, list []candidate) bool {
+	if _, listed := findCandidate(list, s.node); !listed || !s.isLocal() {
+		return listed
+	}
+	replica, _ := r.all.config.Replicas.Replica(r.stream)
+	return replica == s.replica
+}
+
+// followRecovery forgets all that a forced recovery may have taken back. Only the Readers of the replica
+// from which the stream continues go on.
+func (r *Relay) followRecovery(stream *catalog.Stream) {
+	if stream.Recovered == r.search.recovered {
+		return
+	}
+	r.search.recovered = stream.Recovered
+	if own, _ := lookUp(stream.Replica, r.all.config.Node); !own.Voter || !r.source.Load().isLocal() {
+		r.endAttempt()
+		r.dropSource()
+		r.resets.Add(1)
+	}
+	r.dropBlocks()
+	r.next.Store(0)
+	r.last.Store(0)
+	r.all.later = append(r.all.later, r.notify)
+}
+
+func (r *Relay) adoptLocal() {
+	if replica, open := r.all.config.Replicas.Replica(r.stream); open {
+		r.endAttempt()
+		r.adopt(&source{node: r.all.config.Node, replica: replica, unwatch: replica.Watch(r.notify)})
+	}
+}
+
+// follows reports whether a node is the source, or was asked to be.
+func (r *Relay) follows(node string) bool { return node == r.search.attempt || node == r.Source() }
+
+// heard takes the progress of a node that the Relay follows.
+func (r *Relay) heard(node string, p progress) {
+	r.advance(p.last, p.next) // first, because a new source lets consumers start
+	if node == r.search.attempt {
+		r.search.attempt = ""
+		r.adopt(&source{node: node, unwatch: func() { r.all.supplier(node).watch(r.stream, false) }})
+		r.review()
+	}
+}
+
+func (r *Relay) adopt(s *source) {
+	r.replaceSource(s)
+	r.err = nil
+	r.found.Announce()
+	r.all.later = append(r.all.later, r.notify)
+}
+
+func (r *Relay) dropSource() {
+	if r.source.Load() != nil {
+		r.replaceSource(nil)
+		r.search.orphaned = time.Now()
+	}
+}
+
+func (r *Relay) replaceSource(s *source) {
+	old := r.source.Load()
+	keepCommit := func() {
+		if old.isLocal() {
+			_, next := old.replica.Committed()
+			r.next.Store(max(r.next.Load(), uint64(next)))
+		}
+	}
+	keepCommit() // so that Committed does not fall
+	r.source.Store(s)
+	keepCommit() // so that it covers what Readers have taken meanwhile
+	if old != nil {
+		old.unwatch()
+	}
+}
+
+func (r *Relay) endAttempt() {
+	if node := r.search.attempt; node != "" {
+		r.search.attempt = ""
+		r.all.supplier(node).watch(r.stream, false)
+	}
+}
+
+func (r *Relay) stopSearch() {
+	r.endAttempt()
+	if r.search.timer != nil {
+		r.search.timer.Stop()
+	}
+}
+
+// fail leaves a node, if the Relay follows it.
+func (r *Relay) fail(node string, cause error) {
+	if r.follows(node) {
+		r.noteFailure(node, cause)
+		r.review()
+	}
+}
+
+func (r *Relay) noteFailure(node string, cause error) {
+	if r.search.failures == nil {
+		r.search.failures = map[string]failure{}
+	}
+	r.search.failures[node] = failure{at: time.Now(), old: errors.Is(cause, errMalformedRequest)}
+	switch node {
+	case r.search.attempt:
+		r.endAttempt()
+	case r.Source():
+		r.dropSource()
+	}
+}
+
+// failOver reports whether another node may have what the local replica could not give. Damage
+// concerns only the Readers that meet it, so the replica stays the source. failOver takes the lock.
+func (r *Relay) failOver(local *source, cause error) bool {
+	r.all.mu.Lock()
+	defer r.all.unlock()
+	switch {
+	case r.users == 0, r.source.Load() != local:
+		return true
+	case len(r.remoteCandidates()) == 0:
+		return false
+	case !errors.Is(cause, segstore.ErrDamaged):
+		r.fail(local.node, cause)
+	}
+	return true
+}
+
+// giveUp tells the consumers that the Relay can't serve them.
+func (r *Relay) giveUp(cause error) {
+	if r.err == nil && r.all.config.RelayFailed != nil {
+		go r.all.config.RelayFailed(r.stream)
+	}
+	r.err = cause
+	r.found.Announce()
+}
+
+// Stuck reports whether the source is behind, and the Relay finds no better one. It takes the lock.
+func (r *Relay) Stuck() bool {
+	r.all.mu.Lock()
+	defer r.all.mu.Unlock()
+	return !r.search.behind.IsZero() && (r.search.attempt == "" || time.Since(r.search.behind) >= leaveWithin)
+}

@@ -1,0 +1,188 @@
+package route
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// relays has a node's Relays and what they share. One lock guards them all, because one Relay's fetch
+// evicts another's blocks. A Reader takes it once for a block, and never for the local replica.
+type relays struct {
+	config  Config
+	context context.Context
+
+	withinRack, acrossRacks atomic.Uint64 // bytes received
+
+	mu        sync.Mutex // guards the fields below; see unlock
+	byStream  map[chunk.Incarnation]*Relay
+	behind    replication.Behind
+	suppliers map[string]*supplier
+	turns     ring.Queue[*supplier] // those that may have a block to ask for
+	memory    blockMemory
+	counted   int64    // the memory that config.Memory knows of
+	later     []func() // what unlock calls
+	ticking   bool     // a timer will call tick
+	starved   bool     // a timer will call dispatch
+}
+
+// reviewEvery is how soon a Relay notices what no event tells: that a node is up again, or that the
+// local replica was opened or replaced.
+const reviewEvery = time.Second
+
+func newRelays(ctx context.Context, config Config) *relays {
+	return &relays{
+		config: config, context: ctx, memory: blockMemory{max: config.RelayBytes},
+		byStream: map[chunk.Incarnation]*Relay{}, suppliers: map[string]*supplier{},
+	}
+}
+
+// unlock ends a change. It sends the reads that have become possible, and then calls what must not
+// run under the lock.
+func (rs *relays) unlock() {
+	rs.dispatch()
+	later, change := rs.later, rs.memory.used-rs.counted
+	rs.later = nil
+	rs.counted = rs.memory.used
+	rs.mu.Unlock()
+	if change != 0 {
+		rs.config.Memory.Add(change)
+	}
+	for _, call := range later {
+		call()
+	}
+}
+
+// after runs a change under the lock after a pause, unless the broker has closed.
+func (rs *relays) after(pause time.Duration, change func()) *time.Timer {
+	return time.AfterFunc(pause, func() {
+		if rs.context.Err() == nil {
+			rs.mu.Lock()
+			defer rs.unlock()
+			change()
+		}
+	})
+}
+
+// open counts a use of a stream's Relay, and makes that if it is the first.
+func (rs *relays) open(stream *catalog.Stream) *Relay {
+	rs.mu.Lock()
+	defer rs.unlock()
+	r := rs.byStream[stream.Incarnation]
+	if r == nil {
+		r = &Relay{all: rs, stream: stream.Incarnation, search: search{recovered: stream.Recovered, orphaned: time.Now()}}
+		r.watchers.Store(new([]*func()))
+		rs.byStream[r.stream] = r
+	}
+	r.users++
+	r.review()
+	if !rs.ticking {
+		rs.ticking = true
+		time.AfterFunc(reviewEvery, rs.tick)
+	}
+	return r
+}
+
+// tick reviews all Relays and frees unused blocks, for as long as there are any.
+func (rs *relays) tick() {
+	rs.reviewAll()
+	rs.mu.Lock()
+	defer rs.unlock()
+	rs.memory.expire(time.Now())
+	rs.ticking = len(rs.byStream) > 0 && rs.context.Err() == nil
+	if rs.ticking {
+		time.AfterFunc(reviewEvery, rs.tick)
+	}
+}
+
+// reviewAll takes the lock for one Relay at a time, so that Readers don't wait for thousands.
+func (rs *relays) reviewAll() {
+	rs.mu.Lock()
+	streams := slices.Collect(maps.Keys(rs.byStream))
+	rs.mu.Unlock()
+	for _, stream := range streams {
+		rs.review(stream)
+	}
+}
+
+func (rs *relays) review(stream chunk.Incarnation) {
+	rs.mu.Lock()
+	defer rs.unlock()
+	if r := rs.byStream[stream]; r != nil {
+		r.review()
+	}
+}
+
+// peerGone moves the Relays away from a node, which has forgotten their watches.
+func (rs *relays) peerGone(node string) {
+	rs.mu.Lock()
+	defer rs.unlock()
+	for _, r := range rs.byStream {
+		r.fail(node, ErrUnavailable)
+	}
+}
+
+// advanced takes the body of methodAdvanced.
+func (rs *relays) advanced(node string, body []byte) error {
+	list, err := decodeProgress(body)
+	if err != nil || rs.config.Peers == nil || node == rs.config.Node {
+		return errMalformedRequest
+	}
+	rs.mu.Lock()
+	defer rs.unlock()
+	for _, p := range list {
+		switch r := rs.byStream[p.stream]; {
+		case r == nil || !r.follows(node):
+			rs.supplier(node).watch(p.stream, false) // the last such request may have been lost
+		case !p.readable:
+			r.fail(node, ErrUnavailable)
+		default:
+			r.heard(node, p)
+		}
+	}
+	return nil
+}
+
+// SetBehind says which followers are behind. Relays leave them where they can.
+func (r *Router) SetBehind(behind replication.Behind) {
+	rs := r.relays
+	rs.mu.Lock()
+	calm := len(rs.behind)+len(behind) == 0
+	rs.behind = behind
+	rs.mu.Unlock()
+	if !calm {
+		rs.reviewAll()
+	}
+}
+
+// RelayStats are the figures of a node's Relays.
+type RelayStats struct {
+	// WithinRack and AcrossRacks count the bytes that other nodes have sent. Nodes without a rack are in the same one.
+	WithinRack, AcrossRacks uint64
+	// Memory is what their chunks take now.
+	Memory int64
+}
+
+// RelayStats returns the current figures.
+func (r *Router) RelayStats() RelayStats {
+	rs := r.relays
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return RelayStats{WithinRack: rs.withinRack.Load(), AcrossRacks: rs.acrossRacks.Load(), Memory: rs.memory.used}
+}
+
+func (rs *relays) count(node string, bytes int) {
+	if view := rs.config.Catalog.View(); rackOf(view, node) == rackOf(view, rs.config.Node) {
+		rs.withinRack.Add(uint64(bytes))
+	} else {
+		rs.acrossRacks.Add(uint64(bytes))
+	}
+}
