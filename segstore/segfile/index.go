@@ -39,30 +39,30 @@ func Search(x Index, ok func(IndexEntry) bool) (i int, position int64) {
 	return i, x.At(i).Position
 }
 
-const sparseBlock = 256
-
 // Sparse is the index of an active segment. One goroutine adds, any may read.
 type Sparse struct {
-	blocks atomic.Pointer[[]*[sparseBlock]IndexEntry]
-	n      atomic.Int64
-	holes  uint64 // of all noted chunks; only the adding goroutine uses it
+	// room holds the entries in its first n places. It is replaced by a larger copy before n grows
+	// beyond it, so a quiet stream needs only one entry's memory.
+	room  atomic.Pointer[[]IndexEntry]
+	n     atomic.Int64
+	holes uint64 // of all noted chunks; only the adding goroutine uses it
 }
 
 func (x *Sparse) Len() int { return int(x.n.Load()) }
 
-func (x *Sparse) At(i int) IndexEntry { return (*x.blocks.Load())[i/sparseBlock][i%sparseBlock] }
+func (x *Sparse) At(i int) IndexEntry { return (*x.room.Load())[i] }
 
 func (x *Sparse) Add(e IndexEntry) {
-	i := x.Len()
-	var blocks []*[sparseBlock]IndexEntry
-	if p := x.blocks.Load(); p != nil {
-		blocks = *p
+	i, room := x.Len(), x.room.Load()
+	if room == nil || i == len(*room) {
+		larger := make([]IndexEntry, 2*i+1)
+		if room != nil {
+			copy(larger, *room)
+		}
+		room = &larger
+		x.room.Store(room)
 	}
-	if i/sparseBlock == len(blocks) {
-		blocks = append(blocks[:len(blocks):len(blocks)], new([sparseBlock]IndexEntry))
-		x.blocks.Store(&blocks)
-	}
-	blocks[i/sparseBlock][i%sparseBlock] = e
+	(*room)[i] = e
 	x.n.Store(int64(i) + 1)
 }
 
