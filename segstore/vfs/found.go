@@ -25,14 +25,14 @@ func placeOf(st *unix.Stat_t) place { return place{uint64(st.Dev), uint64(st.Ino
 // Found implements File. If the inode numbers differ, it compares length and modification
 // time. Directly after a write, no other file has the same.
 func (f *osFile) Found() error {
+	if at := f.at.Load(); at != nil && leadsTo(f.Name(), *at) {
+		return nil
+	}
 	var named unix.Stat_t
 	if err := lookUp(f.Name(), &named); err != nil {
 		return err
 	}
-	if at := f.at.Load(); at != nil && *at == placeOf(&named) {
-		return nil
-	}
-	opened, err := f.stat()
+	opened, err := fstat(f.File)
 	if err != nil {
 		return err
 	}
@@ -44,8 +44,12 @@ func (f *osFile) Found() error {
 	return gone(f.Name())
 }
 
-func (f *osFile) stat() (st unix.Stat_t, err error) {
-	if lent := f.conn.Control(func(fd uintptr) {
+func fstat(f *os.File) (st unix.Stat_t, err error) {
+	conn, err := f.SyscallConn()
+	if err != nil {
+		return st, err
+	}
+	if lent := conn.Control(func(fd uintptr) {
 		err = retryInterrupted(func() error { return unix.Fstat(int(fd), &st) })
 	}); lent != nil {
 		return st, lent
@@ -71,19 +75,22 @@ func lookUp(name string, st *unix.Stat_t) error {
 func gone(name string) error { return &fs.PathError{Op: "find", Path: name, Err: ErrGone} }
 
 // osLock is a locked file. Nobody else writes to it.
-type osLock struct{ *os.File }
+type osLock struct {
+	*os.File
+	at place
+}
 
 // Found implements Named.
 func (l osLock) Found() error {
-	named, err := os.Lstat(l.Name())
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
-		return gone(l.Name())
+	if leadsTo(l.Name(), l.at) {
+		return nil
 	}
-	if err != nil {
+	var named unix.Stat_t
+	if err := lookUp(l.Name(), &named); err != nil || placeOf(&named) == l.at {
 		return err
 	}
-	opened, err := l.Stat()
-	if err != nil || os.SameFile(named, opened) {
+	// The open file may have a new number too.
+	if opened, err := fstat(l.File); err != nil || placeOf(&opened) == placeOf(&named) {
 		return err
 	}
 	return l.prove()

@@ -126,8 +126,12 @@ func (OS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	err = retryInterrupted(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
+	var locked unix.Stat_t
 	if err == nil {
-		return osLock{f}, nil
+		locked, err = fstat(f)
+	}
+	if err == nil {
+		return osLock{f, placeOf(&locked)}, nil
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		err = ErrLocked

@@ -22,3 +22,9 @@ func (*osFile) Prefetch(_, _ int64) {}
 
 // Evict implements File.
 func (*osFile) Evict(_, _ int64) {}
+
+// leadsTo reports whether a name is known to lead to a place.
+func leadsTo(name string, at place) bool {
+	var st unix.Stat_t
+	return unix.Lstat(name, &st) == nil && at == placeOf(&st)
+}
