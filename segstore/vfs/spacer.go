@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// spacing is the time from the begin of a sync to the next chunk.
+	// spacing is the time from the begin of a stream's sync to its next chunk.
 	spacing = 500 * time.Microsecond
 	// overlapSpacings is for how many spacings a batch that arrived before an earlier one's confirm counts
 	// as a sign that the publishers do not wait for confirms.
@@ -16,9 +16,25 @@ const (
 	pauseMax = 2048
 )
 
+// A disk that limits its writes makes some syncs wait. These constants say how Synced answers that.
+const (
+	// spacingFast suits a disk that answers at once.
+	spacingFast = 300 * time.Microsecond
+	// spacingSlow suits a usual cloud volume with 3,000 writes a second. A sync costs up to three
+	// writes, and a checkpoint needs the rest.
+	spacingSlow = 1500 * time.Microsecond
+	// promptSync is the longest sync that is no sign of a limit.
+	promptSync = time.Millisecond
+	// calmAfter is the time in which the spacing shrinks from spacingSlow to spacingFast.
+	calmAfter = time.Second
+	// Each moment of a sync beyond promptSync undoes lateFactor moments of that shrinking. So the
+	// spacing settles where a limited disk is late for about 3 % of the time.
+	lateFactor = 32
+)
+
 // Spacer decides whether a sync should wait for more data. Each stream has a Spacer that delays its
 // open chunk. The shared log has one that delays its unwritten records by the same rules, so "chunk"
-// below also stands for those records.
+// below also stands for those records. Its spacing follows the disk; see Synced.
 //
 // A fast disk ends a sync before much has gathered. A steady flow of single messages then
 // pays a write, a sync and several wake-ups for each of them, which exhausts the CPU and
@@ -35,8 +51,8 @@ const (
 //
 // All times are readings of one clock. The zero value is ready.
 type Spacer struct {
-	// Spacing replaces the default of 0.5 ms.
-	Spacing time.Duration
+	learned time.Duration // the spacing that Synced has set, or 0
+	calm    time.Duration // when that will be spacingFast again
 
 	due        time.Duration // the earliest time for the next chunk
 	overlapEnd time.Duration // chunks may begin to wait until then
@@ -50,7 +66,15 @@ type Spacer struct {
 	skip  int // the chunks that are left of the pause
 }
 
-func (s *Spacer) spacing() time.Duration { return cmp.Or(s.Spacing, spacing) }
+func (s *Spacer) spacing() time.Duration { return cmp.Or(s.learned, spacing) }
+
+// Synced lets the disk set the spacing: it grows with each late sync, and shrinks with time. Only
+// the shared log calls it, because a stream's syncs wait for the log's.
+func (s *Spacer) Synced(now, took time.Duration) {
+	left := min(max(s.calm-now, 0)+lateFactor*max(took-promptSync, 0), calmAfter)
+	s.calm = now + left
+	s.learned = spacingFast + (spacingSlow-spacingFast)*left/calmAfter
+}
 
 // SyncBegan records the begin of a sync.
 func (s *Spacer) SyncBegan(now time.Duration) { s.due = now + s.spacing() }

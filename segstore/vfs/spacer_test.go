@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -108,7 +109,7 @@ func TestSyncer_spacesASteadyFlow(t *testing.T) {
 			open.Add(1)
 			begin := time.Now()
 			s.Submit(f, func(error) {
-				if took := time.Since(begin); took > spacing+150*microsecond {
+				if took := time.Since(begin); took > spacingFast+150*microsecond {
 					t.Errorf("a request took %v", took)
 				}
 				open.Done()
@@ -117,7 +118,7 @@ func TestSyncer_spacesASteadyFlow(t *testing.T) {
 		}
 		open.Wait()
 		_ = s.Close()
-		if syncs := s.Stats().Syncs; syncs > 205 {
+		if syncs := s.Stats().Syncs; syncs > 340 {
 			t.Errorf("%d syncs in 100 ms", syncs)
 		}
 	})
@@ -132,6 +133,66 @@ func TestSyncer_neverDelaysALoneWriter(t *testing.T) {
 		}
 		if took := time.Since(begin); took != 100*200*microsecond {
 			t.Errorf("100 syncs took %v", took)
+		}
+	})
+}
+
+// limitedFile allows so many syncs in each 100 ms, as a control group does. A further one waits.
+type limitedFile struct {
+	sharedFile
+	allowed, used int
+	until         time.Time
+}
+
+func (f *limitedFile) Datasync() error {
+	if f.used == f.allowed {
+		time.Sleep(time.Until(f.until))
+	}
+	if now := time.Now(); !now.Before(f.until) {
+		f.used = 0
+		f.until = now.Add(100 * time.Millisecond)
+	}
+	f.used++
+	return f.sharedFile.Datasync()
+}
+
+// waitsOf submits 10,000 requests a second for two seconds. It returns the median and the p99 of the
+// waits in the last second.
+func waitsOf(s *Syncer, f File) (median, p99 time.Duration) {
+	waits := make([]time.Duration, 20_000)
+	var open sync.WaitGroup
+	for i := range waits {
+		open.Add(1)
+		begin := time.Now()
+		s.Submit(f, func(error) {
+			waits[i] = time.Since(begin)
+			open.Done()
+		})
+		time.Sleep(100 * microsecond)
+	}
+	open.Wait()
+	waits = slices.Sorted(slices.Values(waits[10_000:]))
+	return waits[5000], waits[9900]
+}
+
+func TestSyncer_letsTheDiskSetTheSpacing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, f := NewSyncer(4), &limitedFile{}
+		defer s.Close()
+		for _, disk := range []struct {
+			name              string
+			allowed           int
+			medianMax, p99Max time.Duration
+		}{
+			{"a fast disk", 1000, 400 * microsecond, 500 * microsecond},
+			{"1,000 syncs a second", 100, 1000 * microsecond, 10 * time.Millisecond},
+			{"the fast disk again", 1000, 400 * microsecond, 500 * microsecond},
+		} {
+			f.allowed, f.used = disk.allowed, 0
+			if median, p99 := waitsOf(s, f); median > disk.medianMax || p99 > disk.p99Max {
+				t.Errorf("%s: the median wait is %v and the p99 is %v", disk.name, median, p99)
+			}
 		}
 	})
 }

@@ -301,6 +301,9 @@ func (s *Syncer) syncOne(fs *fileSyncs) {
 	if !ran {
 		return
 	}
+	if spaced, ok := fs.file.(Spaced); ok {
+		spaced.Spacer().Synced(time.Since(s.started), took)
+	}
 	s.stats.Syncs++
 	s.stats.Busy += took
 	s.stats.Longest = max(s.stats.Longest, took)

@@ -2,14 +2,9 @@ package wal
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/millrace/millrace/segstore/vfs"
 )
-
-// syncSpacing lies between the syncs of a steady flow. Each costs up to three writes, so a usual
-// cloud volume with 3,000 writes a second has room for them and for a checkpoint.
-const syncSpacing = 1500 * time.Microsecond
 
 // appender collects records in batches. To the Syncer it is a file whose sync first writes the
 // waiting batches. So records that arrive during one sync share the next write and sync.

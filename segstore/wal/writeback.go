@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
-	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // Streams returns how many streams have records in the log.
@@ -61,7 +60,7 @@ func (l *Log) restart(unwanted *appender) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.out, l.started, l.round = &appender{log: l, spacer: vfs.Spacer{Spacing: syncSpacing}}, true, round{}
+	l.out, l.started, l.round = &appender{log: l}, true, round{}
 	return nil
 }
 
