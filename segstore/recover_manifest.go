@@ -3,6 +3,7 @@ package segstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -126,10 +127,9 @@ func (r *recovery) recordFirstOffset() error {
 }
 
 func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
-	if exists, err = vfs.Exists(fsys, name); err != nil || !exists {
-		return nil, false, err
+	if b, err = vfs.ReadFile(fsys, name); errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
 	}
-	b, err = vfs.ReadFile(fsys, name)
 	return b, true, err
 }
 
