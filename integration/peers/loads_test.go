@@ -30,10 +30,10 @@ func endToEnd(l bench.Load, perSecond int) load {
 }
 
 // read fills new streams, and measures the first read of them. The amount is what the slowest broker
-// takes in about five rounds: 3 million messages of 100 B, or 735,000 of 1 KiB.
+// takes in about four rounds: 2 million messages of 100 B.
 func read(l bench.Load) load {
 	return load{round: func(r *round) {
-		const bytesPerSecond, overheadBytes = 750e6, 200
+		const bytesPerSecond, overheadBytes = 500e6, 200
 		fill, share := l, l
 		share.Messages = uint64(r.span.Seconds()*bytesPerSecond) / uint64((l.Size+overheadBytes)*l.Streams)
 		fill.Messages = share.Messages * uint64(l.Streams)

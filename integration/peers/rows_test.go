@@ -50,16 +50,8 @@ var (
 )
 
 // pageRows are those of docs/performance.md, in the order of running. The letter of an id names its
-// group: K for bulk work, L for live traffic and many streams, N for rows with no goal, and R for
-// the last release.
-var pageRows = slices.Concat(releaseRows, peerRows, mixedRows)
-
-// releaseRows show that one busy stream is as fast as in the last release. With ROWS=release, a
-// missed goal fails the run.
-var releaseRows = []row{
-	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
-	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
-}
+// group: K for bulk work, L for live traffic and many streams, and N for rows with no goal.
+var pageRows = slices.Concat(mixedRows, peerRows)
 
 // peerRows that share a RabbitMQ are neighbours, because it starts slowly. Those with many streams
 // come last among them, because RabbitMQ keeps these streams.
@@ -70,16 +62,16 @@ var peerRows = []row{
 		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, noGoal}}},
 
 	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
-		{rate, rabbit3, ratioAtLeast(2.5)}}},
+		{rate, rabbit3, ratioAtLeast(2.5)}, {rate, released3, withinNoise}}},
 	{"K4", "publish 1 KiB, 3 nodes", millrace3, publish(large), []line{
 		{rate, rabbit3, noGoal}, {written, disk, ratioAtLeast(1)}}},
 	{"N2", "publish 100 B, one message a frame, 3 nodes", millrace3, publish(single), []line{
 		{rate, rabbit3, noGoal}}},
 	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread(0), []line{
-		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}, {confirmP99, rabbit3, ratioAtMost(2)}, {confirmP99, disk, noGoal}}},
+		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}, {confirmP99, rabbit3, ratioAtMost(2)}}},
 
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
-		{rate, rabbit1, ratioAtLeast(5)}, {rate, natsSync1, noGoal}, {cpu, rabbit1, noGoal}}},
+		{rate, rabbit1, ratioAtLeast(5)}, {rate, released1, withinNoise}, {cpu, rabbit1, noGoal}}},
 	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
 		{rate, rabbit1, noGoal}, {written, disk, ratioAtLeast(1)}}},
 	{"N1", "publish 100 B, one message a frame", millrace1, publish(single), []line{
@@ -87,7 +79,7 @@ var peerRows = []row{
 	{"N3", "read 100 B", millrace1, read(small), []line{
 		{rate, rabbit1, noGoal}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{
-		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}, {p50, disk, noGoal}}},
+		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}}},
 	{"N5", "publisher to consumer, 20,000/s", millrace1, endToEnd(single, 20_000), []line{
 		{p50, rabbit1, noGoal}, {p99, rabbit1, noGoal}, {p99, disk, noGoal}}},
 	{"N6", "1,000 consumers store 20,000 offsets a second", millrace1, load{whole: survival}, []line{
@@ -100,6 +92,13 @@ var peerRows = []row{
 		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP99, oneStream1, noGoal}}},
 }
 
+// releaseRows repeat the lines of K1 and K2 that show one busy stream to be as fast as in the last
+// release. ROWS=release picks them, and a missed goal then fails the run.
+var releaseRows = []row{
+	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
+	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
+}
+
 // extraRows are not on the page. ROWS=extra picks them.
 var extraRows = []row{
 	{"X1", "publish 100 B, 3 nodes with TLS between them", millraceTLS, publish(small), []line{
@@ -110,6 +109,8 @@ var extraRows = []row{
 		{p50, nats3, noGoal}, {p99, nats3, noGoal}, {p99, disk, noGoal}}},
 	{"X4", "publish 50/s beside 1,000 consumers at the tail", millrace1, load{round: tailReaders, cold: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {slowdown, rabbit1, noGoal}, {readersP50, rabbit1, noGoal}}},
+	{"X5", "publish 100 B, both brokers sync", millrace1, publish(small), []line{
+		{rate, natsSync1, noGoal}}},
 }
 
 // A headline is one of the few figures with which the page opens. It repeats the first line of a

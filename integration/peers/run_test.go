@@ -114,7 +114,7 @@ func pickRows(t *testing.T) []row {
 	case "extra":
 		return extraRows
 	}
-	all := slices.Concat(pageRows, extraRows)
+	all := slices.Concat(pageRows, releaseRows, extraRows)
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
