@@ -88,6 +88,9 @@ func runInside(t *testing.T, spec string) {
 	}
 	recorder.Record(history.Event{Run: &run})
 	workload.AddQuiet(j.Streams)
+	if j.Plan.Nodes > 3 {
+		workload.AddThin()
+	}
 	var operated []string
 	if j.Plan.Operator {
 		operated = workload.AddOperated()
@@ -110,7 +113,8 @@ func runInside(t *testing.T, spec string) {
 			o.SetNodes(members)
 		}
 	}
-	injector.Run(workload.Streams(), announce)
+	everywhere, all := workload.Streams()
+	injector.Run(everywhere, all, announce)
 }
 
 // initScript is process 1 of a sandbox with root. When it ends, the kernel kills the nodes and

@@ -49,6 +49,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if h.Run.Defect == "" {
 		fmt.Printf("FIGURE torture: seed %d, %d nodes, %s; %s\n", h.Run.Seed, len(h.Run.Nodes), confirms(h), faultCounts(h))
 	}
+	if stream, amqp := relayedMessages(h); h.Run.Defect == "" && stream+amqp > 0 {
+		fmt.Printf("FIGURE relay: seed %d, nodes without a replica delivered %d messages over the stream protocol and %d over AMQP\n", h.Run.Seed, stream, amqp)
+	}
 	if h.Run.Operator {
 		printCommands(h)
 	}
@@ -107,6 +110,24 @@ func confirms(h *history.History) string {
 	}
 	return fmt.Sprintf("%.0f s, %d confirmed messages, longest gap %.1f s (%.1f s with a healthy majority)",
 		end.Seconds(), count, longest.Seconds(), withMajority.Seconds())
+}
+
+// relayedMessages counts the messages from nodes that the stream's leader did not list as replicas then.
+func relayedMessages(h *history.History) (stream, amqp uint64) {
+	replicas, leaders := map[string][]string{}, h.Leaders
+	for _, op := range h.Ops {
+		for ; len(leaders) > 0 && leaders[0].At <= op.End; leaders = leaders[1:] {
+			replicas[leaders[0].Stream] = leaders[0].Replicas
+		}
+		switch {
+		case op.Kind != history.Deliver, op.Node == "", replicas[op.Stream] == nil, slices.Contains(replicas[op.Stream], op.Node):
+		case op.Chunk.Records > 0:
+			stream += op.Count()
+		default:
+			amqp += op.Count()
+		}
+	}
+	return stream, amqp
 }
 
 func faultyNodes(h *history.History, from, to time.Duration) int {

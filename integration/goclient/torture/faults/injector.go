@@ -47,6 +47,7 @@ type Injector struct {
 	spare    *harness.Node // is stopped, has an empty disk, and joins next
 
 	streams  []string // the faults aim at these
+	all      []string // except the operator's
 	awaited  []string // settle waits for these
 	announce func(members []*harness.Node)
 
@@ -136,10 +137,13 @@ func (in *Injector) speaksAMQP(program string) bool {
 	return err == nil
 }
 
-// Run carries the plan out, and leaves the cluster healthy. It aims at the given streams, and calls
-// announce when the members change. It ends the test if the cluster does not recover from a round.
-func (in *Injector) Run(streams []string, announce func(members []*harness.Node)) {
-	in.streams, in.announce = streams, announce
+// Run carries the plan out, and leaves the cluster healthy. It aims at streams that have a replica on
+// every node, and calls announce when the members change. It ends the test unless all streams recover
+// from each round.
+func (in *Injector) Run(streams, all []string, announce func(members []*harness.Node)) {
+	in.streams = streams
+	in.all = all
+	in.announce = announce
 	end := time.Now().Add(in.plan.Time)
 	in.releaseOperator()
 	in.sleep(calm)

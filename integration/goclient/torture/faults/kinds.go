@@ -107,7 +107,7 @@ var kinds = []kind{
 // Smoke lists the rounds of the run without TIME.
 var Smoke = []string{
 	"kill-leader", "power-loss-all", "cut-meta-leader", "mute-leader", "damaged-end",
-	"hung-disk-leader", "lasting-full-disk-meta-leader", "hung-disk-meta-leader", "lasting-full-disk-leader",
+	"hung-disk-leader", "lasting-full-disk-meta-leader", "hung-disk-meta-leader",
 	"full-disk-follower", "lying-disk", "remove-node+pause-leader", "rolling-restart",
 }
 

@@ -32,13 +32,13 @@ func (in *Injector) prepareOperator(first kind) {
 	}
 	if first.has(destroys) {
 		in.await("enough replicas of the operator's streams", in.operator.Replicate)
-		in.awaited = slices.Concat(in.streams, in.operated)
+		in.awaited = slices.Concat(in.all, in.operated)
 	}
 }
 
 // releaseOperator lets the operator work. Its streams may then lack a majority, so settle leaves them out.
 func (in *Injector) releaseOperator() {
-	in.awaited = in.streams
+	in.awaited = in.all
 	if in.operator != nil {
 		in.operator.Release()
 	}

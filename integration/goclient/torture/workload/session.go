@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ type session struct {
 	pace        time.Duration // the mean pause between two operations
 	lastSuccess *atomic.Int64
 	attempt     int    // counts the client's sessions, from a random start
+	relays      bool   // see withoutReplica
 	node        string // set by dial
 	disconnect  func() // set by dial
 }
@@ -94,7 +96,21 @@ const (
 // could hit a cut-off node many times in a row, and that would count as a gap of the cluster.
 func (s *session) nextNode() node {
 	nodes := *s.nodes.Load()
+	if replicas, known := s.replicas.Load(s.stream.Name); known && s.relays {
+		others := slices.DeleteFunc(slices.Clone(nodes), func(n node) bool { return slices.Contains(replicas.([]string), n.name) })
+		if len(others) > 0 {
+			nodes = others
+		}
+	}
 	return nodes[s.attempt%len(nodes)]
+}
+
+// withoutReplica keeps a client on the nodes without a replica of its stream, if there are any.
+func withoutReplica(run behaviour) behaviour {
+	return func(s *session) error {
+		s.relays = slices.Contains(thin, s.stream)
+		return run(s)
+	}
 }
 
 func (s *session) dial(to target) (*client.Conn, error) {

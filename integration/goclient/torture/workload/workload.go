@@ -41,6 +41,18 @@ var (
 	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted, bulk, overAMQP}
 )
 
+// The thin streams have only three replicas. The other nodes relay them to their consumers.
+var (
+	relayed = &history.Stream{Name: "relayed", MessageBytes: 1000, SegmentBytes: 256 << 10}
+	thin    []*history.Stream
+)
+
+// AddThin is for a cluster of more than three nodes. Call it before Start.
+func AddThin() {
+	streams = append(streams, relayed)
+	thin = []*history.Stream{relayed, overAMQP, compacted}
+}
+
 // quiet are further streams with one slow publisher each. Their writes share the nodes' syncs.
 var quiet []*history.Stream
 
@@ -65,14 +77,19 @@ func AddOperated() []string {
 	return []string{busy.Name, steady.Name, idle.Name}
 }
 
-// Streams names the streams that have a replica on every node. The first has the most clients.
-func Streams() (names []string) {
+// Streams names the streams that the operator leaves alone. Those in everywhere have a replica on
+// every node, and the first has the most clients.
+func Streams() (everywhere, all []string) {
 	for _, s := range streams {
-		if !s.Operated {
-			names = append(names, s.Name)
+		if s.Operated {
+			continue
+		}
+		all = append(all, s.Name)
+		if !slices.Contains(thin, s) {
+			everywhere = append(everywhere, s.Name)
 		}
 	}
-	return names
+	return everywhere, all
 }
 
 // Workload is the running clients of one cluster.
@@ -85,6 +102,7 @@ type Workload struct {
 	recorder *history.Recorder
 	nodes    atomic.Pointer[[]node]
 	ids      atomic.Uint32 // numbers producers and sessions
+	replicas sync.Map      // by a stream's name, the nodes that its leader has last listed
 
 	ctx       context.Context // ends with Stop
 	cancel    context.CancelFunc
@@ -134,6 +152,16 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(compacted, "named publisher", 5*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(bulk, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 
+	if slices.Contains(streams, relayed) {
+		w.start(relayed, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+		w.start(relayed, "patient consumer", pace, withoutReplica(consumer("", forever)))
+		w.start(relayed, "filtering consumer", pace, withoutReplica(consumer(red, stayMax)))
+		w.start(relayed, "replaying consumer", 10*pace, withoutReplica(func(s *session) error { return consumer("", 4*stayMax)(s) }))
+		member := withoutReplica(groupMember())
+		for range 2 {
+			w.start(relayed, "group", pace, member)
+		}
+	}
 	if slices.Contains(streams, busy) {
 		w.start(busy, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 		w.start(busy, "patient publisher", 2*pace, patientPublisher(w.ids.Add(1), declareAt(anyNode)))
@@ -145,8 +173,8 @@ func (w *Workload) startClients(pace time.Duration) {
 	}
 	if w.randomNode().amqp != "" {
 		w.start(overAMQP, "AMQP publisher", 2*pace, unnamedPublisher(declareAMQP))
-		w.start(overAMQP, "AMQP consumer", pace, amqpConsumer())
-		w.start(overAMQP, "acking consumer", pace, ackingConsumer())
+		w.start(overAMQP, "AMQP consumer", pace, withoutReplica(amqpConsumer()))
+		w.start(overAMQP, "acking consumer", pace, withoutReplica(ackingConsumer()))
 		w.start(overAMQP, "offset reader", 2*pace, offsetReader(ackedReference))
 	} else { // the binary under test is older than its AMQP port
 		w.start(overAMQP, "unnamed publisher", 3*pace, unnamedPublisher(declareOfficial))
@@ -172,7 +200,7 @@ func (w *Workload) createStreams() error {
 	defer conn.Abort()
 	for _, s := range streams {
 		arguments := map[string]string{"initial-cluster-size": fmt.Sprint(len(w.cluster.Nodes)), "queue-leader-locator": "balanced"}
-		if s.Operated {
+		if s.Operated || slices.Contains(thin, s) {
 			arguments["initial-cluster-size"] = "3"
 		}
 		if s.SegmentBytes > 0 {
