@@ -10,6 +10,7 @@
 #   release   one busy stream beside the last release, in 15 rounds
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
 #   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm
+#   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
 #   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
@@ -136,6 +137,10 @@ beside_rabbitmq() { # pattern variable=value…
 bench_amqp() { beside_rabbitmq '^TestAMQPSpeed$' AMQP_ROUNDS="${ROUNDS:-5}"; }
 
 bench_mirror() { beside_rabbitmq '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"; }
+
+bench_relay() {
+  MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -run '^TestRelay$' -count 1 -v -args -relay "${ROUNDS:-7}"
+}
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }
 
