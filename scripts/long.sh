@@ -47,6 +47,7 @@ step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
 step outside-module env CASES=all go -C integration/goclient test -run '^TestOutsideModule$' -count 1 -v
+step one-address integration clients '^TestOneAddress$' CASES=all CLIENTS="${CLIENTS:-all}"
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
@@ -56,6 +57,7 @@ step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
+step torture-fixed make torture OPERATOR=1 # CI's faults, on three nodes
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m

@@ -46,6 +46,11 @@ func resume(t *testing.T, p program) {
 	publisher.kill()
 	n.Kill()
 	n.Restart()
+	resumeOn(t, p, n)
+}
+
+// resumeOn reads a stream of three rounds.
+func resumeOn(t *testing.T, p program, n *harness.Node) {
 	p.play(t, "consume", n.AMQP).receives(0, 3*round)
 	conn := rig.Dial(t, n)
 	defer conn.Close()

@@ -22,14 +22,18 @@ var features = []struct {
 	check func(*testing.T, program)
 }{
 	{"confirms", confirms},
-	{"named publisher", namedPublisher},
-	{"sub-batches", subBatches},
-	{"filter", filter},
-	{"super stream group", func(t *testing.T, p program) { superStreamGroup(t, p, harness.Start(t)) }},
-	{"stored offsets", storedOffsets},
+	{"named publisher", onOneNode(namedPublisher)},
+	{"sub-batches", onOneNode(subBatches)},
+	{"filter", onOneNode(filter)},
+	{"super stream group", onOneNode(superStreamGroup)},
+	{"stored offsets", onOneNode(storedOffsets)},
 	{"mirror of RabbitMQ", mirrorOfRabbit},
 	{"TLS", overTLS},
 	{"reconnection", reconnection},
+}
+
+func onOneNode(check func(*testing.T, program, *harness.Node)) func(*testing.T, program) {
+	return func(t *testing.T, p program) { check(t, p, harness.Start(t)) }
 }
 
 // Confirmed messages are there after the node is killed and restarted.
@@ -44,8 +48,7 @@ func confirms(t *testing.T, p program) {
 }
 
 // A restarted publisher repeats messages. The node confirms them and stores them once.
-func namedPublisher(t *testing.T, p program) {
-	n := harness.Start(t)
+func namedPublisher(t *testing.T, p program, n *harness.Node) {
 	conn := createStream(t, n)
 	first := p.play(t, "publish-named", n.Stream)
 	first.publish(0, 200)
@@ -58,8 +61,7 @@ func namedPublisher(t *testing.T, p program) {
 }
 
 // The node stores sub-batches as they are, and each message in them has its own offset.
-func subBatches(t *testing.T, p program) {
-	n := harness.Start(t)
+func subBatches(t *testing.T, p program, n *harness.Node) {
 	conn := createStream(t, n)
 	p.play(t, "publish-batches", n.Stream).publish(0, 300)
 	consumer := p.play(t, "consume", n.Stream)
@@ -157,8 +159,7 @@ func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process,
 }
 
 // The node skips red chunks. No chunk has both colours, because each round waits for its confirms.
-func filter(t *testing.T, p program) {
-	n := harness.Start(t)
+func filter(t *testing.T, p program, n *harness.Node) {
 	createStream(t, n)
 	p.play(t, "publish-filtered", n.Stream).publish(0, 400)
 	consumer := p.play(t, "consume-filtered", n.Stream)
@@ -236,8 +237,7 @@ func awaitGroups(t *testing.T, n *harness.Node, members int) {
 }
 
 // A restarted consumer continues after the offset that it stored.
-func storedOffsets(t *testing.T, p program) {
-	n := harness.Start(t)
+func storedOffsets(t *testing.T, p program, n *harness.Node) {
 	conn := createStream(t, n)
 	p.play(t, "publish-named", n.Stream).publish(0, 300)
 	for _, first := range []int{0, 100} {

@@ -29,7 +29,7 @@ func TestCutOff_clientsGoOn(t *testing.T) {
 	addrs := []string{victim.Stream, others[0].Stream, others[1].Stream}
 
 	// The Go client reads from a follower, so the node leads one stream and follows the other.
-	env := environmentOf(t, addrs, nil)
+	env := environmentOf(t, addrs, 0)
 	leading := startApplication(t, env, victim, "leading")
 	following := followOn(t, env, victim, others[0])
 	for _, a := range []*application{leading, following} {

@@ -43,7 +43,7 @@ func TestFailover_runningConsumersMissNoNewMessage(t *testing.T) {
 		"plain":   stream.NewConsumerOptions(),
 		"storing": stream.NewConsumerOptions().SetConsumerName("billing").SetAutoCommit(stream.NewAutoCommitStrategy().SetCountBeforeStorage(50)),
 	} {
-		consumer, err := ha.NewReliableConsumer(environmentOf(t, []string{a.Stream}, nil), "orders", options.SetOffset(stream.OffsetSpecification{}.First()),
+		consumer, err := ha.NewReliableConsumer(environmentOf(t, []string{a.Stream}, 0), "orders", options.SetOffset(stream.OffsetSpecification{}.First()),
 			func(_ stream.ConsumerContext, m *amqp.Message) {
 				mu.Lock()
 				defer mu.Unlock()

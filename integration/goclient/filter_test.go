@@ -12,13 +12,15 @@ import (
 
 // TestFilter shows that the node skips chunks without the wanted filter value. The
 // consumer does no filtering of its own.
-func TestFilter(t *testing.T) {
+func TestFilter(t *testing.T) { filterSkipsChunks(t, harness.Start(t)) }
+
+func filterSkipsChunks(t *testing.T, n *harness.Node) {
 	const total, round = 400, 100
 	colours := map[string]string{} // by body
 	for i := range total {
 		colours[string(body(i))] = []string{"red", "blue"}[i/round%2]
 	}
-	env := environment(t, harness.Start(t))
+	env := environment(t, n)
 	declare(t, env, "colours")
 	colour := stream.NewProducerFilter(func(m message.StreamMessage) string { return colours[string(m.GetData()[0])] })
 	p := publish(t, env, "colours", stream.NewProducerOptions().SetFilter(colour))

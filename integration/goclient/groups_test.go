@@ -84,8 +84,9 @@ func (g *groupMembers) hears(want heardBy) {
 }
 
 // One of three consumers reads; when it closes, the next one does.
-func TestGroup_stream(t *testing.T) {
-	n := harness.Start(t)
+func TestGroup_stream(t *testing.T) { groupTakesTurns(t, harness.Start(t)) }
+
+func groupTakesTurns(t *testing.T, n *harness.Node) {
 	env := environment(t, n)
 	declare(t, env, "orders")
 	g := newGroup(t)
@@ -118,8 +119,9 @@ func TestGroup_stream(t *testing.T) {
 
 // The partitions of a super stream are spread over two consumers, and come
 // together again when one is gone.
-func TestGroup_superStream(t *testing.T) {
-	n := harness.Start(t)
+func TestGroup_superStream(t *testing.T) { groupSharesPartitions(t, harness.Start(t)) }
+
+func groupSharesPartitions(t *testing.T, n *harness.Node) {
 	env := environment(t, n)
 	if err := env.DeclareSuperStream("all", stream.NewPartitionsOptions(2)); err != nil {
 		t.Fatal(err)

@@ -18,13 +18,13 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// environmentOf connects to the given nodes or to a load balancer.
-func environmentOf(t *testing.T, addrs []string, front *balancer) *stream.Environment {
+// environmentOf connects to the given nodes, or in load-balancer mode to the port front.
+func environmentOf(t *testing.T, addrs []string, front int) *stream.Environment {
 	t.Helper()
 	options := stream.NewEnvironmentOptions()
-	if front != nil {
-		addrs = []string{fmt.Sprintf("localhost:%d", front.port())}
-		options.SetAddressResolver(stream.AddressResolver{Host: "localhost", Port: front.port()})
+	if front != 0 {
+		addrs = []string{fmt.Sprintf("localhost:%d", front)}
+		options.SetAddressResolver(stream.AddressResolver{Host: "localhost", Port: front})
 	}
 	var uris []string
 	for _, addr := range addrs {
@@ -127,11 +127,11 @@ func dial(t *testing.T, n *harness.Node) *client.Conn {
 func TestReliable_kills(t *testing.T) {
 	t.Parallel() // It mostly waits for the client's backoff.
 	c := harness.StartCluster(t, 3)
-	victim := c.MetaLeader()
-	all := startApplication(t, environmentOf(t, c.Addrs(), nil), victim, "all-addresses")
-	one := startApplication(t, environmentOf(t, []string{victim.Stream}, nil), victim, "one-address")
-	balanced := startApplication(t, environmentOf(t, nil, startBalancer(t, c.Addrs())), victim, "balanced")
-	doomed := startApplication(t, environmentOf(t, c.Addrs(), nil), victim, doomedName)
+	victim, addrs := c.MetaLeader(), c.Addrs()
+	all := startApplication(t, environmentOf(t, c.Addrs(), 0), victim, "all-addresses")
+	one := startApplication(t, environmentOf(t, []string{victim.Stream}, 0), victim, "one-address")
+	balanced := startApplication(t, environmentOf(t, nil, harness.StartBalancer(t, func() []string { return addrs })), victim, "balanced")
+	doomed := startApplication(t, environmentOf(t, c.Addrs(), 0), victim, doomedName)
 	for _, a := range []*application{all, one, balanced} {
 		a.exchange(t, 20)
 		defer a.producer.Close()
