@@ -4,9 +4,11 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp091"
 )
 
 // A connection replays a stream from a disk that stalls. It still gets its confirms, and all
@@ -56,5 +58,26 @@ func TestReplay_delaysNoConfirm(t *testing.T) {
 				t.Fatalf("got offset %d, want %d", m.offset, offset)
 			}
 		}
+	})
+	// A consumer that rests inside a chunk drops it, and must find it again.
+	inTime(t, "AMQP after a pause", func(t *testing.T) {
+		disk := vfstest.NewCold(vfstest.NewMem())
+		p := filled(t, serveReal(t, disk, "data", nil))
+		p.consume("s", "", 1, "x-stream-offset", "first")
+		first := p.delivery()
+		for i := range uint64(old) {
+			p.publish("s", body)
+			p.wantAcks(6 + i)
+		}
+		time.Sleep(5 * time.Second)
+		disk.Empty()
+		resume := disk.Stall()
+		defer resume()
+		p.send(1, &amqp091.BasicAck{DeliveryTag: first.tag})
+		synctest.Wait()
+		p.publish("s", "live")
+		p.wantAcks(6 + old)
+		resume()
+		p.wantDeliveries("1:b")
 	})
 }

@@ -27,9 +27,9 @@ type cursor struct {
 	wake    func()           // gives the consumer a turn, after its reader was not ready
 	matcher *chunk.Matcher   // nil without a filter
 	from    chunk.Offset     // no message below it is returned
-	reader  *segstore.Reader // nil while start is not reached, and after a chunk was dropped
-	start   route.Start      // where the next reader begins
-	dropped bool             // the chunk at start was dropped
+	reader  *segstore.Reader // nil while start is not reached
+	start   route.Start      // where the reader begins
+	dropped bool             // the reader's next chunk was dropped
 	jumps   uint64           // of the reader, as far as they are counted
 	needs   int              // the memory to reserve for the chunk that was dropped, if that is more than its size
 
@@ -94,7 +94,6 @@ func (c *cursor) attach() (err error) {
 		c.reader.VerifyAll() // so that the data is in memory
 		c.reader.Wake = c.wake
 		c.reader.Rest()
-		c.jumps = 0
 	}
 	return err
 }
@@ -272,13 +271,12 @@ func (c *cursor) drop() {
 	if c.reader == nil {
 		return
 	}
-	c.reader.Rest()
 	if c.inChunk {
+		c.reader.Unread(&c.view.Header) // a new reader would wait for the disk to find the place
 		c.leaveChunk()
-		c.reader.Close()
-		c.reader, c.dropped = nil, true
-		c.start = route.Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: c.from}}
+		c.dropped = true
 	}
+	c.reader.Rest()
 }
 
 // end returns what the turn has borrowed.
