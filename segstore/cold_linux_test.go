@@ -42,7 +42,7 @@ func TestAppend_readsNothingFromTheDisk(t *testing.T) {
 		var read int64
 		for range appends / evictEach {
 			evictFolder(t, f.dir)
-			time.Sleep(time.Second)
+			time.Sleep(vfs.WrittenFor)
 			read += diskReads(func() {
 				for range evictEach {
 					f.publish(1, 50)

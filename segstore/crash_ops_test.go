@@ -123,7 +123,7 @@ var rareOps = []op{
 	{'L', "append more than the shared log takes", (*world).appendMuch},
 	{'E', "evict the files, so that each writes its last page again", func(w *world) (bool, error) {
 		w.process.cold = true
-		time.Sleep(vfs.CachedFor)
+		time.Sleep(vfs.WrittenFor)
 		return true, nil
 	}},
 	{'Z', "die behind the rename of a MANIFEST, and start", func(w *world) (bool, error) { return true, w.dieAtRename() }},

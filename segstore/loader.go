@@ -185,7 +185,7 @@ func (r *Reader) mayRead(n int) error {
 		known.cached = job.part
 		known.seen = time.Now()
 	}
-	if known.cached.covers(part) && (job != nil || time.Since(known.seen) < vfs.CachedFor) {
+	if known.cached.covers(part) && (job != nil || time.Since(known.seen) < vfs.SeenFor) {
 		return nil
 	}
 	end := max(s.end.Load(), part.to)
@@ -195,7 +195,7 @@ func (r *Reader) mayRead(n int) error {
 	if !cached {
 		return r.beginLoad(part, func() { l.load(part, ahead) })
 	}
-	known.cached = part
+	known.cached = span{s, part.from, ahead}
 	known.seen = time.Now()
 	return nil
 }

@@ -92,7 +92,7 @@ type Appender struct {
 // the file back to at.
 func (a *Appender) Write(f File, bufs [][]byte, at int64) (written int, err error) {
 	now := time.Now()
-	if a.end == at && len(a.bytes) > 0 && now.Sub(a.wrote) >= CachedFor && !f.Cached(at-1, 1) {
+	if a.end == at && len(a.bytes) > 0 && now.Sub(a.wrote) >= WrittenFor && !f.Cached(at-1, 1) {
 		if err := a.restore(f); err != nil {
 			return 0, fmt.Errorf("write the last page again: %w", err)
 		}

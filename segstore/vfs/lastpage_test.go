@@ -67,7 +67,7 @@ func TestLastPage_neverHarmsSyncedBytes(t *testing.T) {
 						faulty.Add(vfstest.Rule{Ops: vfstest.OpWrite, Times: 1, Fault: vfstest.Fault{Err: syscall.ENOSPC, Short: 600}})
 					}
 					cold.Empty()
-					time.Sleep(vfs.CachedFor)
+					time.Sleep(vfs.WrittenFor)
 					if err := writer.write(f, record, int64(len(synced))); (err != nil) != fails {
 						t.Fatalf("%s: record %d: %v", name, i, err)
 					}

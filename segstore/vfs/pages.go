@@ -13,10 +13,14 @@ type Paged interface {
 	Evict(off, n int64)
 }
 
-// CachedFor is how long a page counts as cached after it was written or seen there. The kernel
-// evicts the oldest pages first, and no disk fills a node's memory in this time. A wrong guess
-// costs one wait for the disk.
-const CachedFor = 250 * time.Millisecond
+// Cached takes about 8 µs, so a page counts as cached for a while. The kernel evicts the oldest pages
+// first, and a wrong guess costs one wait for the disk.
+const (
+	// SeenFor applies after a page was seen in the cache.
+	SeenFor = 250 * time.Millisecond
+	// WrittenFor applies after a write. The page must reach the disk before it can be evicted.
+	WrittenFor = 2 * time.Second
+)
 
 // Await waits until the page at a position is cached. It ignores errors, which the next read meets again.
 func Await(f File, at int64) {
