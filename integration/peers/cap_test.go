@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,28 +12,103 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A cappedGroup is the folder of a control group whose processes may write to the disk only so often.
-type cappedGroup string
+// caps limit what a broker gets of the machine. 0 is no limit.
+type caps struct {
+	writes, readBytes int64 // each second, on the disk that holds the brokers' data
+	memoryBytes       int64 // with the page cache
+}
 
-// newCappedGroup caps the disk that holds the brokers' data. It knows both versions of control groups.
-func newCappedGroup(writesMax int) (cappedGroup, error) {
+// cappedGroups are the folders of control groups, by the folder that their processes come from.
+// Version 1 of control groups has a tree for each controller, and version 2 has one for all.
+type cappedGroups map[string]string
+
+func newCappedGroups(c caps) (cappedGroups, error) {
 	device, err := diskOf(os.TempDir())
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	root, file, rule := "/sys/fs/cgroup/blkio", "blkio.throttle.write_iops_device", "%s %d"
-	if _, err := os.Stat(root); err != nil {
-		root, file, rule = "/sys/fs/cgroup", "io.max", "%s wiops=%d"
+	groups := cappedGroups{}
+	for _, limit := range []struct {
+		value                    int64
+		controller               string // of version 1
+		file1, rule1, file, rule string
+	}{
+		{c.writes, "blkio", "blkio.throttle.write_iops_device", device + " %d", "io.max", device + " wiops=%d"},
+		{c.readBytes, "blkio", "blkio.throttle.read_bps_device", device + " %d", "io.max", device + " rbps=%d"},
+		{c.memoryBytes, "memory", "memory.limit_in_bytes", "%d", "memory.max", "%d"},
+	} {
+		if limit.value == 0 || err != nil {
+			continue
+		}
+		// In version 2, only the root may have both processes and groups with limits.
+		own, version1 := ownGroup(limit.controller)
+		parent, file, rule := "/sys/fs/cgroup", limit.file, limit.rule
+		if version1 {
+			parent, file, rule = own, limit.file1, limit.rule1
+		}
+		if groups[own] == "" {
+			groups[own], err = os.MkdirTemp(parent, "millrace-bench-")
+		}
+		if err == nil {
+			err = writeControl(filepath.Join(groups[own], file), fmt.Sprintf(rule, limit.value))
+		}
 	}
-	dir, err := os.MkdirTemp(root, "millrace-bench-")
 	if err != nil {
-		return "", err
+		_ = groups.remove() // the first error says more
+		return nil, err
 	}
-	if err := writeControl(filepath.Join(dir, file), fmt.Sprintf(rule, device, writesMax)); err != nil {
-		_ = os.Remove(dir) // the first error says more
-		return "", err
+	return groups, nil
+}
+
+// ownGroup returns the folder of this process's group for a controller.
+func ownGroup(controller string) (dir string, version1 bool) {
+	text, _ := os.ReadFile("/proc/self/cgroup") // without it, making a group fails
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if _, path, ok := strings.Cut(line, ":"+controller+":"); ok {
+			return filepath.Join("/sys/fs/cgroup", controller, path), true
+		}
+		if path, ok := strings.CutPrefix(line, "0::"); ok {
+			dir = filepath.Join("/sys/fs/cgroup", path)
+		}
 	}
-	return cappedGroup(dir), nil
+	return dir, false
+}
+
+func moveProcess(pid, group string) error {
+	return writeControl(filepath.Join(group, "cgroup.procs"), pid)
+}
+
+func (g cappedGroups) enter(t *testing.T, pids ...int) {
+	for _, group := range g {
+		for _, pid := range pids {
+			check(t, moveProcess(strconv.Itoa(pid), group))
+		}
+	}
+}
+
+// around starts processes inside the groups, so that they know their limits from the start.
+func (g cappedGroups) around(t *testing.T, start func()) {
+	g.enter(t, os.Getpid())
+	defer func() {
+		for own := range g {
+			check(t, moveProcess(strconv.Itoa(os.Getpid()), own))
+		}
+	}()
+	start()
+}
+
+// remove moves the processes back, and deletes the groups.
+func (g cappedGroups) remove() (err error) {
+	for own, group := range g {
+		pids, _ := os.ReadFile(filepath.Join(group, "cgroup.procs")) // Remove reports what is wrong
+		for pid := range strings.FieldsSeq(string(pids)) {
+			_ = moveProcess(pid, own) // it may have ended meanwhile
+		}
+		if failure := os.Remove(group); !errors.Is(failure, os.ErrNotExist) {
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
 }
 
 // diskOf returns major:minor of the whole disk below a path. A partition can't be capped.
@@ -57,25 +133,26 @@ func writeControl(path, text string) error {
 	return os.WriteFile(path, []byte(text), 0)
 }
 
-func canCapDisk() error {
-	group, err := newCappedGroup(1000)
+// possible returns why this machine can't set the limits, or nil.
+func (c caps) possible() error {
+	groups, err := newCappedGroups(c)
 	if err != nil {
-		return fmt.Errorf("the disk can't be capped: %w", err)
+		return fmt.Errorf("no control group can limit the broker: %w", err)
 	}
-	return os.Remove(string(group))
+	return groups.remove()
 }
 
-// capDisk caps the processes until the test ends, and then kills them.
-func capDisk(t *testing.T, writesMax int, pids []int) {
-	group, err := newCappedGroup(writesMax)
+// groups returns control groups that last until the test ends. Their processes then go on without the limits.
+func (c caps) groups(t *testing.T) cappedGroups {
+	groups, err := newCappedGroups(c)
 	check(t, err)
-	t.Cleanup(func() {
-		for _, pid := range pids {
-			_ = unix.Kill(pid, unix.SIGKILL) // it may have ended already
-		}
-		await(t, "an empty control group", func() error { return os.Remove(string(group)) })
-	})
-	for _, pid := range pids {
-		check(t, writeControl(filepath.Join(string(group), "cgroup.procs"), strconv.Itoa(pid)))
-	}
+	t.Cleanup(func() { await(t, "an empty control group", groups.remove) })
+	return groups
+}
+
+func canCapDisk() error { return caps{writes: 1000}.possible() }
+
+// capDisk caps the processes' writes a second until the test ends.
+func capDisk(t *testing.T, writesMax int, pids []int) {
+	caps{writes: int64(writesMax)}.groups(t).enter(t, pids...)
 }

@@ -1,4 +1,206 @@
 package peers
 
-// mixedRows measure live traffic beside other work.
-var mixedRows []row
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/wire"
+)
+
+// mixedRows measure a live stream of 1,000 messages a second beside other work.
+var mixedRows = []row{
+	{"L3", "1,000/s beside a publisher at full speed", millrace1, load{round: besideFullSpeed, cold: true}, []line{
+		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal},
+		{plainP50, nil, noGoal}, {plainP99, nil, noGoal}, {againstPlain, nil, atMost(1.5)}}},
+	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, replays{
+		caps: caps{readBytes: diskReadBytes}, readers: 1, streamBytes: 900e6, span: 4 * time.Second,
+	}.load(), []line{
+		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal}, {againstAlone, rabbit1, atMost(1.5)}, {replayed, rabbit1, noGoal}}},
+	{"L2", "the same for a minute, with 8 replays of 4 GB in 1 GB of memory", millrace1, replays{
+		caps: caps{readBytes: diskReadBytes, memoryBytes: 1 << 30}, readers: 8, streamBytes: 4e9, span: 50 * time.Second, sharedSpan: 10 * time.Second,
+	}.load(), []line{
+		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal}, {againstAlone, rabbit1, atMost(2)},
+		{replayed, rabbit1, atLeast(0.8 * diskReadBytes / 1e6)}, {sharedP50, rabbit1, noGoal}, {sharedP99, rabbit1, noGoal}}},
+}
+
+var (
+	aloneP50     = figure{"confirm p50 alone", " ms"}
+	againstAlone = figure{"confirm p50 against alone", " ×"}
+	replayed     = figure{"all replays", " MB/s"}
+	sharedP50    = figure{"confirm p50 on a replay's connection", " ms"}
+	sharedP99    = figure{"confirm p99 on a replay's connection", " ms"}
+	plainP50     = figure{"p50 of append + fdatasync beside it", " ms"}
+	plainP99     = figure{"p99 of append + fdatasync beside it", " ms"}
+	againstPlain = figure{"confirm p50 against append + fdatasync", " ×"}
+)
+
+const (
+	liveRate = 1000
+	// diskReadBytes is what a usual cloud volume reads each second.
+	diskReadBytes = 125e6
+	// headStart lets the replays fill the disk's queue. It also stands for the time in which a kernel
+	// would evict the live stream's pages.
+	headStart = vfs.WrittenFor
+)
+
+// wear sends small writes until both files of Millrace's shared log have their full size. A file that
+// still grows is in the page cache, which would flatter Millrace.
+var wear = bench.Load{Producers: 1, Streams: 1, Size: 1024, Frame: 28, Window: 28, Messages: 70_000}
+
+// publishLive sends single messages at liveRate, and returns the times from when each was due to its confirm.
+func (r *round) publishLive(conn *client.Conn, stream string, span time.Duration) (bench.Result, error) {
+	l := paced(single, liveRate, span)
+	due := make([]atomic.Int64, l.Messages)
+	confirms := newArrivals(len(due))
+	var refused atomic.Uint64
+	p, err := conn.DeclarePublisher(r.ctx, client.PublisherConfig{
+		Stream: stream,
+		Confirmed: func(ids []uint64) {
+			for _, id := range ids { // a publisher counts from 1
+				confirms.add(due[id-1].Load())
+			}
+		},
+		Refused: func(all []wire.PublishingError) { refused.Add(uint64(len(all))) },
+	})
+	if err != nil {
+		return bench.Result{}, err
+	}
+	err = pace(r.ctx, l, func(i int, body []byte) error {
+		due[i].Store(dueTime(body))
+		_, err := p.Publish(body)
+		return errors.Join(err, p.Flush())
+	})
+	err = errors.Join(err, p.Drain(r.ctx))
+	result := bench.Result{Messages: l.Messages, Refused: refused.Load()}
+	if err == nil && result.Refused == 0 {
+		result.Confirm, err = confirms.await(r.ctx)
+	}
+	return result, err
+}
+
+// besideFullSpeed measures the live stream, and then plain appends, while another stream takes all it can.
+func besideFullSpeed(r *round) {
+	live, conn := r.newRunner(1, nil).Streams[0], r.dial(r.addrs[0])
+	busy, span := r.newRunner(1, nil), 2*r.span
+	ctx, stop := context.WithCancel(r.ctx)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := busy.Produce(ctx, lasting(small, time.Hour))
+		ended <- err
+	}()
+	defer func() {
+		stop()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			r.t.Errorf("the publisher at full speed has ended by itself: %v", err)
+		}
+	}()
+	r.complete(r.publishLive(conn, live, span/4))
+	r.measure(func() (bench.Result, error) { return r.publishLive(conn, live, span) })
+	plain := r.complete(diskDriver{}.endToEnd(r, paced(single, liveRate, span))()).Confirm
+	r.figures[plainP50] = plain.P50
+	r.figures[plainP99] = plain.P99
+	r.figures[againstPlain] = r.figures[confirmP50] / plain.P50
+}
+
+// replays is a load in which consumers read a stream from the disk. Each has its own connection, and
+// its own part of the stream. The sizes and times suit rounds of the default length.
+type replays struct {
+	caps        caps
+	readers     int
+	streamBytes float64
+	// The live publisher has its own connection for span, and then that of a replay for sharedSpan.
+	span, sharedSpan time.Duration
+}
+
+func (p replays) load() load { return load{whole: p.measure, needs: p.caps.possible} }
+
+// measure takes one broker after the other, because all rounds of a broker read the same stream.
+func (p replays) measure(t *testing.T, run *run, into *result) {
+	for _, s := range into.subjects() {
+		t.Run(s.name, func(t *testing.T) {
+			var r *round
+			groups := p.caps.groups(t)
+			groups.around(t, func() { r = run.newRound(t, s) })
+			groups.enter(t, r.pids...) // RabbitMQ may have run before
+			defer r.limitTime(time.Duration(*rounds) * scaled(p.span+p.sharedSpan+time.Minute))()
+
+			live, old, fill := r.newRunner(1, nil).Streams[0], r.newRunner(1, nil), large
+			fill.Messages = uint64(p.streamBytes*scaled(time.Second).Seconds()) / uint64(fill.Size)
+			r.complete(old.Produce(r.ctx, fill))
+			r.complete(r.newRunner(1, nil).Produce(r.ctx, wear))
+			for range *rounds {
+				r.figures = figures{}
+				flushDisk(t)
+				r.figures[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span)).Confirm.P50
+				evict(t, run.dataDir(r))
+				p.round(r, live, old.Streams[0], fill.Messages)
+				t.Log(r.figures)
+				into.rounds[s] = append(into.rounds[s], r.figures)
+			}
+		})
+	}
+}
+
+func (p replays) round(r *round, live, old string, messages uint64) {
+	var received atomic.Int64
+	var conn *client.Conn
+	for i := range uint64(p.readers) {
+		conn = r.dial(r.addrs[0])
+		defer conn.Abort()
+		// The last one starts at the stream's beginning, so it has enough to read until the end.
+		_, err := conn.Subscribe(r.ctx, client.ConsumerConfig{
+			Stream: old, Offset: wire.FromOffset(messages * (uint64(p.readers) - 1 - i) / uint64(p.readers)),
+			DeliverRaw: func(chunk []byte) { received.Add(int64(len(chunk))) },
+		})
+		check(r.t, err)
+	}
+	time.Sleep(scaled(headStart))
+	own, begin, before := r.dial(r.addrs[0]), time.Now(), received.Load()
+	beside := r.complete(r.publishLive(own, live, scaled(p.span))).Confirm
+	r.figures[replayed] = float64(received.Load()-before) / 1e6 / time.Since(begin).Seconds()
+	r.figures[confirmP50] = beside.P50
+	r.figures[confirmP99] = beside.P99
+	r.figures[againstAlone] = beside.P50 / r.figures[aloneP50]
+	if p.sharedSpan > 0 {
+		shared := r.complete(r.publishLive(conn, live, scaled(p.sharedSpan))).Confirm
+		r.figures[sharedP50] = shared.P50
+		r.figures[sharedP99] = shared.P99
+	}
+}
+
+// dataDir returns the folder of a broker with one node.
+func (run *run) dataDir(r *round) string {
+	if len(r.nodes) > 0 {
+		return r.nodes[0].DataDir
+	}
+	return run.rabbit.dir
+}
+
+// evict takes a folder's files out of the page cache. It leaves the cache of other programs alone.
+func evict(t *testing.T, dir string) {
+	flushDisk(t)
+	check(t, filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error {
+		var file *os.File
+		if err == nil && e.Type().IsRegular() {
+			file, err = os.Open(name)
+		}
+		if file != nil {
+			return errors.Join(unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED), file.Close())
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the broker runs
+			return nil
+		}
+		return err
+	}))
+}
