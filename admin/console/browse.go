@@ -33,7 +33,7 @@ type browseQuery struct {
 	From     segstore.Spec
 	Backward bool // take the last messages before From.Offset
 	Count    int
-	Filter   filter
+	Filter   Filter
 	BytesMax int // of each body, and of its properties
 }
 
@@ -181,7 +181,7 @@ func (s *scan) addEntry(entry chunk.Entry, at int64) error {
 	add := func(raw []byte) {
 		if offset >= s.page.Next && !s.full() {
 			s.page.Next = offset + 1
-			if s.query.Filter.matches(raw) {
+			if s.query.Filter.Matches(raw) {
 				s.keep(messageOf(offset, at, raw, s.query.BytesMax))
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/wire/amqp"
 )
 
@@ -34,10 +33,17 @@ var (
 	numberPattern     = regexp.MustCompile(`^-?\d{1,60}(\.\d{1,60})?([eE][+-]?\d{1,3})?$`)
 )
 
-// A filter selects messages. The zero value selects all.
-type filter struct {
+// A Filter selects messages, for the console and for millrace consume. The zero value selects all.
+type Filter struct {
 	text               []byte // that the body must contain
 	fields, properties []condition
+}
+
+// NewFilter takes a text that the body must contain, and the conditions for its fields and for the properties.
+func NewFilter(text, fields, properties string) (Filter, error) {
+	onFields, fieldsErr := parseConditions(fields)
+	onProperties, err := parseConditions(properties)
+	return Filter{[]byte(text), onFields, onProperties}, cmp.Or(fieldsErr, err)
 }
 
 type condition struct {
@@ -48,12 +54,12 @@ type condition struct {
 
 func parseConditions(text string) (list []condition, err error) {
 	if len(text) > filterBytesMax {
-		return nil, fmt.Errorf("%w: a filter has at most %d bytes", admin.ErrBadQuery, filterBytesMax)
+		return nil, fmt.Errorf("a filter has at most %d bytes", filterBytesMax)
 	}
 	for text = strings.TrimSpace(text); text != ""; {
 		c, rest, ok := cutCondition(text)
 		if !ok {
-			return nil, fmt.Errorf(`%w: %q is no condition; write it like status=paid, total>100 or customer.name~"van der"`, admin.ErrBadQuery, text)
+			return nil, fmt.Errorf(`%q is no condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
 		}
 		list, text = append(list, c), strings.TrimSpace(rest)
 	}
@@ -96,8 +102,8 @@ func numberOf(text string) *big.Rat {
 	return number
 }
 
-// matches reports whether a stored message passes the filter.
-func (f *filter) matches(raw []byte) bool {
+// Matches reports whether a stored message passes the filter.
+func (f *Filter) Matches(raw []byte) bool {
 	body, ok := amqp.Body(raw)
 	if !ok {
 		body = raw

@@ -1,11 +1,9 @@
 package console
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/wire/amqp"
 )
 
@@ -22,11 +20,11 @@ func TestFilter(t *testing.T) {
 	check := func(text string, ofProperties, want bool) {
 		t.Helper()
 		conditions, err := parseConditions(text)
-		f := filter{fields: conditions}
+		f := Filter{fields: conditions}
 		if ofProperties {
-			f = filter{properties: conditions}
+			f = Filter{properties: conditions}
 		}
-		if got := f.matches(sampleMessage()); got != want || err != nil {
+		if got := f.Matches(sampleMessage()); got != want || err != nil {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
@@ -44,11 +42,11 @@ func TestFilter(t *testing.T) {
 	} {
 		check(text, true, want)
 	}
-	if f := (filter{fields: []condition{{path: []string{"a"}}}}); f.matches([]byte("\xffa")) || !f.matches([]byte(`{"a":1}`)) {
+	if f := (Filter{fields: []condition{{path: []string{"a"}}}}); f.Matches([]byte("\xffa")) || !f.Matches([]byte(`{"a":1}`)) {
 		t.Error("a message without AMQP is its own body")
 	}
 	for _, text := range []string{"=1", "a=", "a==1", "a.", "a..b", `a="open`, `a="\x"`, `a"b"`, "a!", strings.Repeat("a", filterBytesMax+1)} {
-		if _, err := parseConditions(text); !errors.Is(err, admin.ErrBadQuery) {
+		if _, err := parseConditions(text); err == nil {
 			t.Errorf("%q: got %v", text, err)
 		}
 	}
@@ -61,7 +59,7 @@ func FuzzFilter(f *testing.F) {
 		if err == nil && (len(conditions) == 0) != (strings.TrimSpace(text) == "") {
 			t.Errorf("%q has %d conditions", text, len(conditions))
 		}
-		(&filter{fields: conditions}).matches(message)
-		(&filter{properties: conditions}).matches(message)
+		(&Filter{fields: conditions}).Matches(message)
+		(&Filter{properties: conditions}).Matches(message)
 	})
 }

@@ -75,8 +75,9 @@ func queryOf(r *admin.Request) (browseQuery, error) {
 	if r.Query("whole") == "true" {
 		q.Count, q.BytesMax = 1, math.MaxInt
 	}
-	fields, fieldsErr := parseConditions(r.Query("field"))
-	properties, err := parseConditions(r.Query("property"))
-	q.Filter = filter{[]byte(r.Query("match")), fields, properties}
-	return q, cmp.Or(fieldsErr, err)
+	q.Filter, err = NewFilter(r.Query("match"), r.Query("field"), r.Query("property"))
+	if err != nil {
+		return q, fmt.Errorf("%w: %w", admin.ErrBadQuery, err)
+	}
+	return q, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/remote"
@@ -17,17 +18,24 @@ import (
 )
 
 type consumeOptions struct {
-	access  remote.StreamPort
-	offset  string
-	last    uint64
-	since   string
-	match   string
-	name    string
-	count   uint64
-	follow  bool
-	raw     bool
-	format  string
-	filters []string
+	access     remote.StreamPort
+	offset     string
+	last       uint64
+	since      string
+	match      string
+	name       string
+	count      uint64
+	follow     bool
+	raw        bool
+	format     string
+	filters    []string
+	until      string
+	fields     []string
+	properties []string
+
+	// The flags above, parsed.
+	end        limit
+	conditions console.Filter
 }
 
 var consumeFormats = []string{"text", "json", "hex"}
@@ -39,8 +47,11 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "consume STREAM", Short: "read messages", Args: command.Arguments(1, 1),
 		Long: `Reads messages from an offset to the stream's present end, or for ever with -f. With
 --name it begins after the offset that is stored under that name, and stores how far it
-got, also past messages that --match hides. --offset, --last and --since then only count
+got, also past messages that it hides. --offset, --last and --since then only count
 if no offset is stored.
+
+--field and --property take the console's conditions: status=paid, total>100, name~van,
+customer.city!=Bonn, or only a name that must exist. All conditions must hold.
 
 STREAM may be a super stream. The command then reads all partitions, each in its own
 order. Positions and stored offsets apply to each partition, and --count to all together.
@@ -59,6 +70,8 @@ name.`,
 			"millrace consume orders --offset first", "all that is there",
 			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",
 			"millrace consume orders --since 1h --match refund", "search the last hour",
+			"millrace consume orders --since 2h --until 1h", "the hour before that",
+			"millrace consume orders --field 'total>100'", "by a field of a JSON body",
 			"millrace consume orders --offset 1000 --count 10", "ten messages",
 			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
 			"millrace consume orders --name billing -f", "go on where billing stopped"),
@@ -69,6 +82,9 @@ name.`,
 	cmd.Flags().Uint64Var(&o.last, "last", 0, "start so many messages before the end")
 	cmd.Flags().StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
 	cmd.Flags().StringVar(&o.match, "match", "", "show only messages whose body contains this text")
+	cmd.Flags().StringVar(&o.until, "until", "", "stop before this offset or @TIME, or before the time this long ago, such as 10m")
+	cmd.Flags().StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
+	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
 	cmd.Flags().Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
@@ -82,6 +98,14 @@ name.`,
 		spec, err := o.spec(cmd.Flags().Changed("last"))
 		if err != nil {
 			return err
+		}
+		o.end, err = o.parseUntil()
+		if err != nil {
+			return err
+		}
+		o.conditions, err = console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
+		if err != nil {
+			return terminal.Usage("%w", err)
 		}
 		return o.run(cmd.Context(), t, args[0], spec)
 	}

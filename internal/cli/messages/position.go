@@ -3,6 +3,7 @@ package messages
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -55,6 +56,37 @@ func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
 		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 }
 
+// A limit is the first offset and the first time that a command does not read.
+type limit struct {
+	offset    uint64
+	timestamp int64
+}
+
+var noLimit = limit{math.MaxUint64, math.MaxInt64}
+
+func (o *consumeOptions) parseUntil() (limit, error) {
+	if o.until == "" {
+		return noLimit, nil
+	}
+	if offset, ok := usertext.ParseOffset(o.until); ok {
+		return limit{offset, noLimit.timestamp}, nil
+	}
+	ms, isMoment := command.ParseMoment(o.until)
+	age, isAge := command.ParsePeriod(o.until)
+	switch err := usertext.CheckMoment(ms); {
+	case isAge:
+		ms = time.Now().Add(-age).UnixMilli()
+	case !isMoment:
+		return limit{}, terminal.Usage("--until %s is not a position in a stream", o.until).Suggest("a number, @2026-11-30T10:00:00Z, or an age such as 10m")
+	case err != nil && !strings.Contains(o.until, "T"):
+		return limit{}, terminal.Usage("--until %s: %w", o.until, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+	}
+	if o.follow {
+		return limit{}, terminal.Usage("-f can't end at a time, because a quiet stream would never show that it has passed").Suggest("--until OFFSET, or no -f")
+	}
+	return limit{noLimit.offset, ms}, nil
+}
+
 // start finds out where to begin, and where to end.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
 	spec, back := r.spec, r.o.last
@@ -86,6 +118,12 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		}
 	case told && spec.Type == wire.OffsetAt:
 		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
+	}
+	if until := r.o.end.offset; until != noLimit.offset {
+		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
+			return spec, errNothing
+		}
+		r.end = until
 	}
 	switch {
 	case r.o.follow:
@@ -132,7 +170,7 @@ var errNothing = errors.New("nothing to read")
 // expect is unknown.
 const idleEnd = time.Second
 
-// endAt makes the reader stop before next, which follows the last committed record.
+// endAt makes the reader stop before next, which follows the last committed record, or before --until.
 func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
 	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
 	if spec.Type == wire.OffsetTimestamp && resolves {
@@ -143,7 +181,7 @@ func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetS
 	if next == 0 || spec.Type == wire.OffsetAt && spec.Offset >= next {
 		return errNothing
 	}
-	r.end = next
+	r.end = min(next, r.o.end.offset)
 	if spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0 {
 		r.idle = idleEnd // the last record may never be delivered
 	}

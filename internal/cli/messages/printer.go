@@ -80,7 +80,7 @@ type record struct {
 	amqp.Message
 }
 
-// print writes a message unless --match hides it. The next Flush reports a failed write.
+// print writes a message unless --match, --field or --property hides it. The next Flush reports a failed write.
 func (p *printer) print(stream string, m client.Record) {
 	body, decode := m.Message, amqp.Raw
 	if !p.o.raw {
@@ -90,7 +90,7 @@ func (p *printer) print(stream string, m client.Record) {
 		}
 	}
 	switch {
-	case !bytes.Contains(body, p.match):
+	case !bytes.Contains(body, p.match), !p.o.conditions.Matches(m.Message):
 		return
 	case p.o.format == "json":
 		if !p.nameStreams {

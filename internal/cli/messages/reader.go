@@ -168,6 +168,10 @@ func (r *reader) deliver(d *client.Delivery) {
 	if r.ended || r.last == 0 && int64(d.Header.Timestamp) < r.notBefore {
 		return
 	}
+	if int64(d.Header.Timestamp) >= r.o.end.timestamp {
+		r.stop(nil)
+		return
+	}
 	last, err := r.out.printChunk(r.name, d, r.end)
 	r.last = max(r.last, last)
 	if err != nil || r.end > 0 && uint64(d.Header.Next()) >= r.end {
