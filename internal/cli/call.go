@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/url"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -15,11 +16,32 @@ import (
 type apiCall struct {
 	remote.API
 	format string
+	sort   string
 }
+
+// listVerbs are the names of the commands that print one list.
+var listVerbs = []string{"list", "members", "lag", "groups", "deleted", "bindings"}
 
 func (l *apiCall) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	l.API.AddFlags(cmd.Flags(), t)
 	command.AddFormat(cmd, &l.format)
+	if slices.Contains(listVerbs, cmd.Name()) {
+		l.addSort(cmd)
+	}
+}
+
+func (l *apiCall) addSort(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&l.sort, "sort", "", "order the rows by this column; with a minus before it, the largest go first")
+}
+
+// print prints a list in the order of --sort and the format of -o.
+func (l *apiCall) print(out *output.Listing) error {
+	if l.sort != "" {
+		if err := out.Sort(l.sort); err != nil {
+			return err
+		}
+	}
+	return out.Print(l.Terminal.Out, l.format)
 }
 
 // done prints the result of a change: text for people, or value in the format of -o.
@@ -36,7 +58,7 @@ func printList[T any](cmd *cobra.Command, l *apiCall, path string, out *output.L
 	for _, entry := range list {
 		out.Add(entry, row(entry)...)
 	}
-	return out.Print(l.Terminal.Out, l.format)
+	return l.print(out)
 }
 
 // A vhostCall acts in the virtual host that --vhost names.

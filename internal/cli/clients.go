@@ -49,7 +49,7 @@ func printClients[T any](cmd *cobra.Command, c *clientFlags, of string, out *out
 			out.Add(entry, cells...)
 		}
 	}
-	if err := out.Print(c.Terminal.Out, c.format); err != nil || len(all.Unknown) == 0 {
+	if err := c.print(out); err != nil || len(all.Unknown) == 0 {
 		return err
 	}
 	return terminal.Fail(terminal.Degraded, "not known: %s", strings.Join(all.Unknown, "; ")).Suggest("millrace cluster members")

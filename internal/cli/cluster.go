@@ -108,7 +108,7 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 			out.Add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
 				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly))
 		}
-		return out.Print(t.Out, l.format)
+		return l.print(out)
 	}
 	return cmd
 }

@@ -59,12 +59,12 @@ why each is active or waits.`,
 		if err != nil {
 			return err
 		}
-		return printGroups(t, q.format, groups)
+		return q.printGroups(groups)
 	}
 	return cmd
 }
 
-func printGroups(t *terminal.Terminal, format string, groups []admin.Group) error {
+func (l *apiCall) printGroups(groups []admin.Group) error {
 	out := output.NewListing(output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST")))
 	for _, g := range groups {
 		partition, active, node := "-", "-", "-"
@@ -78,7 +78,7 @@ func printGroups(t *terminal.Terminal, format string, groups []admin.Group) erro
 		}
 		out.Add(g, g.Name, g.Stream, partition, strconv.Itoa(len(g.Members)), active, node, g.VHost)
 	}
-	return out.Print(t.Out, format)
+	return l.print(out)
 }
 
 func consumerActivate(t *terminal.Terminal) *cobra.Command {
@@ -96,7 +96,7 @@ changes.`,
 		if err := q.Call(cmd.Context(), "POST", remote.StreamPath(q.vhost, args[0])+"/groups/activate", admin.ActivateGroup{Group: args[1]}, &g); err != nil {
 			return err
 		}
-		return printGroups(t, q.format, []admin.Group{g})
+		return q.printGroups([]admin.Group{g})
 	}
 	return cmd
 }

@@ -66,7 +66,7 @@ unstored where it has no offset, and all messages there count as unread.`,
 		list = slices.DeleteFunc(list, func(l readerLag) bool {
 			return reference != "" && l.Reference.Reference != reference || over > 0 && *l.Lag <= over
 		})
-		if err := printLags(t, q.format, list); err != nil || len(leaderless) == 0 {
+		if err := q.printLags(list); err != nil || len(leaderless) == 0 {
 			return err
 		}
 		return terminal.Fail(terminal.Degraded, "these streams have no leader: %s", strings.Join(leaderless, ", "))
@@ -151,11 +151,11 @@ func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (lis
 	return list, leaderless, nil
 }
 
-func printLags(t *terminal.Terminal, format string, list []readerLag) error {
+func (q *apiCall) printLags(list []readerLag) error {
 	out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
 		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")))
 	for _, l := range list {
 		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost)
 	}
-	return out.Print(t.Out, format)
+	return q.print(out)
 }

@@ -150,7 +150,7 @@ func limitList(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comman
 			}
 			out.Add(e, cells...)
 		}
-		return out.Print(t.Out, l.format)
+		return l.print(out)
 	}
 	return cmd
 }

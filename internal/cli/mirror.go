@@ -296,7 +296,7 @@ func waitingDeletions(report *mirror.Report) error {
 
 // printWithSummary ends a table with a line of text.
 func printWithSummary(q *apiCall, out *output.Listing, summary string) error {
-	err := out.Print(q.Terminal.Out, q.format)
+	err := q.print(out)
 	if err == nil && (q.format == "table" || q.format == "wide") {
 		_, err = io.WriteString(q.Terminal.Out, summary+"\n")
 	}
@@ -327,7 +327,7 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 			out.Add(f, f.Name, cmp.Or(f.VHost, "(all)"), strings.Join(slices.Concat(f.From, f.FromHTTP), ","), cmp.Or(f.FromVHost, "(all)"), f.FromUser,
 				cmp.Or(f.Match, output.None), output.CountCell(streams), output.CountCell(level), cmp.Or(f.Failure, output.None))
 		}
-		return out.Print(t.Out, q.format)
+		return q.print(out)
 	}
 	return cmd
 }
@@ -343,6 +343,7 @@ The exit code is 8 if a mirror has stopped or can't reach its source, or if dele
 		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are level"),
 	}
 	q.addFlags(cmd, t)
+	q.addSort(cmd)
 	wait := cmd.Flags().Bool("wait", false, "show the progress until every mirror is level or has stopped")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report, err := fetchMirrors(cmd, &q, strings.Join(args, ""), *wait)

@@ -38,12 +38,12 @@ or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figu
 		if err := q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
 			return err
 		}
-		return printReplicas(t, q.format, list)
+		return q.printReplicas(list)
 	}
 	return cmd
 }
 
-func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) error {
+func (l *apiCall) printReplicas(list []admin.Replica) error {
 	out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
 		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"))
 	for _, r := range list {
@@ -57,5 +57,5 @@ func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) er
 		}
 		out.Add(r, r.Node, state, counts, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell), output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell))
 	}
-	return out.Print(t.Out, format)
+	return l.print(out)
 }

@@ -52,7 +52,7 @@ func (c *placementFlags) do(cmd *cobra.Command, t *terminal.Terminal, method, st
 			return err
 		}
 	}
-	return printReplicas(t, c.format, list)
+	return c.printReplicas(list)
 }
 
 func replicaOn(list []admin.Replica, node string) (admin.Replica, bool) {

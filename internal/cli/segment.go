@@ -104,8 +104,7 @@ func segmentList(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := segmentListing(list)
-		return out.Print(t.Out, s.format)
+		return s.print(segmentListing(list))
 	}
 	return cmd
 }

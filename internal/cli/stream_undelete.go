@@ -89,7 +89,7 @@ func deletedList(t *terminal.Terminal) *cobra.Command {
 			out.Add(s, s.Name, s.VHost, s.ID, output.TimeCell(s.Deleted.UnixMilli()), output.DurationCell(s.LeftMS, keptPeriod(s.LeftMS)),
 				output.SizeCell(s.DiskBytes), output.TextCell(strings.Join(s.Copies, " ")), strconv.Itoa(s.CopiesNeeded), output.TextCell(s.SuperStream))
 		}
-		return out.Print(t.Out, o.format)
+		return o.print(out)
 	}
 	return cmd
 }

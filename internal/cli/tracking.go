@@ -84,20 +84,20 @@ messages, and ahead if it is beyond the stream's end.`,
 		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
-		return printReferences(t.Out, q.format, list)
+		return q.printReferences(list)
 	}
 	return cmd
 }
 
-func printReferences(w io.Writer, format string, list []admin.Reference) error {
+func (q *apiCall) printReferences(list []admin.Reference) error {
 	rows := make([]readerLag, len(list))
 	for i, r := range list {
 		rows[i].Reference = r
 	}
-	return printReferenceRows(w, format, rows, false)
+	return q.printReferenceRows(rows, false)
 }
 
-func printReferenceRows(w io.Writer, format string, list []readerLag, withStream bool) error {
+func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 	out := output.NewListing(output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
 		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")))
 	if withStream {
@@ -116,7 +116,7 @@ func printReferenceRows(w io.Writer, format string, list []readerLag, withStream
 			out.Add(r, cells...)
 		}
 	}
-	return out.Print(w, format)
+	return q.print(out)
 }
 
 func storedValue(r *admin.Reference) output.Cell {
@@ -184,7 +184,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		return output.PrintOne(t.Out, q.format, r, func(w io.Writer) error {
-			return printReferences(w, q.format, []admin.Reference{r})
+			return q.printReferences([]admin.Reference{r})
 		})
 	}
 	return cmd
@@ -471,7 +471,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 		if c.format == "table" || c.format == "wide" {
 			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "reference"))
 		}
-		return printReferences(t.Out, c.format, list)
+		return c.printReferences(list)
 	}
 	return cmd
 }

@@ -68,7 +68,7 @@ func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kin
 	if q.format == "table" || q.format == "wide" {
 		list = append(list, sumPartitions(slices.DeleteFunc(slices.Clone(list), func(l readerLag) bool { return l.Kind != admin.KindOffset }))...)
 	}
-	return printReferenceRows(q.Terminal.Out, q.format, list, true)
+	return q.printReferenceRows(list, true)
 }
 
 // A partitionMove is a set or copy in one partition.
@@ -242,5 +242,5 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 	if c.format == "table" || c.format == "wide" {
 		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "reference"))
 	}
-	return printReferenceRows(c.Terminal.Out, c.format, list, true)
+	return c.printReferenceRows(list, true)
 }
