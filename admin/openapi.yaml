@@ -1515,8 +1515,9 @@ components:
               held_by: {type: string, description: what delays the deletion}
     TrimRequest:
       type: object
-      description: Give either an offset or a time.
+      description: Give an offset, a time or all.
       properties:
+        all: {type: boolean, description: also the messages of the newest unit; refused for a mirror}
         before_offset: {type: integer, description: the first offset that must stay; at most the stream's next offset}
         before_timestamp_ms: {type: integer, description: messages written at this time or later stay; it must lie between 1973 and now}
         dry_run: {type: boolean}

@@ -2,10 +2,12 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"net/url"
+	"os"
 	"time"
 
 	"github.com/millrace/millrace/cluster"
@@ -221,10 +223,11 @@ func retentionOf(r *replication.RetentionReport) Retention {
 	return out
 }
 
-// TrimRequest asks to delete the messages before either an offset or a time.
+// TrimRequest asks to delete the messages before an offset or a time, or all.
 type TrimRequest struct {
 	BeforeOffset      *uint64 `json:"before_offset,omitempty"`
 	BeforeTimestampMS *int64  `json:"before_timestamp_ms,omitempty"`
+	All               bool    `json:"all,omitempty"`
 	DryRun            bool    `json:"dry_run,omitempty"`
 }
 
@@ -268,11 +271,17 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	if err != nil {
 		return nil, err
 	}
+	if body.All && stream.Mirrored() {
+		return nil, fmt.Errorf("%w: %q is a mirror or demoted, and needs its last messages to find its place in the source", catalog.ErrUnsafe, stream.Name)
+	}
 	report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
-		replica.Retention(replication.RetentionQuery{}, done)
+		replica.Retention(replication.RetentionQuery{EndUnit: body.All && !body.DryRun}, done)
 	})
 	if err != nil {
 		return nil, err
+	}
+	if body.All && body.DryRun {
+		report.Units = append(report.Units, retention.Unit{}) // the one that the trim would begin
 	}
 	if body.BeforeTimestampMS != nil {
 		if err := usertext.CheckPast(*body.BeforeTimestampMS, report.Now); err != nil {
@@ -283,6 +292,11 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}
 	for i := range units {
 		out.Goes.add(&report.Units[i])
+	}
+	if body.All && !body.DryRun {
+		if err := awaitAll(r.Context(), replica, report, trim); err != nil {
+			return nil, err
+		}
 	}
 	if body.DryRun || units == 0 {
 		return out, nil
@@ -299,12 +313,34 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	return out, nil
 }
 
+// awaitAll checks that a trim covers every message of a report, and waits until those are committed.
+func awaitAll(ctx context.Context, replica *replication.Replica, report *replication.RetentionReport, trim retention.Trim) error {
+	if n := len(report.Units); !report.Leads || n > 0 && report.Units[n-1].Records > 0 {
+		return ErrNotLed // the replica has not begun a unit
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, trimTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	for {
+		switch stats := replica.Stats(); {
+		case stats.Role != replication.RoleLeading:
+			return ErrNotLed
+		case stats.Next >= trim.Before:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		time.Sleep(pollPause)
+	}
+}
+
 // bounds returns the offset and the time from which messages stay. next follows the last
 // committed message.
 func (q TrimRequest) bounds(next chunk.Offset) (chunk.Offset, chunk.Timestamp, error) {
 	switch {
-	case (q.BeforeOffset == nil) == (q.BeforeTimestampMS == nil):
-		return 0, 0, fmt.Errorf("%w: give either before_offset or before_timestamp_ms", catalog.ErrBadArgument)
+	case q.All && q.BeforeOffset == nil && q.BeforeTimestampMS == nil:
+		return math.MaxUint64, math.MaxInt64, nil
+	case q.All, (q.BeforeOffset == nil) == (q.BeforeTimestampMS == nil):
+		return 0, 0, fmt.Errorf("%w: give one of before_offset, before_timestamp_ms and all", catalog.ErrBadArgument)
 	case q.BeforeOffset == nil:
 		return next, chunk.Timestamp(*q.BeforeTimestampMS), nil
 	case *q.BeforeOffset > uint64(next): // probably a typing error or a timestamp

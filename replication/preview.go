@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -16,6 +17,9 @@ type RetentionQuery struct {
 	Promoted bool
 	// Run also applies retention now, always with the stream's own limits.
 	Run bool
+	// EndUnit first lets a leader begin a new unit, if the newest one has messages. A trim can
+	// then delete those (E4).
+	EndUnit bool
 }
 
 // RetentionReport answers a RetentionQuery.
@@ -49,10 +53,23 @@ func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, erro
 			return
 		}
 		r.retention.queries = append(r.retention.queries, retentionQuery{query: q, answer: answer})
-		if q.Run && r.core.epoch != 0 {
+		if (q.Run || q.EndUnit) && r.core.epoch != 0 {
 			r.retention.request()
 		}
 	})
+}
+
+// endsUnit reports whether a query of this turn asks for a new unit, and the newest one has messages.
+func (r *retainer) endsUnit() bool {
+	if !slices.ContainsFunc(r.queries, func(q retentionQuery) bool { return q.query.EndUnit }) {
+		return false
+	}
+	for _, s := range slices.Backward(r.core.run.log.Segments()) {
+		if s.Records > 0 || s.UnitStart {
+			return s.Records > 0
+		}
+	}
+	return false
 }
 
 // describe reports on the log as it is before this turn deletes anything.

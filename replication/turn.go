@@ -121,9 +121,12 @@ func (r *Replica) appendDue() {
 	r.assembly.finishIfDue(flush)
 	r.pacing.writeDelta()
 	if r.retention.takeRollCheck() && c.failed == nil {
-		if r.damage.endsUnit() {
+		switch {
+		case r.damage.endsUnit():
 			r.pacing.startSegment(plan.RollDamage, nil)
-		} else {
+		case r.retention.endsUnit():
+			r.pacing.startSegment(plan.RollTrim, nil)
+		default:
 			r.pacing.roll(plan.AppendingNothing)
 		}
 	}

@@ -19,12 +19,17 @@ const (
 	// RollDamage: the unit is damaged, and no other replica can repair it. A trim can delete it
 	// only once another has begun. Roll never returns this, because it does not know the replicas.
 	RollDamage
+	// RollTrim: an operator wants to delete every message, those of the newest unit too. Roll
+	// never returns this either.
+	RollTrim
 )
 
-func (k RollKind) String() string { return [...]string{"none", "size", "age", "control", "damage"}[k] }
+func (k RollKind) String() string {
+	return [...]string{"none", "size", "age", "control", "damage", "trim"}[k]
+}
 
 // StartsUnit tells whether the new segment begins a unit of retention.
-func (k RollKind) StartsUnit() bool { return k == RollSize || k == RollAge || k == RollDamage }
+func (k RollKind) StartsUnit() bool { return k != RollNone && k != RollControl }
 
 // Appending says what is about to be appended. Only messages and time begin a retention
 // unit. If tracking could begin one, retention might remove the full unit before it although
