@@ -48,6 +48,7 @@ var (
 	errOtherHost       = errors.New("the Host header is not a name of this node")
 	errManyConnections = errors.New("more than one connection has that name")
 	errPartitionExists = errors.New("nothing was created")
+	errNoBinding       = errors.New("no such binding")
 	errNoReference     = errors.New("nothing is stored under the reference")
 	errReferenceTaken  = errors.New("something is stored under the reference already")
 	errNothingRead     = errors.New("the stream is empty, so there is no offset to store")
@@ -97,6 +98,7 @@ var statuses = []struct {
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing", "see millrace super list"},
 	{catalog.ErrExchangeDiffers, http.StatusConflict, "exchange_differs", "choose another name"},
 	{catalog.ErrExchangeMissing, http.StatusNotFound, "exchange_missing", "see millrace exchange list"},
+	{errNoBinding, http.StatusNotFound, "binding_missing", "see millrace exchange bindings"},
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},

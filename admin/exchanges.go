@@ -29,7 +29,7 @@ type Binding struct {
 	ToExchange  bool   `json:"to_exchange"`
 }
 
-// exchangeRoutes only show. Clients declare exchanges, over AMQP or the management API.
+// exchangeRoutes only show. exchanges_change.go has the changes.
 func exchangeRoutes() []Route {
 	return []Route{NewRoute("GET", "/api/v1/exchanges", Tenant, listExchanges), NewRoute("GET", "/api/v1/bindings", Tenant, listBindings)}
 }

@@ -151,6 +151,25 @@ paths:
           description: The exchanges.
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Exchange'}}}}
         default: {$ref: '#/components/responses/Failure'}
+    post:
+      summary: Creates an exchange; 409 if one of that name differs.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Exchange'}}}
+      responses: &declaredResponses
+        '200':
+          description: It is as requested.
+          content: {application/json: {schema: {type: object, properties: {changed: {type: boolean, description: false if it was there already}}}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/exchanges/delete:
+    post:
+      summary: Deletes the exchange that vhost and name identify, with its bindings. Streams stay.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Exchange'}}}
+      responses: *declaredResponses
   /api/v1/bindings:
     get:
       summary: Lists the bindings of exchanges, with the partitions of super streams.
@@ -163,6 +182,21 @@ paths:
           description: The bindings.
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Binding'}}}}
         default: {$ref: '#/components/responses/Failure'}
+    post:
+      summary: Adds a binding. In a super stream, a binding to a stream is a partition.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Binding'}}}
+      responses: *declaredResponses
+  /api/v1/bindings/delete:
+    post:
+      summary: Removes a binding; 404 if there is none.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Binding'}}}
+      responses: *declaredResponses
   /api/v1/super-streams:
     get:
       summary: Lists super streams with their partitions.

@@ -85,6 +85,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		trackingAPI{p.Replicas}.routes(),
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
+		exchangesAPI{p.Cluster}.routes(),
 		limitRoutes(p.Cluster), exchangeRoutes(), pageRoutes(),
 	)
 }

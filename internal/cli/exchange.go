@@ -15,15 +15,16 @@ import (
 
 // exchangeCommand returns "millrace exchange".
 func exchangeCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("exchange", "show the exchanges through which AMQP publishers reach streams",
-		command.Examples("millrace exchange list", "", "millrace exchange bindings amq.topic", "where its messages go"),
-		exchangeList(t), exchangeBindings(t))
+	return command.Group("exchange", "manage the exchanges through which AMQP publishers reach streams",
+		command.Examples("millrace exchange list", "", "millrace exchange bindings amq.topic", "where its messages go",
+			"millrace exchange bind amq.topic orders --binding-key 'order.#'", "send some of them to a stream"),
+		exchangeList(t), exchangeBindings(t), exchangeCreate(t), exchangeDelete(t), exchangeBind(t), exchangeUnbind(t))
 }
 
 func exchangeList(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "list exchanges", Args: command.Arguments(0, 0),
-		Long:    "Lists exchanges, with super streams and the built-in ones. Clients declare and delete them,\nover AMQP or the management API.",
+		Long:    "Lists exchanges, with super streams and the built-in ones.",
 		Example: command.Examples("millrace exchange list", "all virtual hosts"),
 	}
 	var o vhostCall

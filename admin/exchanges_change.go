@@ -1,0 +1,98 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
+)
+
+// Declared answers a change of an exchange or a binding.
+type Declared struct {
+	Changed bool `json:"changed"` // false if it was there already
+}
+
+// exchangesAPI changes exchanges and bindings, by the rules of the AMQP port. As with streams, an
+// administrator needs no permission here.
+type exchangesAPI struct{ cluster *cluster.Cluster }
+
+func (a exchangesAPI) routes() []Route {
+	return []Route{
+		NewRoute("POST", "/api/v1/exchanges", Administrator, withBody(a.create)),
+		NewRoute("POST", "/api/v1/exchanges/delete", Administrator, withBody(a.delete)),
+		NewRoute("POST", "/api/v1/bindings", Administrator, withBody(a.bind)),
+		NewRoute("POST", "/api/v1/bindings/delete", Administrator, withBody(a.unbind)),
+	}
+}
+
+func (a exchangesAPI) create(r *Request, x Exchange) (any, error) {
+	declared := declare.Exchange{Name: x.Name, Type: x.Type, Durable: true, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: declare.Arguments{}}
+	if x.Alternate != "" {
+		declared.Arguments[declare.AlternateExchange], _ = json.Marshal(x.Alternate) // a string always encodes
+	}
+	return a.change(r, x.VHost, func(rules declare.Rules) (catalog.Body, error) {
+		if x.SuperStream {
+			return nil, fmt.Errorf("%w: POST /api/v1/super-streams creates a super stream", catalog.ErrBadArgument)
+		}
+		return rules.DeclareExchange(declared)
+	}, "exchange created", "exchange", x.Name)
+}
+
+func (a exchangesAPI) delete(r *Request, x Exchange) (any, error) {
+	return a.change(r, x.VHost, func(rules declare.Rules) (catalog.Body, error) {
+		return rules.DeleteExchange(x.Name, false)
+	}, "exchange deleted", "exchange", x.Name)
+}
+
+func (a exchangesAPI) bind(r *Request, b Binding) (any, error) {
+	return a.change(r, b.VHost, func(rules declare.Rules) (catalog.Body, error) {
+		return rules.Bind(b.declaration())
+	}, b.kind()+" bound", b.pairs()...)
+}
+
+func (a exchangesAPI) unbind(r *Request, b Binding) (any, error) {
+	return a.change(r, b.VHost, func(rules declare.Rules) (catalog.Body, error) {
+		command, err := rules.Unbind(b.declaration())
+		if command == nil && err == nil {
+			err = fmt.Errorf("%w: from %q to %q with the key %q", errNoBinding, b.Exchange, b.Destination, b.Key)
+		}
+		return command, err
+	}, b.kind()+" unbound", b.pairs()...)
+}
+
+// change proposes the command that decide returns, if there is one, and logs it.
+func (a exchangesAPI) change(r *Request, vhost string, decide func(declare.Rules) (catalog.Body, error), message string, pairs ...any) (any, error) {
+	// An old view could call a binding present that another node has just removed.
+	if err := a.cluster.Current(r.Context()); err != nil {
+		return nil, err
+	}
+	r.View = a.cluster.View()
+	v, err := r.VHost(cmp.Or(vhost, "/"))
+	if err != nil {
+		return nil, err
+	}
+	command, err := decide(declare.Rules{View: r.View, VHost: v.Name, User: r.User, May: func(catalog.Action, string) bool { return true }})
+	if errors.Is(err, declare.ErrRefused) { // the name is reserved
+		err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	}
+	if err != nil || command == nil {
+		return Declared{}, err
+	}
+	result, err := a.cluster.Propose(r.Context(), command)
+	return Declared{true}, r.audited(cmp.Or(err, result.Err()), message, append(pairs, "vhost", v.Name)...)
+}
+
+func (b Binding) declaration() declare.Binding {
+	return declare.Binding{Source: b.Exchange, Destination: b.Destination, ToExchange: b.ToExchange, Key: b.Key}
+}
+
+// kind is the log's word for the destination, which the management API uses too.
+func (b Binding) kind() string { return cmp.Or(when(b.ToExchange, "exchange"), "queue") }
+
+func (b Binding) pairs() []any {
+	return []any{"exchange", b.Exchange, "destination", b.Destination, "key", b.Key}
+}
