@@ -119,6 +119,7 @@ var namedCommands = []namedCommand{
 	{"stream describe --vhost shop -- NAME", nil},
 	{"stream describe --vhost shop --node=NAME orders", nil},
 	{"stream list --vhost=NAME", nil},
+	{"export definitions --vhost=NAME -", nil},
 	{"exchange create --vhost shop --type fanout -- NAME", nil}, // the contents leave exchanges out
 	{"exchange bind --vhost shop --binding-key=NAME -- NAME orders", nil},
 	{"exchange unbind --vhost shop --binding-key=NAME -- NAME orders", nil},
