@@ -1065,6 +1065,18 @@ paths:
       x-tag: policymaker
       requestBody: *policyRequest
       responses: *policyResponses
+  /api/v1/diagnosis:
+    get:
+      summary: Returns one part of a bug report from any node. millrace diagnose collects them all.
+      x-tag: administrator
+      parameters:
+        - {name: part, in: query, required: true, schema: {type: string, enum: [cpu.pprof, goroutines.txt, heap.pprof, metrics.txt, settings.json, status.json, stream-metrics.txt]}}
+        - {name: node, in: query, description: without it the node that answers, schema: {type: string}}
+      responses:
+        '200':
+          description: The part. Its form may change with any release.
+          content: {application/octet-stream: {}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/definitions:
     post:
       summary: Imports a RabbitMQ definitions file and reports on every entry.

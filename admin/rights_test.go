@@ -47,6 +47,7 @@ var needs = map[string]string{
 	"GET /api/v1/cluster":                                          "monitoring",
 	"GET /api/v1/cluster/members/{node}/stop":                      "monitoring",
 	"POST /api/v1/streams/{vhost}/{stream}/verify":                 "monitoring",
+	"GET /api/v1/diagnosis":                                        "administrator",
 	"GET /api/v1/users":                                            "administrator",
 	"GET /api/v1/permissions":                                      "administrator",
 	"GET /debug/pprof":                                             "administrator",

@@ -68,7 +68,7 @@ func New(p Parts) *Server {
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.expected.peers = s.Peers
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
-	s.ExtendPeers(superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
+	s.ExtendPeers(settingsRoute(p.Config), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	return s
 }
 
@@ -86,6 +86,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
 		exchangesAPI{p.Cluster}.routes(),
+		[]Route{NewRoute("GET", DiagnosisPath, Administrator, s.Peers.diagnosis)},
 		limitRoutes(p.Cluster), exchangeRoutes(), pageRoutes(),
 	)
 }

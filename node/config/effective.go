@@ -44,6 +44,15 @@ func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSe
 	return all, l.located(c.Validate())
 }
 
+// Shown returns the value of each setting for display. It hides passwords.
+func (c *Config) Shown() map[string]any {
+	values := map[string]any{}
+	for _, s := range c.settings() {
+		values[s.key] = s.shown()
+	}
+	return values
+}
+
 // shown returns the setting's value for display. Durations become text.
 func (s setting) shown() any {
 	switch v := s.field.(type) {

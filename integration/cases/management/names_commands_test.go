@@ -51,7 +51,7 @@ var nameless = strings.Fields(`
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
 	check-advertised check-cluster check-disk check-ready check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
-	config-show config-validate dev generate-completion generate-config generate-grafana generate-man generate-prometheus-rules generate-systemd
+	config-show config-validate dev diagnose generate-completion generate-config generate-grafana generate-man generate-prometheus-rules generate-systemd
 	mirror-list
 	profile-add profile-list profile-remove profile-use
 	replica-balance server status user-limit-list user-list version vhost-limit-list vhost-list`)
