@@ -75,8 +75,8 @@ func quietStreams(r *round) {
 }
 
 // spread sends 10,000 messages a second to many streams in turn, and measures their confirms. If
-// writesMax is not 0, it caps the nodes' disk writes a second. A round with many streams then lasts
-// until the shared log has filled a file, so that the checkpoint's writes count too.
+// writesMax is not 0, it caps the nodes' disk writes a second. Millrace's round with many streams
+// then lasts until the shared log has filled a file, so that the checkpoint's writes count too.
 func spread(writesMax int) load {
 	l := load{latency: true, cold: true, many: true}
 	if writesMax > 0 {
@@ -91,7 +91,7 @@ func spread(writesMax int) load {
 			return
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams
-		case writesMax > 0:
+		case writesMax > 0 && !r.subject.isOtherBroker():
 			streams, span = r.manyStreams(), 8*r.span
 		default:
 			streams = r.manyStreams()

@@ -8,11 +8,11 @@ import (
 	"github.com/millrace/millrace/internal/cli/bench"
 )
 
-// survival stores offsets on a stream whose messages fill a fifth of its limit of 5 MB. So only
+// survival stores offsets on a stream whose messages fill a fifth of its limit of 1 MB. So only
 // stored offsets can push a message out. It counts messages and measures no time, so all rounds of
 // both brokers run at once.
 func survival(t *testing.T, run *run, into *result) {
-	l := bench.TrackingLoad{References: 1000, Connections: 4, StoreRate: 20_000, QueryEvery: 1000, Fill: 10_000, Publish: lasting(single, scaled(20*time.Second))}
+	l := bench.TrackingLoad{References: 1000, Connections: 4, StoreRate: 20_000, QueryEvery: 1000, Fill: 2000, Publish: lasting(single, scaled(12*time.Second))}
 	l.Publish.Producers = 0
 	var plays []func()
 	for _, s := range into.subjects() {
@@ -21,7 +21,7 @@ func survival(t *testing.T, run *run, into *result) {
 		for range *rounds {
 			measured := figures{}
 			into.rounds[s] = append(into.rounds[s], measured)
-			runner := r.newRunner(1, map[string]string{"max-length-bytes": "5000000", "stream-max-segment-size-bytes": "500000"})
+			runner := r.newRunner(1, map[string]string{"max-length-bytes": "1000000", "stream-max-segment-size-bytes": "100000"})
 			runner.Server = &bench.Process{} // watches nothing
 			plays = append(plays, func() {
 				result, err := runner.Tracking(r.ctx, l)
@@ -30,6 +30,7 @@ func survival(t *testing.T, run *run, into *result) {
 					return
 				}
 				t.Logf("%s: %d stores, %d of %d messages left", s.name, result.Stores, result.Readable, result.Published)
+				measured[rate] = result.StoresPerSecond
 				measured[messagesLeft] = 100 * float64(result.Readable) / float64(result.Published)
 			})
 		}
