@@ -157,6 +157,29 @@ func TestRelay_leavesASourceThatHangs(t *testing.T) {
 	})
 }
 
+// Readers fetch a damaged chunk from another replica, and the damaged one stays their source. Without
+// another, only the readers that meet the damage end.
+func TestRelay_passesDamage(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(400, 4000)
+		m.damage("n2", 20)
+		for _, node := range []string{"n2", "n4"} {
+			m.nodes[node].consume().wantAll()
+			m.nodes[node].wantSource("n2")
+		}
+		tail := m.nodes["n4"].open(t)
+		tail.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1)
+		m.cut("n4", "n1", "n3")
+		time.Sleep(7 * time.Second) // so that the node forgets the chunks
+		p := m.nodes["n4"].open(t)
+		p.subscribe(0, "s", wire.FromOffset(20), 1)
+		p.await(wire.KeyMetadataUpdate)
+		m.append(1, 8)
+		tail.SetDeadline(peerDeadline())
+		tail.wantDeliver()
+	})
+}
+
 // A reader goes on at a lagging replica without getting a chunk twice. It returns to the local replica
 // once that has caught up.
 func TestRelay_betweenReplicasThatLag(t *testing.T) {

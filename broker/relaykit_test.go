@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -35,9 +36,10 @@ type mesh struct {
 
 type meshNode struct {
 	*server
-	mesh *mesh
-	name string
-	disk *fakeNode // has its replica
+	mesh  *mesh
+	name  string
+	disk  *fakeNode    // has its replica
+	files *vfstest.Mem // of disk; nil for n1
 
 	silent  bool // it answers no request
 	old     bool // it knows no method of the relay
@@ -75,7 +77,8 @@ func meshOver(t *testing.T, first *fakeNode, leader broker.Replicas, change func
 		first.do(t, put)
 		n, replicas := &meshNode{mesh: m, name: name, disk: first}, leader
 		if name != nodeName {
-			n.disk = newFakeNode(t, vfstest.NewMem(), "data")
+			n.files = vfstest.NewMem()
+			n.disk = newFakeNode(t, n.files, "data")
 			replicas = n.disk
 		}
 		m.nodes[name] = n
@@ -145,6 +148,21 @@ func (m *mesh) replica(node string) *fakeReplica {
 	disk.mu.Lock()
 	defer disk.mu.Unlock()
 	return disk.replicas[s.Incarnation]
+}
+
+// damage changes the stored bytes of the message at an offset on a follower.
+func (m *mesh) damage(node string, offset int) {
+	n, s := m.nodes[node], m.stream()
+	folder := n.disk.store.Folder(s.Name, s.Incarnation)
+	files, err := n.files.List(folder)
+	for _, file := range files {
+		err = errors.Join(err, n.files.Edit(path.Join(folder, file.Name), func(b []byte) []byte {
+			return bytes.Replace(b, messageAt(offset, 8), []byte("damaged,"), 1)
+		}))
+	}
+	if err != nil {
+		m.t.Fatal(err)
+	}
 }
 
 func messageAt(offset, size int) []byte {

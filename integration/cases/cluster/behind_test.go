@@ -3,20 +3,19 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
 // A follower loses only its link to the stream's leader. The metadata's leader still reaches both,
-// so no node is down, and the follower can't hear from its leader that it is behind.
+// so no node is down, and the follower can't hear from its leader that it is behind. Its consumer stays,
+// and gets the third node's chunks.
 func TestConsumers_leaveAStuckFollower(t *testing.T) {
 	t.Parallel()
 	cluster, network := harness.StartPartitionable(t, 3)
@@ -32,14 +31,7 @@ func TestConsumers_leaveAStuckFollower(t *testing.T) {
 			return len(followers) == 2 && !slices.ContainsFunc(followers, func(f admin.Follower) bool { return !f.Linked || f.Behind > 0 })
 		})
 	}
-	consumer := c.Dial(follower)
-	defer consumer.Abort()
-	ended := make(chan error, 1)
-	if _, err := consumer.Subscribe(t.Context(), client.ConsumerConfig{
-		Stream: s.Name, Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Ended: func(err error) { ended <- err },
-	}); err != nil {
-		t.Fatal(err)
-	}
+	consumer := rig.Follow(t, follower, s)
 	offered := func(by *harness.Node) bool {
 		conn := c.Dial(by)
 		defer conn.Close()
@@ -55,9 +47,9 @@ func TestConsumers_leaveAStuckFollower(t *testing.T) {
 
 	network.CutBoth(leader, follower)
 	fill(c, s, rig.FillBytes)
-	rig.Eventually(c.T, "the consumer is told to move", func() bool { return len(ended) > 0 })
-	if err := <-ended; !errors.Is(err, client.ErrStreamUnavailable) {
-		t.Errorf("the subscription ended with %v", err)
+	consumer.CatchUp()
+	if source := consumer.Source(); source != third.Name {
+		t.Errorf("the consumer reads the replica on %s", source)
 	}
 	rig.Eventually(c.T, "no node offers the follower", func() bool { return !slices.ContainsFunc(cluster.Nodes, offered) })
 	now := rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster")
@@ -70,4 +62,7 @@ func TestConsumers_leaveAStuckFollower(t *testing.T) {
 	rig.Eventually(c.T, "the follower is offered again", func() bool {
 		return offered(third) && len(rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster").Problems) == 0
 	})
+	rig.Eventually(c.T, "the consumer is back at its node's replica", func() bool { return consumer.Source() == follower.Name })
+	fill(c, s, rig.FillBytes)
+	consumer.Finish()
 }
