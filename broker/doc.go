@@ -2,7 +2,7 @@
 //
 // It listens on the stream port and keeps one session for each connection. A session passes each
 // command on to the package that can carry it out: Publish to the leading replica, Subscribe to a
-// reader of the log, Create to the catalog.
+// reader of any replica, Create to the catalog.
 //
 //	            ┌ reader goroutine: frame → dispatch → outbox
 //	socket ─────┤

@@ -11,7 +11,7 @@ import (
 )
 
 // ReliableConsumer is a consumer that reconnects when its connection breaks, or its broker stops or
-// loses the replica. It resubscribes right after the last delivered chunk, so each message is
+// sends it away. It resubscribes right after the last delivered chunk, so each message is
 // delivered once and in order. ConsumerConfig.Deliver may take any time.
 //
 // A single active consumer resumes where ConsumerConfig.Update says, because other members of its

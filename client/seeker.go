@@ -93,7 +93,7 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 			break
 		}
 	}
-	// Fall back to entry. It forwards publishes to the leader, and may have a replica.
+	// Fall back to entry. It forwards publishes to the leader, and may serve any consumer.
 	err := open(ctx, entry)
 	if err == nil {
 		return entry, nil
