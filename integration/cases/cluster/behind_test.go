@@ -63,6 +63,7 @@ func TestConsumers_leaveAStuckFollower(t *testing.T) {
 		return offered(third) && len(rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster").Problems) == 0
 	})
 	rig.Eventually(c.T, "the consumer is back at its node's replica", func() bool { return consumer.Source() == follower.Name })
-	fill(c, s, rig.FillBytes)
+	c.Start()
+	c.Stop()
 	consumer.Finish()
 }
