@@ -198,6 +198,24 @@ func TestRelay_betweenReplicasThatLag(t *testing.T) {
 	})
 }
 
+// A consumer asks for a time while its node's replica lags and no other node answers. It gets no older chunk
+// from the source that it finds later.
+func TestRelay_findsATimeAtTheNextSource(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(3, 8)
+		m.append(5, 8, "n2")
+		m.cut("n2", "n1", "n3")
+		p := m.nodes["n2"].open(t)
+		p.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetTimestamp, Timestamp: 1001 + 6}, 1)
+		p.wantSilence()
+		m.heal()
+		m.behind("n2")
+		if d := p.wantDeliver(); d.first != 6 {
+			t.Errorf("got offset %d, want 6", d.first)
+		}
+	})
+}
+
 // "next" on a leader lies after its uncommitted chunks. That must hold at the next source too.
 func TestRelay_keepsAnUncommittedStart(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {

@@ -96,6 +96,11 @@ func NewReader(c Cursor, from chunk.Offset) *Reader {
 	return &Reader{cursor: c, offset: from, split: split{from: from}}
 }
 
+// SkipOlder makes a new Reader without a log start at the first chunk that is not older than a time.
+func (r *Reader) SkipOlder(t chunk.Timestamp) {
+	r.pending = &pendingStart{spec: Spec{Kind: AtTimestamp, Timestamp: t}}
+}
+
 // Through is NewReader for the start of a Reader that was just attached. If that Reader is Pending,
 // the Cursor may begin earlier, and the new Reader skips what precedes the start.
 func (r *Reader) Through(c Cursor) *Reader {

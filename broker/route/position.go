@@ -78,13 +78,15 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	here := Start{Spec: spec}
 	stream, ok := r.config.Catalog.View().Incarnation(relay.stream)
 	local := relay.source.Load().isLocal()
+	_, searched := relay.Committed()
+	var searchErr error
 	switch {
 	case !ok:
 		return here, ErrStreamMissing
 	case r.config.Peers == nil, local && r.leads(stream):
 		return here, nil
 	case local:
-		if ok, _ := holds(relay, spec); ok { // after an error, another node may know the position
+		if ok, searchErr = holds(relay, spec); ok { // after an error, another node may know the position
 			return here, nil
 		}
 	}
@@ -93,7 +95,12 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	switch {
 	case err == nil:
 		return Start{segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, offset > next}, nil
-	case spec.Kind == segstore.AtOffset, local && spec.Kind == segstore.AtTimestamp:
+	case spec.Kind == segstore.AtOffset:
+		return Start{spec, true}, nil
+	case local && spec.Kind == segstore.AtTimestamp:
+		if searchErr == nil {
+			spec.Offset = searched // see Relay.Attach
+		}
 		return Start{spec, true}, nil
 	case local && spec.Kind == segstore.Last:
 		return here, nil // without a majority, readers get the last chunk that is known here
@@ -102,7 +109,7 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 }
 
 // Reached reports whether a subscription can stop waiting for its position. Damage on the way
-// there ends the wait too, so that Attach reports it. So does a time, once the source is not local.
+// there ends the wait too, so that Attach reports it. So does a time that another node can't find.
 func Reached(relay *Relay, spec segstore.Spec) bool {
 	ok, err := holds(relay, spec)
 	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !relay.source.Load().isLocal()

@@ -171,7 +171,8 @@ func (r *Relay) notify() {
 }
 
 // Attach implements Log. A source on another node can't find a time without waiting, so FindStart
-// turns every start into an offset first.
+// turns every start into an offset first. If no node can tell it, FindStart gives the time an Offset
+// before which all chunks are older, and the Reader searches from there.
 func (r *Relay) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	c := &cursor{relay: r, resets: r.resets.Load()}
 	s := r.source.Load()
@@ -191,6 +192,11 @@ func (r *Relay) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	switch {
 	case spec.Kind == segstore.AtOffset:
 		c.moveTo(min(spec.Offset, next))
+	case spec.Kind == segstore.AtTimestamp && spec.Offset > 0:
+		c.moveTo(spec.Offset)
+		reader := segstore.NewReader(c, c.at)
+		reader.SkipOlder(spec.Timestamp)
+		return reader, nil
 	case s == nil, spec.Kind == segstore.AtTimestamp:
 		return nil, ErrUnavailable
 	case spec.Kind == segstore.Last:
