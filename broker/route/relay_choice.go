@@ -15,7 +15,6 @@ import (
 // rank orders the replicas of a stream as sources. A Relay changes a working source only for a lower rank.
 type rank uint8
 
-// A replica is sound if it is a voter, and neither set aside nor behind.
 const (
 	soundHere rank = iota
 	soundInRack
@@ -23,6 +22,10 @@ const (
 	poorHere
 	poorElsewhere
 )
+
+func isSound(replica catalog.Replica, stream *catalog.Stream, behind replication.Behind) bool {
+	return replica.Voter && !replica.Aside && !behind.Has(replica.Node, stream.Incarnation)
+}
 
 // candidate is a replica that a Relay could read.
 type candidate struct {
@@ -41,7 +44,7 @@ func candidatesOf(view *catalog.State, stream *catalog.Stream, self string, behi
 		if !usable(c.node) {
 			continue
 		}
-		switch sound := replica.Voter && !replica.Aside && !c.behind; {
+		switch sound := isSound(replica, stream, behind); {
 		case sound && c.node == self:
 			c.rank = soundHere
 		case sound && rackOf(view, c.node) == rackOf(view, self):

@@ -39,8 +39,16 @@ func (r *Relay) review() {
 		return
 	}
 	r.followRecovery(stream)
+	s := r.source.Load()
+	open, _ := r.all.config.Replicas.Replica(r.stream)
+	own, _ := lookUp(stream.Replica, r.all.config.Node)
+	if s.isLocal() && s.replica == open && isSound(own, stream, r.all.behind) {
+		r.endAttempt() // no source is better, and thousands of Relays may be in this state
+		r.search.behind = time.Time{}
+		return
+	}
 	list, now := r.candidates(stream), time.Now()
-	if s := r.source.Load(); s != nil && !r.stillServes(s, list) {
+	if _, listed := findCandidate(list, r.Source()); !listed || s.isLocal() && s.replica != open {
 		r.dropSource()
 	}
 	if node := r.search.attempt; node != "" && now.Sub(r.search.attempted) >= attemptTimeout {
@@ -98,14 +106,6 @@ func (r *Relay) remoteCandidates() []candidate {
 		return nil
 	}
 	return slices.DeleteFunc(r.candidates(stream), func(c candidate) bool { return c.node == r.all.config.Node })
-}
-
-func (r *Relay) stillServes(s *source, list []candidate) bool {
-	if _, listed := findCandidate(list, s.node); !listed || !s.isLocal() {
-		return listed
-	}
-	replica, _ := r.all.config.Replicas.Replica(r.stream)
-	return replica == s.replica
 }
 
 // followRecovery forgets all that a forced recovery may have taken back. Only the Readers of the replica

@@ -155,10 +155,10 @@ func (rs *relays) advanced(node string, body []byte) error {
 func (r *Router) SetBehind(behind replication.Behind) {
 	rs := r.relays
 	rs.mu.Lock()
-	calm := len(rs.behind)+len(behind) == 0
+	same := maps.EqualFunc(rs.behind, behind, slices.Equal)
 	rs.behind = behind
 	rs.mu.Unlock()
-	if !calm {
+	if !same {
 		rs.reviewAll()
 	}
 }
