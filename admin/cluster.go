@@ -32,6 +32,10 @@ type Cluster struct {
 	Streams         int    `json:"streams"`
 	WithoutLeader   int    `json:"without_leader"`   // streams
 	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is missing, down or catching up
+	// Moving counts the streams with a replica that is on its way out, usually to another node.
+	Moving int `json:"moving,omitempty"`
+	// Balancing is set while the cluster carries out an operator's order to balance the replicas.
+	Balancing bool `json:"balancing,omitempty"`
 	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
 	BlockedStreams int             `json:"blocked_streams,omitempty"`
 	Blocked        []BlockedStream `json:"blocked,omitempty"`
@@ -41,6 +45,7 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
+	uneven          bool     // the nodes stay uneven without such an order
 	guestPassword   bool     // guest has its first password
 	behind          []string // the nodes that are up, and have a voter that is behind
 	leaderless      []string // the first namedMax streams without a leader
@@ -131,9 +136,18 @@ func (a clusterAPI) join(r *Request, body Joining) (any, error) {
 	return map[string]string{"node": string(node)}, err
 }
 
-// remove starts a removal. The node leaves once its replicas have moved.
+// remove starts the removal of a node, and of those in ?with=NODE. Each leaves once its replicas have moved.
 func (a clusterAPI) remove(r *Request) (any, error) {
-	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.RemoveNode(r.Context(), r.node()), "node removal started", "node", r.node())
+	nodes, pairs := []protocol.NodeID{r.node()}, []any{"node", r.node()}
+	for _, name := range r.URL.Query()["with"] {
+		if !slices.Contains(nodes, protocol.NodeID(name)) {
+			nodes = append(nodes, protocol.NodeID(name))
+		}
+	}
+	if len(nodes) > 1 {
+		pairs = append(pairs, "with", nodes[1:])
+	}
+	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.RemoveNodes(r.Context(), nodes...), "node removal started", pairs...)
 }
 
 // drain moves leaders away from a node (PUT) or lets them return (DELETE).
@@ -179,6 +193,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	up := func(node protocol.NodeID) bool { return !slices.Contains(down, string(node)) }
 	c.census = takeCensus(c.Members, view)
 	c.idle = findIdleSettings(view)
+	c.Balancing = view.Balancing().Order != 0
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {
@@ -195,22 +210,40 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 				c.restoring.names = append(c.restoring.names, s.Name)
 			}
 		}
-		short := c.census.lacksReplicas(s)
-		for _, r := range s.Replicas {
-			switch {
-			case catchingUp(r) || slices.Contains(down, string(r.Node)):
-				short = true
-			case behind.Has(r.Node, s.Incarnation):
-				short, c.behind = true, append(c.behind, string(r.Node))
-			}
-		}
-		if short {
-			c.UnderReplicated++
-		}
+		c.countReplicas(s, up)
 	}
 	slices.Sort(c.behind)
 	c.behind = slices.Compact(c.behind)
 	return c
+}
+
+// countReplicas counts a stream as under-replicated or moving. The old replica of a move votes
+// until the new one does, so a move alone endangers nothing.
+func (c *Cluster) countReplicas(s *catalog.Stream, up func(protocol.NodeID) bool) {
+	good, staying := 0, 0
+	short, moving := c.census.lacksReplicas(s), false
+	for _, r := range s.Replicas {
+		moving = moving || r.Leaving
+		if !r.Leaving {
+			staying++
+		}
+		switch {
+		case !r.Voter:
+		case r.Aside || !up(r.Node):
+			short = true
+		case c.lagging.Has(r.Node, s.Incarnation):
+			short = true
+			c.behind = append(c.behind, string(r.Node))
+		default:
+			good++
+		}
+	}
+	if short || good < staying {
+		c.UnderReplicated++
+	}
+	if moving {
+		c.Moving++
+	}
 }
 
 // down lists the members that don't answer.

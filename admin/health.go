@@ -188,12 +188,13 @@ func (v *HealthView) collect() *Seen {
 	var leader sync.WaitGroup
 	leader.Go(func() {
 		timeout := healthTimeout
-		if own.NoMajority != "" {
+		if own.NoMajority != "" || own.Removed {
 			timeout = noMajorityTimeout
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Disks(), v.broker.Obstacles().Behind, view)
+		seen.Cluster.uneven = seen.Cluster.Seen && v.cluster.Uneven(ctx)
 	})
 	up := slices.DeleteFunc(v.peers.others(view), func(node string) bool { return own.Removed || v.peers.checkUp(node) != nil })
 	for _, got := range inParallel(up, v.statusOf) {

@@ -42,6 +42,7 @@ var clusterMetrics = []metric[Cluster]{
 	}, "node"),
 	scalar("streams_without_leader", "Streams of the cluster that have no leader, or whose leader is down.", func(c *Cluster) int { return c.WithoutLeader }),
 	scalar("streams_under_replicated", "Streams of the cluster with a replica that is missing, down, catching up or behind.", func(c *Cluster) int { return c.UnderReplicated }),
+	scalar("streams_moving", "Streams of the cluster with a replica that is being moved to another node, or removed.", func(c *Cluster) int { return c.Moving }),
 }
 
 var raftMetrics = []metric[cluster.RaftStatus]{

@@ -107,6 +107,8 @@ paths:
     delete: &deleteClusterMember
       summary: Removes a node permanently, after moving its replicas. 412 names the majority that would be lost.
       x-tag: administrator
+      parameters:
+        - {name: with, in: query, description: further nodes that leave at the same time; nodes before 0.4 ignore it, schema: {type: array, items: {type: string}}}
       responses:
         '202': {description: It has begun.}
         default: {$ref: '#/components/responses/Failure'}
@@ -601,7 +603,7 @@ paths:
       summary: Evens out leaders, or leaders and replicas, over the nodes.
       x-tag: administrator
       parameters:
-        - {name: what, in: query, schema: {type: string, enum: [leaders, all], default: leaders}}
+        - {name: what, in: query, description: stop starts no further move of an earlier call, schema: {type: string, enum: [leaders, all, stop], default: leaders}}
         - {name: dry_run, in: query, description: only say what it would do, schema: {type: boolean}}
       responses:
         '200':
@@ -1321,6 +1323,8 @@ components:
         streams: {type: integer}
         without_leader: {type: integer, description: streams}
         under_replicated: {type: integer, description: streams with a replica that is missing or does not count now}
+        moving: {type: integer, description: streams with a replica that is being moved or removed}
+        balancing: {type: boolean, description: a balance of the replicas that an operator has ordered is under way}
         blocked_streams: {type: integer, description: streams whose publishers wait or are refused}
         blocked:
           type: array
@@ -1596,6 +1600,7 @@ components:
         leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
         replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
         later: {type: integer, description: moves of replicas for which nodes have no room at once}
+        continues: {type: boolean, description: the cluster moves replicas until the nodes are even; replicas is its plan}
     Recover:
       type: object
       description: needs either streams or all

@@ -338,6 +338,12 @@ var clusterConditions = []condition[Cluster]{{
 	text:   func(c *Cluster) string { return c.census.racksText() },
 	remedy: "run nodes in three racks; millrace replica balance --all spreads replicas that don't move by themselves",
 }, {
+	kind: "nodes_uneven", level: LevelAdvice,
+	text: func(c *Cluster) string {
+		return when(c.uneven, "some nodes hold much more than others, and these replicas don't move by themselves")
+	},
+	remedy: "millrace replica balance --all moves them; with replicas.balance = on, the nodes stay even",
+}, {
 	kind: "policy_keys_idle", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.idle.policies.text("keys of policies have no effect") },
 	remedy: "correct a misspelled key or a bad value, and remove the keys of federation and sharding, which Millrace lacks",

@@ -50,6 +50,8 @@ type Balance struct {
 	Leaders  []Move `json:"leaders"`
 	Replicas []Move `json:"replicas"`
 	Later    int    `json:"later"` // replica moves that the nodes can't take on yet
+	// Continues means that the cluster moves replicas until the nodes are even. Replicas is its plan.
+	Continues bool `json:"continues,omitempty"`
 }
 
 // Move takes one stream's leader or replica to another node.
@@ -183,13 +185,21 @@ func (a replicasAPI) accepted(r *Request, stream *catalog.Stream) (any, error) {
 }
 
 // balance moves leaders, and with ?what=all replicas too. ?dry_run=true only lists the moves.
+// ?what=stop starts no further move of an earlier call.
 func (a replicasAPI) balance(r *Request) (any, error) {
 	what, dry := r.Query("what"), r.Query("dry_run")
-	if what != "" && what != "leaders" && what != "all" || dry != "" && dry != "true" && dry != "false" {
-		return nil, fmt.Errorf("%w: what is leaders or all, dry_run true or false", ErrBadQuery)
+	if what != "" && what != "leaders" && what != "all" && what != "stop" || dry != "" && dry != "true" && dry != "false" {
+		return nil, fmt.Errorf("%w: what is stop, leaders or all, dry_run true or false", ErrBadQuery)
+	}
+	if what == "stop" {
+		out := Balance{DryRun: dry == "true", Leaders: []Move{}, Replicas: []Move{}}
+		if out.DryRun {
+			return out, nil
+		}
+		return out, r.audited(a.cluster.StopBalance(r.Context()), "balance stopped")
 	}
 	plan, err := a.cluster.Balance(r.Context(), what == "all", dry == "true")
-	out := Balance{dry == "true", movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later}
+	out := Balance{dry == "true", movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later, plan.Continues}
 	if out.DryRun {
 		return out, err
 	}

@@ -44,6 +44,7 @@ type Cluster struct {
 	coordinator  *election.Coordinator
 	resignations *election.Resignations
 	awaitLeaders func(context.Context, metaraft.None) error
+	uneven       metaraft.Call[metaraft.None, bool]
 	creator      *creator
 	proposer     *proposer
 	surveyor     *surveyor

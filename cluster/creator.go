@@ -224,6 +224,7 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 func (c *creator) placer() *planner.Placer {
 	p := planner.NewPlacer(c.raft.View(), c.up)
 	p.SeeDisks(c.coordinator.Disks())
+	p.SeeSizes(c.coordinator.Sizes())
 	return p
 }
 

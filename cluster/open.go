@@ -62,6 +62,10 @@ type Config struct {
 	GroupPatience time.Duration
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
 	BalanceDelay time.Duration
+	// Balancing says when replicas are evened out.
+	Balancing planner.Balancing
+	// Usage reports on this node's replicas. Without it the node takes no part in that. It may block.
+	Usage func() (planner.Usage, error)
 	// ReplaceAfter is how long a node must be gone before its replicas and its vote go to other
 	// nodes, or 0 for never.
 	ReplaceAfter time.Duration
@@ -93,6 +97,9 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 	}
 	if config.Syncs == nil {
 		config.Syncs = func() uint64 { return 0 }
+	}
+	if config.Usage == nil {
+		config.Usage = func() (planner.Usage, error) { return planner.Usage{}, errors.ErrUnsupported }
 	}
 	if config.Time == nil {
 		config.Time = time.Now
@@ -151,6 +158,9 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.surveyor = newSurveyor(c.life, config, c.raft.View, c.log)
 	c.coordinator.Lookup = c.surveyor.lookup
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
+	c.coordinator.Balancing = config.Balancing
+	c.coordinator.Usage = metaraft.RegisterReport(c.raft, metaraft.MethodUsage, config.Usage)
+	c.uneven = metaraft.Register(c.raft, metaraft.MethodUneven, func(context.Context, metaraft.None) (bool, error) { return c.coordinator.Uneven(), nil })
 	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
 	c.local, c.members = membership.New(membership.Config{

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -55,28 +54,39 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 	})
 }
 
-// RemoveNode starts to take a node out of the cluster; see membership.Members.Remove. It also
-// refuses if a stream would keep too few good copies.
-func (c *Cluster) RemoveNode(ctx context.Context, node protocol.NodeID) error {
+// RemoveNodes starts to take nodes out of the cluster; see membership.Members.Remove. It also
+// refuses if a stream would keep too few good copies. It removes all of them or none.
+func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) error {
 	if err := c.Current(ctx); err != nil {
 		return err
 	}
-	if err := c.members.CanRemove(node); err != nil {
+	if err := c.members.CanRemove(nodes...); err != nil {
 		return err
 	}
-	if err := c.checkCopies(ctx, &catalog.MarkNode{ID: node, Draining: true, Leaving: true}); err != nil {
+	var drains, removals []catalog.Body
+	for _, node := range nodes {
+		drains = append(drains, &catalog.MarkNode{ID: node, Draining: true, Leaving: c.View().Leaving(node)})
+		removals = append(removals, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+	}
+	if err := c.checkCopies(ctx, removals...); err != nil {
 		return err
 	}
-	return c.members.Remove(ctx, node)
+	if len(nodes) == 1 {
+		return c.members.Remove(ctx, nodes[0])
+	}
+	// The drains come first, so that no replica is copied from one of these nodes to another. A
+	// refusal means that a node has left already.
+	_, err := c.raft.ProposeAll(ctx, append(drains, removals...))
+	return err
 }
 
 // checkPatience is how long a command waits for copies to become good. It covers an election.
 const checkPatience = 4 * time.Second
 
-// checkCopies refuses a command after which some stream would keep too few good copies (D5).
-func (c *Cluster) checkCopies(ctx context.Context, body catalog.Body) error {
+// checkCopies refuses commands after which some stream would keep too few good copies (D5).
+func (c *Cluster) checkCopies(ctx context.Context, bodies ...catalog.Body) error {
 	for end := time.Now().Add(checkPatience); ; {
-		refused := c.refusals(ctx, body)
+		refused := c.refusals(ctx, bodies...)
 		switch {
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
@@ -98,9 +108,9 @@ type refusal struct {
 	err    error
 }
 
-// refusals tries a command on the catalog, and surveys the streams from which it takes a voter.
-func (c *Cluster) refusals(ctx context.Context, body catalog.Body) (list []refusal) {
-	after, streams := c.View().Shrinking(body)
+// refusals tries commands on the catalog, and surveys the streams from which they take a voter.
+func (c *Cluster) refusals(ctx context.Context, bodies ...catalog.Body) (list []refusal) {
+	after, streams := c.View().Shrinking(bodies...)
 	for i, found := range c.surveyor.inspect(ctx, streams) {
 		err := after.CanShrink(streams[i], catalog.Survey{Up: c.Up, Findings: found})
 		if err == nil && after.Agreed() < catalog.Release04 { // otherwise the command need not wait for that
@@ -148,52 +158,4 @@ func (c *Cluster) withStream(i chunk.Incarnation, do func(*catalog.State, *catal
 		return fmt.Errorf("%w: incarnation %s", catalog.ErrStreamMissing, i)
 	}
 	return do(view, s)
-}
-
-// Balance lists the moves that spread leaders and replicas evenly over the nodes.
-type Balance struct {
-	Leaders  []catalog.Move
-	Replicas []catalog.Move
-	// Later counts the moves of replicas that must wait. Their nodes can't take more at once, or
-	// their streams have too few good copies.
-	Later int
-}
-
-// Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
-// It does not wait for them, and the streams stay available. Nothing moves to a sick disk.
-func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
-	view := c.View()
-	var b Balance
-	states := c.Disks()
-	mayLead := func(n protocol.NodeID) bool { return c.Up(n) && !states[n].Shunned() }
-	mayReceive := func(n protocol.NodeID) bool { return mayLead(n) && states[n].HasRoom() }
-	leaders := planner.BalanceLeaders(view, mayLead)
-	for _, t := range leaders {
-		s, _ := view.Incarnation(t.Stream)
-		b.Leaders = append(b.Leaders, catalog.Move{Stream: t.Stream, From: s.Leader.Node, To: t.To})
-	}
-	if all {
-		var later []catalog.Move
-		moves := planner.BalanceReplicas(view, mayReceive)
-		refused := map[chunk.Incarnation]bool{}
-		for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
-			refused[r.stream] = true
-		}
-		b.Replicas, later = view.Room(slices.DeleteFunc(moves, func(m catalog.Move) bool { return refused[m.Stream] }))
-		b.Later = len(later) + len(refused)
-	}
-	if dry {
-		return b, nil
-	}
-	if len(b.Replicas) > 0 {
-		if _, err := c.Propose(ctx, view.MoveReplicas(b.Replicas)); err != nil { // a refused move is outdated, which is no error
-			return b, err
-		}
-	}
-	if len(leaders) > 0 {
-		if _, err := c.Propose(ctx, &catalog.TransferLeaders{Transfers: leaders}); err != nil {
-			return b, err
-		}
-	}
-	return b, nil
 }

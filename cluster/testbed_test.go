@@ -35,6 +35,9 @@ type testbed struct {
 	secret  byte
 	// groupPatience is its nodes'; 0 is the default.
 	groupPatience time.Duration
+	// Without usage, its nodes report no sizes.
+	balancing planner.Balancing
+	usage     func(protocol.NodeID) (planner.Usage, error)
 
 	mu    sync.Mutex // guards sites
 	sites map[protocol.NodeID]*site
@@ -118,11 +121,15 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 	s.run++
 	s.replicas = newReplicas(s.disk, s.run*100+protocol.RunID(len(s.name)))
 	n := &wire{site: s, listener: l}
+	var usage func() (planner.Usage, error)
+	if of := s.testbed.usage; of != nil {
+		usage = func() (planner.Usage, error) { return of(s.name) }
+	}
 	c, err := Open(ctx, Config{
 		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
 		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
-		GroupPatience: s.testbed.groupPatience,
+		GroupPatience: s.testbed.groupPatience, Balancing: s.testbed.balancing, Usage: usage,
 	})
 	if err != nil {
 		n.close()

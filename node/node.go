@@ -165,6 +165,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
+		Balancing: n.balancing(), Usage: s.usage,
 		Syncs: func() uint64 { return s.store.Stats().Syncs.Syncs },
 	}
 	if err := n.network.configure(&settings); err != nil {

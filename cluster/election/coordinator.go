@@ -3,6 +3,7 @@ package election
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,12 +47,16 @@ type Coordinator struct {
 	ReplaceAfter time.Duration
 	// Lookup reports on the copies of a stream. Set it before Run.
 	Lookup catalog.Lookup
+	// Balancing says when replicas are evened out, and Usage asks a node about its own. Set both before Run.
+	Balancing planner.Balancing
+	Usage     func(context.Context, protocol.NodeID) (planner.Usage, error)
 
 	raft     *metaraft.Raft
 	presence *identity.Presence
 	fencer   Fencer
 	log      hclog.Logger
 	wake     metaraft.Signal
+	sizes    atomic.Pointer[planner.Sizes]
 
 	mu      sync.Mutex // guards all below; raft's goroutine takes it, so never wait under it
 	running bool
@@ -72,9 +77,12 @@ func (c *Coordinator) Run(ctx context.Context) {
 	t := &term{
 		c: c, ctx: ctx, plan: planner.New(), start: time.Now(),
 		leaderless: map[chunk.Incarnation]*outage{}, moves: map[chunk.Incarnation]*move{},
-		reconciler: planner.Reconciler{ReplaceAfter: protocol.Tick(c.ReplaceAfter.Milliseconds()), SteadyAfter: planner.SteadyAfter, Lookup: c.Lookup},
+		reconciler: planner.Reconciler{
+			ReplaceAfter: protocol.Tick(c.ReplaceAfter.Milliseconds()), SteadyAfter: planner.SteadyAfter, Lookup: c.Lookup, Balancing: c.Balancing,
+		},
 	}
 	defer t.calls.Wait()
+	t.calls.Go(func() { c.keepMeasuring(ctx) })
 	c.setRunning(true)
 	defer c.setRunning(false)
 	defer c.raft.Subscribe(func(changes []catalog.Change) { c.touch(planner.Affected(c.raft.View(), changes)) })()

@@ -2,7 +2,8 @@
 // replicas.
 //
 // The Coordinator runs on the raft leader. It has the loop, the timers and the calls to replicas
-// and raft, and lets callers wait for a leader. Package planner decides its rounds, and
+// and raft, and lets callers wait for a leader. It also measures the replicas (sizes.go).
+// Package planner decides its rounds, and
 // replication/protocol/elect.go decides which replica wins.
 //
 // Events that arrive during a round wait for the next one. So rounds grow with the load, and a

@@ -8,21 +8,25 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// reconcile gives streams the replicas that they should have. The next call repeats what fails.
+// reconcile gives streams the replicas that they should have, and evens out the nodes. The next call repeats what fails.
 func (t *term) reconcile() {
 	view := t.c.raft.View()
 	t.reconciler.SeeDisks(t.c.Disks())
+	t.reconciler.SeeSizes(t.c.Sizes())
 	steps := t.reconciler.Next(view, t.c.presence.Up, t.now())
 	for _, command := range planner.Commands(&steps) {
 		result, err := t.c.raft.Propose(t.ctx, command.Body)
 		if err != nil {
 			return
 		}
-		for i, o := range result.Outcomes {
-			if s, ok := view.Incarnation(command.Streams[i]); ok && o.Refusal == nil {
+		for i, stream := range command.Streams {
+			if s, ok := view.Incarnation(stream); ok && result.Outcomes[i].Refusal == nil {
 				t.logChange(s, command.Body, i)
 			}
 		}
+	}
+	if steps.Balanced != 0 {
+		t.c.log.Info("the replicas are balanced")
 	}
 }
 

@@ -28,7 +28,7 @@ type term struct {
 	c     *Coordinator
 	ctx   context.Context
 	start time.Time
-	calls sync.WaitGroup // to replicas
+	calls sync.WaitGroup // to replicas and nodes
 
 	plan       *planner.Planner
 	reconciler planner.Reconciler
@@ -61,6 +61,7 @@ func (t *term) round() {
 	for _, e := range events {
 		e(t.plan, view)
 	}
+	t.plan.SetSizes(t.c.Sizes())
 	steps, streams := t.plan.Round(view, t.now())
 	for _, f := range steps.Fences {
 		t.calls.Go(func() { t.fence(f) })

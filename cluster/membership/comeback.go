@@ -221,10 +221,11 @@ const replacementCheckEvery = 3 * time.Second
 
 // WatchReplacement makes the metadata fail if another process has taken this node's place, which
 // can happen while this one hangs. It also notices a removal. It asks only while the node has no
-// links.
+// links, or is leaving and has no majority: nodes that were removed together stay linked.
 func (l *Local) WatchReplacement(ctx context.Context) {
 	for tick := time.Tick(replacementCheckEvery); l.Network != nil && next(ctx, tick); {
-		if !l.peers.entered.Load() || len(l.Presence.Nodes(true)) > 0 {
+		mayBeRemoved := l.Raft.View().Leaving(l.Node) && l.members.NoMajority() != ""
+		if !l.peers.entered.Load() || len(l.Presence.Nodes(true)) > 0 && !mayBeRemoved {
 			continue
 		}
 		records := map[protocol.NodeID]record{}

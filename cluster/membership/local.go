@@ -155,6 +155,8 @@ func (l *Local) WatchPeers(ctx context.Context) {
 		switch {
 		case missing != "" && before == "":
 			l.Log.Warn("this node is without a majority: streams get no leaders, and messages wait for their confirms", "why", missing)
+		case missing == "" && before != "" && l.members.Removed():
+			l.Log.Info("this node was removed from the cluster, and can be stopped")
 		case missing == "" && before != "":
 			l.Log.Info("this node is one of a majority again")
 		}

@@ -96,9 +96,10 @@ func (m *Members) Removed() bool {
 }
 
 // NoMajority returns "" if a majority of raft's voters is up. Otherwise it names the missing
-// ones, and no stream can get a leader. It never waits for raft, the disk or another node.
+// ones, and no stream can get a leader. A removed node misses nobody. NoMajority never waits for
+// raft, the disk or another node.
 func (m *Members) NoMajority() string {
-	if m.c.Network == nil || !m.peers.entered.Load() {
+	if m.c.Network == nil || !m.peers.entered.Load() || m.Removed() {
 		return ""
 	}
 	voters := votersOf(m.servers())
@@ -174,9 +175,32 @@ func (m *Members) removeHere(ctx context.Context, node protocol.NodeID) error {
 	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
 }
 
-// CanRemove says why too few nodes answer to remove one, as this node sees them, or returns nil.
-func (m *Members) CanRemove(node protocol.NodeID) error {
+// CanRemove says why too few nodes answer to remove some, as this node sees them, or returns nil.
+func (m *Members) CanRemove(nodes ...protocol.NodeID) error {
 	view := m.c.Raft.View()
+	for _, node := range nodes {
+		if err := m.canRemoveOne(view, node); err != nil {
+			return err
+		}
+	}
+	staying, up := 0, 0
+	for n := range view.Nodes() {
+		if n.Leaving || slices.Contains(nodes, n.ID) {
+			continue
+		}
+		staying++
+		if m.c.Presence.Up(n.ID) {
+			up++
+		}
+	}
+	if len(nodes) > 1 && 2*up <= staying { // any of them may come to vote
+		return fmt.Errorf("%w: without %s the metadata could not change any more: %d nodes would be left, and %d of them answer",
+			catalog.ErrUnsafe, commaList(nodes), staying, up)
+	}
+	return nil
+}
+
+func (m *Members) canRemoveOne(view *catalog.State, node protocol.NodeID) error {
 	if _, ok := view.Node(node); !ok {
 		return nodeMissing(node)
 	}

@@ -21,7 +21,10 @@ const (
 	MethodRemove      uint16 = 0x0108
 	MethodMembers     uint16 = 0x0109
 	MethodBarrier     uint16 = 0x010a
-	MethodWho         uint16 = 0x0110 // every node answers this one itself
+	MethodUneven      uint16 = 0x010b
+	// Every node answers these itself.
+	MethodWho   uint16 = 0x0110
+	MethodUsage uint16 = 0x0111
 )
 
 // Statuses of the answers.
@@ -99,6 +102,9 @@ func RegisterAction[Q any](r *Raft, method uint16, atLeader func(context.Context
 
 // Serve answers another node's Call.
 func (r *Raft) Serve(ctx context.Context, method uint16, body []byte) (uint16, []byte) {
+	if report := r.reports[method]; report != nil {
+		return report()
+	}
 	handle := r.handlers[method]
 	switch {
 	case handle == nil:

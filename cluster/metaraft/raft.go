@@ -72,6 +72,7 @@ type Raft struct {
 	leadership chan bool
 
 	handlers  map[uint16]handler
+	reports   map[uint16]func() (status uint16, answer []byte)
 	propose   Call[proposal, []catalog.Result]
 	barrier   Call[None, None]
 	nextPeer  atomic.Uint32 // chooses the node to ask while the leader is unknown
@@ -88,7 +89,7 @@ type instance struct {
 
 // New makes a Raft that is not open yet. Its calls return ErrStopped once life has ended.
 func New(life context.Context, config Config) *Raft {
-	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}}
+	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
 	r.barrier = Register(r, MethodBarrier, func(ctx context.Context, _ None) (None, error) { return None{}, r.Barrier(ctx) })

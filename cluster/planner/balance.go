@@ -56,59 +56,6 @@ func least(s *catalog.Stream, at protocol.NodeID, leaders catalog.LeaderCounts, 
 	return best
 }
 
-// BalanceReplicas returns moves out of racks that a stream has several replicas in, and from
-// nodes with many replicas to nodes with few, at most one for each stream. No move makes more
-// replicas of a stream share a rack. Streams with a joining or leaving replica are skipped.
-func BalanceReplicas(s *catalog.State, up func(protocol.NodeID) bool) []catalog.Move {
-	held := make(map[protocol.NodeID]int)
-	nodes := make(map[protocol.NodeID]*catalog.Node)
-	var fit []*catalog.Node
-	for n := range s.Nodes() {
-		nodes[n.ID] = n
-		held[n.ID] = s.Load(n.ID).Replicas
-		if up(n.ID) && !n.Draining {
-			fit = append(fit, n)
-		}
-	}
-	var moves []catalog.Move
-	for _, stream := range shuffled(s, (*catalog.Stream).Stable) {
-		if m, ok := bestReplicaMove(stream, nodes, fit, held); ok {
-			held[m.From]--
-			held[m.To]++
-			moves = append(moves, m)
-		}
-	}
-	return moves
-}
-
-// bestReplicaMove returns the stream's move that improves the balance most, if any does.
-func bestReplicaMove(s *catalog.Stream, nodes map[protocol.NodeID]*catalog.Node, fit []*catalog.Node, held map[protocol.NodeID]int) (catalog.Move, bool) {
-	const rackWeight = 2 * catalog.StreamsMax // outweighs any difference between two nodes
-	best, gain := catalog.Move{}, 1
-	for _, r := range s.Replicas {
-		var others []*catalog.Node
-		for _, o := range s.Replicas {
-			if n := nodes[o.Node]; o.Node != r.Node && n != nil {
-				others = append(others, n)
-			}
-		}
-		from := nodes[r.Node]
-		for _, to := range fit {
-			if from == nil || s.HasReplica(to.ID) || sharing(to, others) > sharing(from, others) {
-				continue
-			}
-			g := held[r.Node] - held[to.ID]
-			if to.Rack != "" {
-				g += (sharing(from, others) - sharing(to, others)) * rackWeight
-			}
-			if g > gain {
-				best, gain = catalog.Move{Stream: s.Incarnation, From: r.Node, To: to.ID}, g
-			}
-		}
-	}
-	return best, gain > 1
-}
-
 // shuffled returns the streams that pass, in an order unrelated to name and age. So the
 // moved streams are a fair sample.
 func shuffled(s *catalog.State, pass func(*catalog.Stream) bool) []*catalog.Stream {

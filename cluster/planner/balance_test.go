@@ -52,7 +52,7 @@ func TestBalanceReplicas(t *testing.T) {
 		w.led(fmt.Sprintf("s%d", i), "n1", "n2", "n3")
 	}
 	w.ok(register(w.get("s0"), "n2")) // somebody comes or goes: left alone
-	for _, m := range BalanceReplicas(w.state, up) {
+	for _, m := range BalanceReplicas(w.state, Standings(w.state, up, nil), nil) {
 		s, _ := w.state.Incarnation(m.Stream)
 		if s.Name == "s0" {
 			t.Error("a stream that is not still is moved")
@@ -67,7 +67,7 @@ func TestBalanceReplicas(t *testing.T) {
 		w.ok(w.change(s.Name, m.To, true))
 		w.ok(w.change(s.Name, m.From, false))
 	}
-	for id, want := range map[protocol.NodeID][2]int{"n1": {50, 51}, "n4": {49, 50}, "n2": {50, 51}, "n5": {49, 50}, "n3": {100, 100}} {
+	for id, want := range map[protocol.NodeID][2]int{"n1": {50, 52}, "n4": {48, 50}, "n2": {50, 52}, "n5": {48, 50}, "n3": {100, 100}} {
 		n := 0
 		for s := range w.state.Streams() {
 			if r, ok := s.Replica(id); ok && r.Voter {
@@ -83,7 +83,7 @@ func TestBalanceReplicas(t *testing.T) {
 func TestBalanceReplicas_evenIsLeftAlone(t *testing.T) {
 	w, up := cluster(t, "n1", "n2", "n3", "n4!down")
 	lopsided(w, 30, "n1", "n2", "n3")
-	if got := BalanceReplicas(w.state, up); len(got) != 0 {
+	if got := BalanceReplicas(w.state, Standings(w.state, up, nil), nil); len(got) != 0 {
 		t.Errorf("moves %v", got)
 	}
 }

@@ -160,7 +160,7 @@ func bestMove(streams []*catalog.Stream, leaders catalog.LeaderCounts, fit map[p
 		if fit[s.Pinned] && s.Pinned != s.Leader.Node {
 			return i, s.Pinned
 		}
-		if s.Pinned != "" || s.Arguments.LeaderLocator == catalog.ClientLocal.String() {
+		if s.Pinned != "" || asksForLocal(s.Arguments) {
 			continue
 		}
 		for _, r := range s.Replicas {

@@ -10,7 +10,7 @@ import (
 // commandStreamsMax bounds one command, because raft holds several copies of an entry in memory.
 const commandStreamsMax = 16_384
 
-// Command is a catalog command with the stream of each of its outcomes.
+// Command is a catalog command with the stream of each of its outcomes, if it is about streams.
 type Command struct {
 	Body    catalog.Body
 	Streams []chunk.Incarnation
@@ -19,6 +19,9 @@ type Command struct {
 // Commands returns the commands of a round. The caller proposes them one after the other, and
 // starts no Round meanwhile.
 func Commands(steps *Steps) []Command {
+	if steps.Balanced != 0 { // it comes alone
+		return []Command{{Body: &catalog.EndBalance{Order: steps.Balanced}}}
+	}
 	return slices.Concat(
 		split(steps.Grants, func(x catalog.Grant) chunk.Incarnation { return x.Stream },
 			func(part []catalog.Grant) catalog.Body { return &catalog.GrantEpochs{Streams: part} }),

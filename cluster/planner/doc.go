@@ -13,12 +13,13 @@
 //     moves.go, disks.go), and Elections remembers the answers to those steps.
 //   - Planner.Balance adds the handovers that spread leaders evenly (balancer.go).
 //   - Reconcile gives each stream its wanted replicas, and Reconciler times the nodes for it.
+//     It also evens out the nodes (evener.go). scale.go has the measure for that, which rests on Sizes.
 //
 // On every node:
 //
 //   - Proposals turns what the replicas ask for into commands.
 //   - Roster decides which replicas should run, and fence.go encodes the requests to them.
-//   - BalanceLeaders and BalanceReplicas plan the moves that an operator asks for (balance.go).
+//   - BalanceLeaders and BalanceReplicas plan the moves that an operator asks for.
 //
 // Read first: NextSteps (steps.go), then Planner (planner.go).
 package planner

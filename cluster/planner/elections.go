@@ -50,6 +50,7 @@ const handoversMax = 32
 type Elections struct {
 	presence map[protocol.NodeID]Presence // absent is Up
 	disks    map[protocol.NodeID]disks.State
+	sizes    *Sizes
 	streams  map[chunk.Incarnation]*election
 	// handing lists the streams whose leaders were asked to hand over. Their number is
 	// bounded, because such a leader accepts no messages.

@@ -75,6 +75,7 @@ func (d *decider) replace(s *catalog.Stream, node protocol.NodeID, stay int) {
 	switch to, ok := d.place(s); {
 	case to != "":
 		d.learners[to]++
+		d.scale.shift(s, node, to)
 		d.steps.Added = append(d.steps.Added, catalog.Added{Stream: s.Incarnation, Node: to, Instead: node, Automatic: automatic})
 	case ok:
 		d.wake(s, d.now+deferral)
@@ -86,42 +87,56 @@ func (d *decider) replace(s *catalog.Stream, node protocol.NodeID, stay int) {
 	}
 }
 
-// place chooses a node for another replica. to is "" if all candidates have too many
-// learners now, and ok is false if there is no candidate.
+// place chooses a node for another replica. ok is false if there is no candidate. to is "" if those
+// with the best disks and racks have too many learners now. The copy waits for these, because
+// it would have to move again from a worse one.
 func (d *decider) place(s *catalog.Stream) (to protocol.NodeID, ok bool) {
-	var best *catalog.Node
-	for n := range d.state.Nodes() {
-		if n.Draining || d.elections.Present(n.ID) == Gone || s.HasReplica(n.ID) {
-			continue
-		}
-		ok = true
-		if d.state.Load(n.ID).Learners+d.learners[n.ID] >= catalog.LearnersMax {
-			continue
-		}
-		if best == nil || cmp.Or(
-			cmp.Compare(diskRank(d.elections.Disk(n.ID)), diskRank(d.elections.Disk(best.ID))),
-			cmp.Compare(d.sharing(s, n), d.sharing(s, best)),
-			cmp.Compare(d.state.Load(n.ID).Replicas+d.learners[n.ID], d.state.Load(best.ID).Replicas+d.learners[best.ID]),
-			cmp.Compare(mix(uint64(s.Incarnation), n.ID), mix(uint64(s.Incarnation), best.ID)),
-		) < 0 {
-			best = n
+	var staying, free []*catalog.Node
+	for _, r := range s.Replicas {
+		if n, _ := d.state.Node(r.Node); !r.Leaving && !n.Leaving {
+			staying = append(staying, n)
 		}
 	}
-	if best == nil {
+	var best [2]int
+	for _, t := range d.takers() {
+		if s.HasReplica(t.ID) {
+			continue
+		}
+		rank := [2]int{t.diskRank, sharing(t.Node, staying)}
+		if !ok || slices.Compare(rank[:], best[:]) < 0 {
+			ok = true
+			best = rank
+			free = free[:0]
+		}
+		if rank == best && t.learners+d.learners[t.ID] < catalog.LearnersMax {
+			free = append(free, t.Node)
+		}
+	}
+	if len(free) == 0 {
 		return "", ok
 	}
-	return best.ID, true
+	if d.scale == nil {
+		d.scale = newScale(d.state, d.elections.sizes)
+	}
+	return d.scale.cheapest(s, free), true
 }
 
-// sharing counts the replicas that stay in a node's rack.
-func (d *decider) sharing(s *catalog.Stream, n *catalog.Node) int {
-	var chosen []*catalog.Node
-	for _, r := range s.Replicas {
-		if other, ok := d.state.Node(r.Node); ok && !r.Leaving && !other.Leaving {
-			chosen = append(chosen, other)
+// taker is a node that may get the replicas of leaving nodes.
+type taker struct {
+	*catalog.Node
+	diskRank, learners int
+}
+
+// takers lists these nodes once for all streams of a call.
+func (d *decider) takers() []taker {
+	if d.known == nil {
+		for n := range d.state.Nodes() {
+			if !n.Draining && d.elections.Present(n.ID) == Up {
+				d.known = append(d.known, taker{n, diskRank(d.elections.Disk(n.ID)), d.state.Load(n.ID).Learners})
+			}
 		}
 	}
-	return sharing(n, chosen)
+	return d.known
 }
 
 // NextChange returns the next demotion that a stream's leader should propose, or nil.

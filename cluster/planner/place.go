@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -34,11 +35,14 @@ type Placer struct {
 	up    func(protocol.NodeID) bool
 	disks map[protocol.NodeID]disks.State
 	loads map[protocol.NodeID]catalog.Load
+	sizes *Sizes
+	// relays means that all nodes serve the consumers of streams without a replica there.
+	relays bool
 }
 
 // NewPlacer starts from a state's loads; up says which nodes are running.
 func NewPlacer(s *catalog.State, up func(protocol.NodeID) bool) *Placer {
-	p := &Placer{up: up, loads: make(map[protocol.NodeID]catalog.Load, s.NodeCount())}
+	p := &Placer{up: up, relays: s.Agreed() >= catalog.Release04, loads: make(map[protocol.NodeID]catalog.Load, s.NodeCount())}
 	for n := range s.Nodes() {
 		if !n.Leaving {
 			p.nodes = append(p.nodes, n)
@@ -51,20 +55,28 @@ func NewPlacer(s *catalog.State, up func(protocol.NodeID) bool) *Placer {
 // SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
 func (p *Placer) SeeDisks(states map[protocol.NodeID]disks.State) { p.disks = states }
 
+// SeeSizes notes the latest measurement of the replicas.
+func (p *Placer) SeeSizes(sizes *Sizes) { p.sizes = sizes }
+
 // Place chooses as many nodes as the arguments ask for, at most all. Nodes that run and
-// have a sound disk go first, then racks that the stream is not yet in, then nodes that hold
-// few replicas; the client's node is among them if the leader should be local.
-// Without a majority that runs it is ErrNotEnoughNodes.
+// have a sound disk go first, then racks that the stream is not yet in, then disks that are not
+// filling up, then nodes that hold few replicas. The client's node is among them if the client has
+// asked for a local leader. By default it is, while it holds about the mean. Without a majority
+// that runs, Place returns a catalog.ErrNotEnoughNodes.
 func (p *Placer) Place(w Wanted) (Placement, error) {
 	want := min(cmp.Or(w.Copies, w.Arguments.Copies()), len(p.nodes))
 	local := protocol.NodeID("")
 	if w.Arguments.Locator() == catalog.ClientLocal {
 		local = w.Local
 	}
+	first := local
+	if p.relays && !asksForLocal(w.Arguments) && !p.holdsAboutTheMean(local) {
+		first = ""
+	}
 	var chosen []*catalog.Node
 	running := 0
 	for len(chosen) < want {
-		n := p.best(chosen, local, w.Salt)
+		n := p.best(chosen, first, w.Salt)
 		chosen = append(chosen, n)
 		if p.up(n.ID) {
 			running++
@@ -87,21 +99,59 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 	return placement, nil
 }
 
+// asksForLocal tells whether a stream's creator has asked for the leader on its own node.
+func asksForLocal(a catalog.Arguments) bool { return a.LeaderLocator == catalog.ClientLocal.String() }
+
+// holdsAboutTheMean tells whether a node has room, and hardly more replicas than the mean of the
+// cluster and that of its rack.
+func (p *Placer) holdsAboutTheMean(id protocol.NodeID) bool {
+	at := slices.IndexFunc(p.nodes, func(n *catalog.Node) bool { return n.ID == id })
+	if at < 0 || p.fill(p.nodes[at]) > fillRoomy {
+		return false
+	}
+	var all, rack mean
+	for _, n := range p.nodes {
+		if n.ID != id && p.health(n, p.disks[n.ID]) != rankSound {
+			continue
+		}
+		replicas := float64(p.loads[n.ID].Replicas)
+		all = all.with(replicas)
+		if n.Rack == p.nodes[at].Rack {
+			rack = rack.with(replicas)
+		}
+	}
+	return float64(p.loads[id].Replicas) <= (1+tolerance/2)*min(all.value(), rack.value())+1
+}
+
+// fill is 0 for a node that has not been measured.
+func (p *Placer) fill(n *catalog.Node) float64 {
+	if s, ok := p.sizes.space(n.ID); ok {
+		return s.fill()
+	}
+	return 0
+}
+
 // best returns the next node for a stream that has some already.
 func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64) *catalog.Node {
 	var best *catalog.Node
+	var lowest [7]float64
 	for _, n := range p.nodes {
 		if slices.Contains(chosen, n) {
 			continue
 		}
-		if best == nil || cmp.Or(
-			cmp.Compare(p.health(n, p.disks[n.ID]), p.health(best, p.disks[best.ID])),
-			cmp.Compare(distance(n, local), distance(best, local)),
-			cmp.Compare(sharing(n, chosen), sharing(best, chosen)),
-			cmp.Compare(p.loads[n.ID].Replicas, p.loads[best.ID].Replicas),
-			cmp.Compare(mix(salt, n.ID), mix(salt, best.ID)),
-		) < 0 {
+		fill := p.fill(n)
+		rank := [...]float64{
+			float64(p.health(n, p.disks[n.ID])),
+			float64(distance(n, local)),
+			float64(sharing(n, chosen)),
+			max(fill, fillRoomy),
+			float64(p.loads[n.ID].Replicas),
+			math.Floor(10 * fill), // in tenths, so that the salt still spreads ties
+			float64(mix(salt, n.ID)),
+		}
+		if best == nil || slices.Compare(rank[:], lowest[:]) < 0 {
 			best = n
+			lowest = rank
 		}
 	}
 	return best

@@ -103,6 +103,9 @@ func (p *Planner) SetDisks(view *catalog.State, states map[protocol.NodeID]disks
 	}
 }
 
+// SetSizes records the latest measurement of the replicas.
+func (p *Planner) SetSizes(sizes *Sizes) { p.elections.sizes = sizes }
+
 // Restarted records that a node runs a new process. Its leaders will be asked whether they still
 // lead.
 func (p *Planner) Restarted(view *catalog.State, node protocol.NodeID) {

@@ -40,31 +40,16 @@ const (
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
 //	two in one rack, and a free one → move one there, unless they were placed by hand
+//	uneven nodes                    → move one, as far as evening allows (evener.go)
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
-func Reconcile(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup) Steps {
+func Reconcile(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup, evening Evening) Steps {
 	if s.Agreed() < catalog.Release03 {
 		return Steps{}
 	}
-	r := reconciler{
-		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
-		filling: map[protocol.NodeID]int{}, feeding: map[protocol.NodeID]int{}, added: map[protocol.NodeID]int{},
-	}
-	for n := range s.Nodes() {
-		r.nodes[n.ID] = n
-		if standing[n.ID] == NodeReady && !n.Draining {
-			r.ready = append(r.ready, n)
-		}
-	}
-	var gaps []gap
-	for stream := range s.Streams() {
-		r.countLearners(stream)
-		if g, ok := r.examine(stream); ok {
-			gaps = append(gaps, g)
-		}
-	}
-	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
+	r := newReconciler(s, standing, lookup, evening)
+	gaps := r.gaps()
 	cautious := r.looksPartitioned()
 	for _, g := range gaps {
 		switch mayCopy := !cautious || r.copying == 0; {
@@ -74,6 +59,9 @@ func Reconcile(s *catalog.State, standing map[protocol.NodeID]Standing, lookup c
 		case g.kind == overflow: // it fills the disk, so it can't wait for its turn
 			r.giveUp(g.stream, g.from)
 		}
+	}
+	if !cautious {
+		r.even()
 	}
 	return r.steps
 }
@@ -103,11 +91,59 @@ type reconciler struct {
 	lookup   catalog.Lookup
 	nodes    map[protocol.NodeID]*catalog.Node
 	ready    []*catalog.Node // the nodes that may get a replica, in order
+	evening  Evening
+	spares   func(*catalog.Stream) bool // the streams whose replicas only a repair moves
+	paced    bool                       // false in a plan of all moves
 	steps    Steps
 
-	copying          int                     // learners that are being filled
-	filling, feeding map[protocol.NodeID]int // the same by their node, and by their leader's
-	added            map[protocol.NodeID]int // those that this call adds, by node
+	copying          int                        // learners that are being filled
+	filling, feeding map[protocol.NodeID]copies // the same by their node, and by their leader's
+	weighed          *scale                     // read it with weigh
+}
+
+// copies sums up the learners that are being filled.
+type copies struct {
+	count int
+	bytes float64
+}
+
+func (c copies) with(bytes float64) copies { return copies{c.count + 1, c.bytes + bytes} }
+
+func newReconciler(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup, evening Evening) *reconciler {
+	r := &reconciler{
+		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
+		evening: evening, spares: func(s *catalog.Stream) bool { return s.Copies.Placed }, paced: true,
+		filling: map[protocol.NodeID]copies{}, feeding: map[protocol.NodeID]copies{},
+	}
+	for n := range s.Nodes() {
+		r.nodes[n.ID] = n
+		if standing[n.ID] == NodeReady && !n.Draining {
+			r.ready = append(r.ready, n)
+		}
+	}
+	for stream := range s.Streams() {
+		r.countLearners(stream)
+	}
+	return r
+}
+
+// gaps returns the gaps that can be worked on, the most urgent first.
+func (r *reconciler) gaps() (gaps []gap) {
+	for stream := range r.state.Streams() {
+		if g, ok := r.examine(stream); ok {
+			gaps = append(gaps, g)
+		}
+	}
+	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
+	return gaps
+}
+
+// weigh returns the loads of the nodes, with the steps so far. Most calls need none.
+func (r *reconciler) weigh() *scale {
+	if r.weighed == nil {
+		r.weighed = newScale(r.state, r.evening.Sizes)
+	}
+	return r.weighed
 }
 
 func (r *reconciler) up(id protocol.NodeID) bool { return r.standing[id] < NodeDown }
@@ -122,9 +158,10 @@ func (r *reconciler) countLearners(s *catalog.Stream) {
 }
 
 func (r *reconciler) countLearner(s *catalog.Stream, node protocol.NodeID) {
+	bytes := r.evening.Sizes.stream(s.Incarnation).bytes
 	r.copying++
-	r.filling[node]++
-	r.feeding[s.Leader.Node]++
+	r.filling[node] = r.filling[node].with(bytes)
+	r.feeding[s.Leader.Node] = r.feeding[s.Leader.Node].with(bytes)
 }
 
 // looksPartitioned tells whether several nodes with replicas, and a third of the cluster, are
@@ -175,7 +212,7 @@ func (r *reconciler) examine(s *catalog.Stream) (gap, bool) {
 		return g, false
 	case g.from != "" || s.Staying() < min(s.WantedCopies(), len(r.nodes)):
 		return g, true
-	case s.Copies.Placed || g.live < len(s.Replicas) || !s.Stable():
+	case r.spares(s) || g.live < len(s.Replicas) || !s.Stable():
 		return g, false
 	}
 	g.kind, g.from = crowding, r.mostCrowded(s)
@@ -206,9 +243,13 @@ func (r *reconciler) missedLeast(s *catalog.Stream, v catalog.Survey) protocol.N
 			cmp.Compare(unlike(a.Node, s.Pinned), unlike(b.Node, s.Pinned)),
 			cmp.Compare(unlike(a.Node, s.Leader.Node), unlike(b.Node, s.Leader.Node)),
 			cmp.Compare(r.standing[a.Node], r.standing[b.Node]),
-			cmp.Compare(r.state.Load(a.Node).Replicas+r.added[a.Node], r.state.Load(b.Node).Replicas+r.added[b.Node]),
+			cmp.Compare(r.weightOf(a.Node), r.weightOf(b.Node)),
 		)
 	}).Node
+}
+
+func (r *reconciler) weightOf(id protocol.NodeID) float64 {
+	return r.weigh().weight(r.weigh().loads[id])
 }
 
 // drained is 1 for a node that is about to be stopped.
@@ -252,20 +293,21 @@ func (r *reconciler) close(g gap) (started bool) {
 		}
 		return false
 	}
-	candidates = slices.DeleteFunc(candidates, func(n *catalog.Node) bool { return r.filling[n.ID] >= catalog.LearnersMax })
-	if len(candidates) == 0 || r.feeding[s.Leader.Node] >= feedsMax {
-		return false
+	if r.paced {
+		candidates = slices.DeleteFunc(candidates, func(n *catalog.Node) bool { return r.filling[n.ID].count >= catalog.LearnersMax })
+		if len(candidates) == 0 || r.feeding[s.Leader.Node].count >= feedsMax {
+			return false
+		}
 	}
-	to := slices.MinFunc(candidates, func(a, b *catalog.Node) int {
-		return cmp.Or(
-			cmp.Compare(r.state.Load(a.ID).Replicas+r.added[a.ID], r.state.Load(b.ID).Replicas+r.added[b.ID]),
-			cmp.Compare(mix(uint64(s.Incarnation), a.ID), mix(uint64(s.Incarnation), b.ID)),
-		)
-	}).ID
-	r.countLearner(s, to)
-	r.added[to]++
-	r.steps.Added = append(r.steps.Added, catalog.Added{Stream: s.Incarnation, Node: to, Instead: g.from, Automatic: true})
+	r.add(s, r.weigh().cheapest(s, candidates), g.from)
 	return true
+}
+
+// add starts a copy to a node. instead is the node whose replica it replaces, or "".
+func (r *reconciler) add(s *catalog.Stream, to, instead protocol.NodeID) {
+	r.countLearner(s, to)
+	r.weigh().shift(s, instead, to)
+	r.steps.Added = append(r.steps.Added, catalog.Added{Stream: s.Incarnation, Node: to, Instead: instead, Automatic: true})
 }
 
 // candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
@@ -325,7 +367,7 @@ func (r *reconciler) giveUp(s *catalog.Stream, full protocol.NodeID) {
 
 func (r *reconciler) retire(s *catalog.Stream, node protocol.NodeID) {
 	if len(r.steps.Retired) < retirementsMax {
-		r.added[node]--
+		r.weigh().shift(s, node, "")
 		r.steps.Retired = append(r.steps.Retired, catalog.Retired{Stream: s.Incarnation, Node: node, Automatic: true})
 	}
 }

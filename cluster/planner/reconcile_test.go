@@ -47,7 +47,7 @@ func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
 // begin starts the steps of one call of Reconcile.
 func (e *estate) begin() Steps {
 	e.t.Helper()
-	steps := Reconcile(e.state, e.standing, catalog.NoFindings)
+	steps := Reconcile(e.state, e.standing, catalog.NoFindings, Evening{})
 	e.ok(&catalog.AddReplicas{Replicas: steps.Added})
 	e.ok(&catalog.RetireReplicas{Replicas: steps.Retired})
 	return steps
@@ -265,7 +265,7 @@ func TestCopies_followTheOperator(t *testing.T) {
 		}
 		e.holds("s", step.want)
 	}
-	if moves := BalanceReplicas(e.state, e.up); len(moves) != 1 || !slices.Contains(ids("n1 n2"), moves[0].From) {
+	if moves := BalanceReplicas(e.state, e.standing, nil); len(moves) != 1 || !slices.Contains(ids("n1 n2"), moves[0].From) {
 		t.Errorf("a balance of replicas leaves both in one rack: %v", moves)
 	}
 }

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
@@ -32,12 +33,32 @@ type Reconciler struct {
 	SteadyAfter protocol.Tick
 	// Lookup, if set, reports on the copies of a stream that has too many.
 	Lookup catalog.Lookup
+	Balancing
 
-	nodes map[protocol.NodeID]spell
-	disks map[protocol.NodeID]disks.State
-	// idle and standing are the inputs of the last call, if it found nothing to do.
+	calmAt protocol.Tick            // when the nodes will have been unchanged for the delay
+	fit    map[protocol.NodeID]bool // whether each member is up and not drained
+	sizes  *Sizes
+	nodes  map[protocol.NodeID]spell
+	disks  map[protocol.NodeID]disks.State
+	// idle, standing and evening are the inputs of the last call, if it found nothing to do.
 	idle     *catalog.State
 	standing map[protocol.NodeID]Standing
+	evening  Evening
+}
+
+// Balancing holds the settings by which replicas are evened out. The zero value leaves that to operators.
+type Balancing struct {
+	// On turns it on in any cluster, and ByDefault in one whose catalog.Balancing says so.
+	On, ByDefault bool
+	// Delay is how long the nodes must have been unchanged. A disk that fills does not wait for it.
+	Delay protocol.Tick
+	// Leaders lets the replicas that lead move too.
+	Leaders bool
+}
+
+// Automatic tells whether a cluster evens out its replicas without an order.
+func (b Balancing) Automatic(view *catalog.State) bool {
+	return view.Agreed() >= catalog.Release04 && (b.On || b.ByDefault && view.Balancing().ByDefault)
 }
 
 // spell is a time in which a node has been up, or down, without a break.
@@ -80,6 +101,9 @@ func (r rest) renewed(now protocol.Tick) rest {
 // SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
 func (r *Reconciler) SeeDisks(states map[protocol.NodeID]disks.State) { r.disks = states }
 
+// SeeSizes notes the latest measurement of the replicas.
+func (r *Reconciler) SeeSizes(sizes *Sizes) { r.sizes = sizes }
+
 // Rest returns how much longer a node gets no copy, because one did not fit on its disk.
 func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick {
 	return max(r.nodes[node].rest.until, now) - now
@@ -98,8 +122,9 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, now)
 	}
 	r.nodes = nodes
-	if view == r.idle && maps.Equal(standing, r.standing) {
-		return Steps{}
+	evening := r.eveningOf(view, now)
+	if view == r.idle && maps.Equal(standing, r.standing) && evening == r.evening {
+		return Steps{Balanced: r.doneOrder(view, now)}
 	}
 	surveyed := false // findings change although the catalog does not
 	steps := Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
@@ -108,25 +133,88 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 			return nil, true
 		}
 		return r.Lookup(s)
-	})
+	}, evening)
 	r.idle = nil
 	r.standing = standing
+	r.evening = evening
 	if steps.Empty() && !surveyed {
 		r.idle = view
+	}
+	if steps.Empty() {
+		steps.Balanced = r.doneOrder(view, now)
 	}
 	return steps
 }
 
-func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) Standing {
+// eveningOf returns which moves may start now.
+func (r *Reconciler) eveningOf(view *catalog.State, now protocol.Tick) Evening {
+	fit := map[protocol.NodeID]bool{}
+	for n := range view.Nodes() {
+		fit[n.ID] = r.nodes[n.ID].up && !n.Draining
+	}
+	if !maps.Equal(fit, r.fit) {
+		r.fit = fit
+		r.calmAt = now + r.Delay
+	}
 	switch {
+	case r.sizes == nil:
+	case view.Balancing().Order != 0:
+		return Evening{Sizes: r.sizes, Relieve: true, Spread: true, Leaders: true}
+	case r.Automatic(view):
+		return Evening{Sizes: r.sizes, Relieve: true, Spread: now >= r.calmAt, Leaders: r.Leaders}
+	}
+	return Evening{Sizes: r.sizes}
+}
+
+// doneOrder is called when nothing is to move. It returns the operator's order to balance, unless
+// a node or a stream is about to allow further moves. Otherwise it returns 0.
+func (r *Reconciler) doneOrder(view *catalog.State, now protocol.Tick) uint64 {
+	order := view.Balancing().Order
+	if order == 0 || !r.sizes.Shows(order) {
+		return 0
+	}
+	for n := range view.Nodes() {
+		if s := r.nodes[n.ID]; n.Leaving || s.up && (now < s.since+r.SteadyAfter || !r.sizes.Has(n.ID)) {
+			return 0
+		}
+	}
+	for s := range view.Streams() {
+		changing := !s.Led() || !s.Stable() || s.Target != ""
+		if changing && !slices.ContainsFunc(s.Replicas, func(x catalog.Replica) bool { return !r.nodes[x.Node].up }) {
+			return 0
+		}
+	}
+	return order
+}
+
+func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) Standing {
+	switch standing := standingNow(s.up, disk); {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
 		return NodeLost
-	case !s.up:
+	case now < s.rest.until || now < s.since+r.SteadyAfter:
+		return max(standing, NodeUnfit)
+	default:
+		return standing
+	}
+}
+
+func standingNow(up bool, disk disks.State) Standing {
+	switch {
+	case !up:
 		return NodeDown
 	case !disk.HasRoom():
 		return NodeFull
-	case disk.Shunned() || now < s.rest.until || now < s.since+r.SteadyAfter:
+	case disk.Shunned():
 		return NodeUnfit
 	}
 	return NodeReady
+}
+
+// Standings returns what the nodes are good for, to a caller that does not know their past.
+func Standings(view *catalog.State, up func(protocol.NodeID) bool, states map[protocol.NodeID]disks.State) map[protocol.NodeID]Standing {
+	standing := map[protocol.NodeID]Standing{}
+	for n := range view.Nodes() {
+		standing[n.ID] = standingNow(up(n.ID), states[n.ID])
+	}
+	return standing
 }

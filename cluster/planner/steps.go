@@ -61,6 +61,7 @@ type Steps struct {
 	Added     []catalog.Added   // one AddReplicas
 	Retired   []catalog.Retired // one RetireReplicas
 	Removed   []catalog.Removed // one RemoveReplicas
+	Balanced  uint64            // the order that one EndBalance ends, or 0
 	Stuck     []Stuck
 	// Wake is when the streams in Waiting need another look even without an event. 0 is
 	// never.
@@ -71,7 +72,7 @@ type Steps struct {
 // Empty says whether there is nothing to do now.
 func (s *Steps) Empty() bool {
 	return len(s.Grants)+len(s.Fences)+len(s.Elected)+len(s.Installs)+len(s.Handovers)+
-		len(s.Cleared)+len(s.Added)+len(s.Retired)+len(s.Removed) == 0
+		len(s.Cleared)+len(s.Added)+len(s.Retired)+len(s.Removed) == 0 && s.Balanced == 0
 }
 
 // NextSteps says what each of the given streams needs next. It looks only at the current
@@ -127,6 +128,9 @@ type decider struct {
 	installs  map[protocol.NodeID][]Installation
 	// learners counts those that this call adds, by node.
 	learners map[protocol.NodeID]int
+	// These are set when the first replica needs a place.
+	known []taker
+	scale *scale
 }
 
 // led handles a stream whose newest epoch has a leader.

@@ -45,6 +45,7 @@ func (m *metadata) begin(n *node) {
 	r.departed()
 	if m.w.ages == nil { // no replica moves in a run of hours
 		r.reconciler = planner.Reconciler{ReplaceAfter: protocol.Tick(m.w.opts.replaceAfter / millisecond), SteadyAfter: steadyAfter}
+		r.reconciler.Balancing = planner.Balancing{On: m.w.opts.evens, Delay: steadyAfter, Leaders: true}
 		r.reconcile()
 	}
 }

@@ -26,6 +26,7 @@ func (w *World) drawCopies() {
 	if o.nodes == 1 || o.faultless {
 		return
 	}
+	o.evens = w.seed/copiesEvery%2 == 1
 	o.replaceAfter = w.between(200*millisecond, 2*second)
 	if w.chance(700) {
 		for range o.nodes {
@@ -54,8 +55,34 @@ func (r *metaReign) reconcile() {
 	if !r.lives() {
 		return
 	}
+	if r.m.w.opts.evens {
+		sizes := r.measure()
+		r.reconciler.SeeSizes(sizes)
+		r.plan.SetSizes(sizes)
+	}
 	steps := r.reconciler.Next(r.n.view, r.n.seesUp, r.tick())
 	r.proposeReconciled(planner.Commands(&steps))
+}
+
+// measure makes sizes up. While the faults last, one disk after the other is nearly full, so
+// replicas keep moving.
+func (r *metaReign) measure() *planner.Sizes {
+	const streamBytes, fullFor = 1 << 20, 700 * millisecond
+	w := r.m.w
+	reports := map[protocol.NodeID]planner.Usage{}
+	for _, n := range w.nodes {
+		u := planner.Usage{Room: 100 * streamBytes}
+		if !w.calm && int(w.now/fullFor)%len(w.nodes) == n.index {
+			u.Room = 0
+		}
+		for _, i := range r.n.view.Held(n.id) {
+			u.Replicas = append(u.Replicas, planner.Size{Stream: i, Bytes: streamBytes})
+		}
+		if r.n.seesUp(n.id) {
+			reports[n.id] = u
+		}
+	}
+	return planner.NewSizes(r.n.view.Version(), reports)
 }
 
 func (r *metaReign) proposeReconciled(commands []planner.Command) {
@@ -77,6 +104,8 @@ func (w *World) markReconciled(a catalog.Added, before *catalog.State) {
 		w.reach(markCopyReplaced)
 	case from.Rack != to.Rack && w.node(from.ID).up:
 		w.reach(markRackChanged)
+	case w.opts.evens && w.node(from.ID).up:
+		w.reach(markEvened)
 	}
 }
 

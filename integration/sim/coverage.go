@@ -97,6 +97,7 @@ const (
 	markCopyAdded
 	markCopyReplaced
 	markRackChanged
+	markEvened
 	markRecounted
 	markShared
 	markHoleRewritten
@@ -200,6 +201,7 @@ var markNames = [marks][2]string{
 	markCopyAdded:           {"copies", "the cluster adds a missing replica"},
 	markCopyReplaced:        {"copies", "the cluster replaces a replica of a lost machine"},
 	markRackChanged:         {"copies", "the cluster moves a replica to another rack"},
+	markEvened:              {"copies", "the cluster moves a replica to even out the nodes"},
 	markRecounted:           {"copies", "an operator changes the wanted number"},
 	markShared:              {"I11", "a sub-batch shares a committed chunk"},
 	markHoleRewritten:       {"I19", "a segment with holes is compacted or repaired"},

@@ -130,7 +130,10 @@ func (op *operators) drainOne() {
 // balanceOne evens out leaders and replicas over the nodes.
 func (op *operators) balanceOne() {
 	op.operate(func(n *node) catalog.Body {
-		moves, _ := n.view.Room(planner.BalanceReplicas(n.view, n.seesUp))
+		if op.w.opts.evens && n.view.Balancing().Order == 0 {
+			return &catalog.OrderBalance{}
+		}
+		moves, _ := n.view.Room(planner.BalanceReplicas(n.view, planner.Standings(n.view, n.seesUp, nil), nil))
 		if len(moves) > 0 {
 			op.w.reach(markBalanced)
 			return n.view.MoveReplicas(moves)

@@ -44,6 +44,7 @@ type options struct {
 
 	racks        []string // of each node, or nil
 	replaceAfter int64    // how long a node may be away; 0: for ever
+	evens        bool     // the cluster evens out its nodes by itself
 
 	bookmarks bool // clients store offsets through any node
 	onlyMoves bool // leaders change only by plan

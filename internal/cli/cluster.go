@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
@@ -210,48 +212,83 @@ func clusterRemove(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var yes, wait bool
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "take a node out of the cluster for good", Args: command.Arguments(1, 1),
+		Use: "remove NODE...", Short: "take nodes out of the cluster for good", Args: command.Arguments(1, math.MaxInt),
 		Long: `Moves a node's replicas to others and then ends its membership. The node may run or be
 lost for ever. The command refuses (exit 7) if the metadata or a stream would have no
 majority afterwards. A removed node can't come back with its old data, but it can join
-again with an empty data directory.`,
-		Example: command.Examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n3 --yes --wait", "in scripts"),
+again with an empty data directory.
+
+To shrink a cluster, name all its surplus nodes at once. Each replica is then copied only
+once.`,
+		Example: command.Examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n4 n5 n6 --yes --wait", "in scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it is no longer a member")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until they are no longer members")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := l.cluster(cmd.Context())
 		if err != nil {
 			return err
 		}
-		m, ok := member(c, args[0])
-		if !ok {
-			return noMember(args[0], c)
+		var nodes, described []string
+		replicas := 0
+		for _, name := range args {
+			m, ok := member(c, name)
+			if !ok {
+				return noMember(name, c)
+			}
+			if !slices.Contains(nodes, name) {
+				nodes = append(nodes, name)
+				described = append(described, terminal.Sprintf("%s (%s)", m.Node, m.State))
+				replicas += m.Replicas
+			}
 		}
-		l.noteLostCopies(cmd.Context(), m.Node)
+		if len(nodes) > 1 && catalog.KnownBy(c.CommonVersion) < catalog.Release04 {
+			return terminal.Fail(terminal.Failed, "removing several nodes at once needs version 0.4.0 on all nodes").
+				Suggest("millrace node drain NODE      for each of them; then remove one after the other")
+		}
+		l.noteLostCopies(cmd.Context(), nodes)
 		if !yes {
-			warning := terminal.Sprintf("This moves %s of %s (%s) to other nodes, then ends its membership.", output.Plural(m.Replicas, "replica"), m.Node, m.State)
-			if err := terminal.Confirm(t, warning, m.Node); err != nil {
+			warning := fmt.Sprintf("This moves %s of %s to other nodes, then ends its membership.", output.Plural(replicas, "replica"), strings.Join(described, ", "))
+			if len(nodes) > 1 {
+				warning = strings.TrimSuffix(warning, "its membership.") + "their membership. The first node's name confirms all."
+			}
+			if err := terminal.Confirm(t, warning, nodes[0]); err != nil {
 				return err
 			}
 		}
-		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/cluster/members/"+url.PathEscape(m.Node), nil, nil); err != nil {
-			return err
-		}
-		done := "leaving"
-		if wait {
-			done = "removed"
-			if _, err := poll(cmd.Context(), t, l.cluster, func(c admin.Cluster) (bool, string) {
-				m, still := member(c, args[0])
-				return !still, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica"))
-			}); err != nil {
-				return err
-			}
-		}
-		return l.done(map[string]string{"node": args[0], "state": done}, "%s is %s\n", args[0], done)
+		return l.removeNodes(cmd.Context(), t, nodes, wait)
 	}
 	return cmd
+}
+
+func (l *apiCall) removeNodes(ctx context.Context, t *terminal.Terminal, nodes []string, wait bool) error {
+	path := "/api/v1/cluster/members/" + url.PathEscape(nodes[0])
+	if len(nodes) > 1 {
+		path += "?" + url.Values{"with": nodes[1:]}.Encode()
+	}
+	if err := l.Call(ctx, "DELETE", path, nil, nil); err != nil {
+		return err
+	}
+	done := "leaving"
+	if wait {
+		done = "removed"
+		if _, err := poll(ctx, t, l.cluster, func(c admin.Cluster) (bool, string) {
+			var left []string
+			for _, node := range nodes {
+				if m, still := member(c, node); still {
+					left = append(left, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica")))
+				}
+			}
+			return len(left) == 0, strings.Join(left, ", ")
+		}); err != nil {
+			return err
+		}
+	}
+	if len(nodes) == 1 {
+		return l.done(map[string]string{"node": nodes[0], "state": done}, "%s is %s\n", nodes[0], done)
+	}
+	return l.done(map[string]any{"nodes": nodes, "state": done}, "%s are %s\n", strings.Join(nodes, ", "), done)
 }
 
 // poll calls fetch until done accepts its result. done also describes what is still missing.

@@ -69,14 +69,18 @@ func (l *apiCall) noteDown(ctx context.Context, holds func(admin.Member) bool) {
 }
 
 // noteLostCopies names the deleted streams whose majority depends on a node.
-func (l *apiCall) noteLostCopies(ctx context.Context, node string) {
+func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
 	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
 		nodes := slices.Concat(s.Copies, s.Silent)
+		left := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(leaving, n) })
+		if gone := len(nodes) - len(left); gone != 1 {
+			return gone > 1
+		}
 		// Nodes before 0.4 never say SurvivesRemoval. There an even number ends too, because its majority would shrink.
-		return !s.SurvivesRemoval && slices.Contains(nodes, node) && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
+		return !s.SurvivesRemoval && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
 	})
 	if len(lost) > 0 {
-		l.note("without %s, %s may go for good%s; undelete first what you need", node, output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
+		l.note("without %s, %s may go for good%s; undelete first what you need", strings.Join(leaving, ", "), output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
 	}
 }
 

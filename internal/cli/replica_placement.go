@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/url"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/internal/cli/command"
-	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
@@ -181,66 +179,4 @@ func replicaUnpin(t *terminal.Terminal) *cobra.Command {
 		return q.done(map[string]string{"unpinned": args[0]}, "the leader of %s is not pinned\n", args[0])
 	}
 	return cmd
-}
-
-func replicaBalance(t *terminal.Terminal) *cobra.Command {
-	var l apiCall
-	var leaders, all, dry bool
-	cmd := &cobra.Command{
-		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),
-		Long: `Moves leaders until all nodes lead about the same number of streams, and of each super
-stream's partitions. With --all it moves replicas too: it evens out the nodes, and spreads
-each stream over the racks. The command starts the moves and does not wait for their end.
-Nodes that are down or drained get nothing.
-
-Leaders also spread by themselves (setting leaders.balance). Unlike that, this command may
-move pinned and client-local leaders too. A leader that it moves loses its pin.`,
-		Example: command.Examples("millrace replica balance --dry-run", "what it would do", "millrace replica balance --all", "replicas too"),
-	}
-	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&leaders, "leaders", false, "only leaders (the default)")
-	cmd.Flags().BoolVar(&all, "all", false, "leaders and replicas")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what it would do")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		what := "leaders"
-		if leaders && all {
-			return terminal.Usage("--leaders and --all exclude each other").Suggest("--all   leaders and replicas")
-		}
-		if all {
-			what = "all"
-		}
-		var b admin.Balance
-		if err := l.Call(cmd.Context(), "POST", fmt.Sprintf("/api/v1/cluster/balance?what=%s&dry_run=%t", what, dry), nil, &b); err != nil {
-			return err
-		}
-		return output.PrintOne(t.Out, l.format, b, func(w io.Writer) error { return showBalance(w, b) })
-	}
-	return cmd
-}
-
-func showBalance(w io.Writer, b admin.Balance) error {
-	verb := "moves"
-	if b.DryRun {
-		verb = "would move"
-	}
-	for _, kind := range []struct {
-		what string
-		list []admin.Move
-	}{{"leader", b.Leaders}, {"replica", b.Replicas}} {
-		for _, m := range kind.list {
-			if _, err := terminal.Fprintf(w, "%s of %s %s from %s to %s\n", kind.what, m.Stream, verb, m.From, m.To); err != nil {
-				return err
-			}
-		}
-	}
-	if b.Later > 0 {
-		if _, err := terminal.Fprintf(w, "%d more replicas have to wait, for other moves or for good copies; ask again later\n", b.Later); err != nil {
-			return err
-		}
-	}
-	if len(b.Leaders)+len(b.Replicas)+b.Later > 0 {
-		return nil
-	}
-	_, err := fmt.Fprintln(w, "nothing to do: the nodes are even")
-	return err
 }

@@ -97,12 +97,16 @@ func showStatus(w io.Writer, s summary) error {
 	for _, m := range c.Members {
 		led = append(led, fmt.Sprintf("%s %d", m.Node, m.Leaders))
 	}
+	moving := ""
+	if c.Moving > 0 || c.Balancing {
+		moving = fmt.Sprintf("   moving %d", c.Moving)
+	}
 	_, err := terminal.Fprintf(w, "cluster  %s   %d/%d nodes   metadata led by %s (term %d)   version %s\n"+
-		"streams  %d (leaders %s)   under-replicated %d   without leader %d\n"+
+		"streams  %d (leaders %s)   under-replicated %d   without leader %d%s\n"+
 		"node     %s   up %s   connections %d   publishers %d   subscriptions %d\n"+
 		"disk     %s free of %s (%s)%s\n",
 		c.ID, nodesUp(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
-		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader,
+		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader, moving,
 		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
 		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, emptyStartNote(&n.Disk))
 	for _, a := range c.Advice {

@@ -45,9 +45,10 @@ func (s State) HasRoom() bool { return !s.Is(Full | Tight) }
 // IsTight tells whether a disk is Tight. All figures are bytes, and low is the free space below
 // which the disk counts as low. Copies leave as much again for publishers. On a small disk they
 // leave a quarter of the usable space, because an empty disk must take copies.
-func IsTight(free, total, low uint64) bool {
-	return free < low+min(low, (max(total, low)-low)/4)
-}
+func IsTight(free, total, low uint64) bool { return free < TightBelow(total, low) }
+
+// TightBelow returns the free space below which IsTight holds.
+func TightBelow(total, low uint64) uint64 { return low + min(low, (max(total, low)-low)/4) }
 
 func (s State) String() string {
 	var names []string

@@ -86,6 +86,8 @@ type Config struct {
 	LeadersBalance      string
 	LeadersBalanceDelay time.Duration
 	Stop                Stop
+	// ReplicasBalance is "on", "off" or "auto".
+	ReplicasBalance string
 	// ReplicasReplaceAfter is 0 if the replicas of a dead node are never replaced.
 	ReplicasReplaceAfter time.Duration
 	// NodeCert and NodeKey are the files that identify this node to other nodes. NodeCA

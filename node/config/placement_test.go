@@ -17,6 +17,8 @@ func TestPlacementSettings(t *testing.T) {
 		"NODE__RACK=a\xffb":                      "node.rack",
 		"LEADERS__BALANCE=False":                 "",
 		"LEADERS__BALANCE=sometimes":             "leaders.balance",
+		"REPLICAS__BALANCE=true":                 "",
+		"REPLICAS__BALANCE=sometimes":            "replicas.balance",
 		"LEADERS__BALANCE_DELAY=0":               "leaders.balance_delay",
 	} {
 		_, err := Load(Server(), "", []string{envPrefix + variable}, pflag.NewFlagSet("", pflag.ContinueOnError))

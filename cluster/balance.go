@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Balance lists the moves that spread leaders and replicas evenly over the nodes.
+type Balance struct {
+	Leaders  []catalog.Move
+	Replicas []catalog.Move
+	// Continues means that the coordinator moves replicas until the nodes are even. Replicas is
+	// then its plan, which changes with the sizes.
+	Continues bool
+	// Later counts the moves of replicas that must wait for another call. Their nodes can't take
+	// more at once, or their streams have too few good copies. It is 0 with Continues.
+	Later int
+}
+
+// Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
+// It does not wait for them, and the streams stay available. Nothing moves to a sick disk.
+func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
+	view, states := c.View(), c.Disks()
+	var b Balance
+	var bodies []catalog.Body
+	if all {
+		b.Replicas = planner.BalanceReplicas(view, planner.Standings(view, c.Up, states), c.coordinator.Measure(ctx))
+		b.Continues = view.Agreed() >= catalog.Release04
+	}
+	if b.Continues {
+		bodies = append(bodies, &catalog.OrderBalance{})
+	} else if len(b.Replicas) > 0 {
+		b.Replicas, b.Later = c.firstMoves(ctx, view, b.Replicas)
+		bodies = append(bodies, view.MoveReplicas(b.Replicas))
+	}
+	leaders := planner.BalanceLeaders(view, func(n protocol.NodeID) bool { return c.Up(n) && !states[n].Shunned() })
+	for _, t := range leaders {
+		s, _ := view.Incarnation(t.Stream)
+		b.Leaders = append(b.Leaders, catalog.Move{Stream: t.Stream, From: s.Leader.Node, To: t.To})
+	}
+	if len(leaders) > 0 {
+		bodies = append(bodies, &catalog.TransferLeaders{Transfers: leaders})
+	}
+	if dry || len(bodies) == 0 {
+		return b, nil
+	}
+	_, err := c.raft.ProposeAll(ctx, bodies) // a refused move is outdated, which is no error
+	return b, err
+}
+
+// firstMoves returns the moves that can start at once, and counts the others. A coordinator of an
+// earlier release takes no order.
+func (c *Cluster) firstMoves(ctx context.Context, view *catalog.State, moves []catalog.Move) (now []catalog.Move, later int) {
+	refused := map[chunk.Incarnation]bool{}
+	for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
+		refused[r.stream] = true
+	}
+	now, waiting := view.Room(slices.DeleteFunc(moves, func(m catalog.Move) bool { return refused[m.Stream] }))
+	return now, len(waiting) + len(refused)
+}
+
+// StopBalance withdraws the order of Balance, if there is one. The moves under way go on.
+func (c *Cluster) StopBalance(ctx context.Context) error {
+	if err := c.Current(ctx); err != nil {
+		return err
+	}
+	if order := c.View().Balancing().Order; order != 0 {
+		return c.raft.Do(ctx, &catalog.EndBalance{Order: order})
+	}
+	return nil
+}
+
+// Uneven tells whether the nodes stay uneven until an operator calls Balance. It is false if the
+// leader of the metadata does not answer.
+func (c *Cluster) Uneven(ctx context.Context) bool {
+	if view := c.View(); view.Agreed() < catalog.Release04 || view.NodeCount() < 2 {
+		return false
+	}
+	uneven, _ := c.uneven(ctx, metaraft.None{})
+	return uneven
+}

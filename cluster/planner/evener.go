@@ -1,0 +1,311 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// The pace of the moves that even out the nodes. All copies count towards it, so these moves wait
+// for repairs, and leave them room.
+const (
+	// movesMax copies may run to one node, and as many from the leaders of one node.
+	movesMax = catalog.LearnersMax / 2
+	// moveBytesMax: a node takes on no further move while its copies have that size together.
+	moveBytesMax = 1 << 30
+)
+
+// Evening says how Reconcile weighs the nodes, and which moves it adds to its repairs.
+type Evening struct {
+	Sizes *Sizes
+	// Relieve moves replicas off disks that are nearly full.
+	Relieve bool
+	// Spread evens out the bytes and the numbers of replicas.
+	Spread bool
+	// Leaders lets Spread move the replicas that lead, which makes their publishers reconnect.
+	Leaders bool
+}
+
+// evener adds the moves of an Evening to the steps of one call.
+type evener struct {
+	*reconciler
+	*scale
+	measure func(*load) float64
+	nodes   []*load // those that have been measured, from light to heavy by measure
+	offers  map[*load][]offer
+	changed map[*catalog.Stream]bool // a stream has one move at most
+	barred  map[route]bool
+}
+
+// offer is a replica that may move.
+type offer struct {
+	stream *catalog.Stream
+	on     []*load // the nodes of all its replicas
+	bytes  float64
+	leads  bool
+}
+
+// keepsRacks tells whether a move lets no more of the stream's replicas share a rack.
+func (o *offer) keepsRacks(from, to *load) bool {
+	more := 0
+	for _, n := range o.on {
+		switch {
+		case n == from || n.Rack == "" || from.Rack == to.Rack:
+		case n.Rack == to.Rack:
+			more++
+		case n.Rack == from.Rack:
+			more--
+		}
+	}
+	return more <= 0
+}
+
+// route is the way from a node to a rack. It is barred if it would crowd the rack for all offers.
+type route struct {
+	from *load
+	rack string
+}
+
+// even starts the moves that r.evening allows.
+func (r *reconciler) even() {
+	if !r.evening.Relieve && !r.evening.Spread {
+		return
+	}
+	e := newEvener(r)
+	if r.evening.Relieve {
+		e.repeat(e.weight, e.relieve)
+	}
+	if !r.evening.Spread || r.removing() {
+		return
+	}
+	// Bytes come first, and small streams then even out the counts. A node below the mean would
+	// get back what it gives, and one above it would pass on what it gets. So such nodes take part
+	// only when nothing else is left to do.
+	count := func(n *load) float64 { return n.replicas }
+	heavier, fuller := e.acrossTheMean(e.weight), e.acrossTheMean(count)
+	e.repeat(e.weight, e.spreader(func(from, to *load, x excess) bool { return x.fill > 0 && heavier(from, to) }))
+	e.repeat(count, e.spreader(func(from, to *load, x excess) bool { return x.replicas > 0 && fuller(from, to) }))
+	if r.copying == 0 || !r.paced {
+		e.repeat(e.weight, e.spreader(func(_, _ *load, x excess) bool { return x.fill > 0 || x.replicas > 0 }))
+	}
+}
+
+// removing tells whether a leaving node still gives its replicas away. The loads of
+// the others are not known before that ends.
+func (r *reconciler) removing() bool {
+	for n := range r.state.Nodes() {
+		if n.Leaving && r.state.Load(n.ID).Replicas > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func newEvener(r *reconciler) *evener {
+	e := &evener{reconciler: r, scale: r.weigh(), offers: map[*load][]offer{}, changed: map[*catalog.Stream]bool{}, barred: map[route]bool{}}
+	for _, a := range r.steps.Added {
+		s, _ := r.state.Incarnation(a.Stream)
+		e.changed[s] = true
+	}
+	for n := range r.state.Nodes() {
+		if e.sizes == nil || e.sizes.Has(n.ID) {
+			e.nodes = append(e.nodes, e.loads[n.ID])
+		}
+	}
+	for s := range r.state.Streams() {
+		e.offer(s)
+	}
+	return e
+}
+
+// offer lets a stream's replicas move if all is well with it. During a move it needs three of four.
+func (e *evener) offer(s *catalog.Stream) {
+	if e.spares(s) || !s.Led() || !s.Stable() || s.Restoring() || len(s.Replicas) > s.WantedCopies() {
+		return
+	}
+	size := e.sizes.stream(s.Incarnation)
+	if e.sizes != nil && size.whole < len(s.Replicas) {
+		return
+	}
+	on := make([]*load, len(s.Replicas))
+	for i, x := range s.Replicas {
+		on[i] = e.loads[x.Node]
+		if on[i].Draining || !e.up(x.Node) {
+			return
+		}
+	}
+	for _, n := range on {
+		if n.ID != s.Pinned && n.ID != s.Target {
+			e.offers[n] = append(e.offers[n], offer{s, on, size.bytes, n.ID == s.Leader.Node})
+		}
+	}
+}
+
+func (e *evener) sort() {
+	slices.SortFunc(e.nodes, func(a, b *load) int {
+		if order := cmp.Compare(e.measure(a), e.measure(b)); order != 0 {
+			return order
+		}
+		return cmp.Compare(a.ID, b.ID)
+	})
+}
+
+// repeat lets the nodes give one replica away in turn, the heaviest first, until none can.
+func (e *evener) repeat(measure func(*load) float64, giveOne func(from *load) bool) {
+	e.measure = measure
+	e.sort()
+	givers := slices.Clone(e.nodes)
+	slices.Reverse(givers)
+	for len(givers) > 0 {
+		givers = slices.DeleteFunc(givers, func(n *load) bool { return len(e.offers[n]) == 0 || !giveOne(n) })
+	}
+}
+
+// relieve moves the smallest replica off a disk that is nearly full. A stream that keeps growing
+// thus ends up alone there, and stops no other. The new node stays clearly emptier than the old
+// one was, so no replica comes back.
+func (e *evener) relieve(from *load) bool {
+	if from.fill() <= fillHigh {
+		return false
+	}
+	limit := min(from.fill()-(fillHigh-fillRoomy), 1)
+	for _, to := range e.nodes {
+		if e.moveBest(from, to, func(o offer) float64 {
+			if to.fillWith(o.bytes) > limit {
+				return 0
+			}
+			return 1 / (1 + o.bytes)
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// spreader returns the step that moves a node's replica to the lightest node that gains by it.
+func (e *evener) spreader(allowed func(from, to *load, x excess) bool) func(from *load) bool {
+	return func(from *load) bool {
+		for _, to := range e.nodes {
+			excess := excessOf(from, to)
+			if !allowed(from, to, excess) {
+				continue
+			}
+			if e.moveBest(from, to, func(o offer) float64 {
+				switch gain := e.gain(from, to, excess, o.bytes); {
+				case to.fillWith(o.bytes) > fillRoomy:
+					return 0
+				case !o.leads:
+					return gain
+				case e.evening.Leaders && !asksForLocal(o.stream.Arguments):
+					return gain / 2
+				}
+				return 0
+			}) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+// acrossTheMean allows the moves from a node above the mean to one below it. Within a rack
+// that is the rack's mean, because racks may differ for good.
+func (e *evener) acrossTheMean(measure func(*load) float64) func(from, to *load) bool {
+	var all mean
+	racks := map[string]mean{}
+	for _, n := range e.nodes {
+		if !n.Draining {
+			all = all.with(measure(n))
+			racks[n.Rack] = racks[n.Rack].with(measure(n))
+		}
+	}
+	return func(from, to *load) bool {
+		among := all
+		if from.Rack == to.Rack {
+			among = racks[from.Rack]
+		}
+		return measure(from) > among.value() && measure(to) < among.value()
+	}
+}
+
+// moveBest moves the replica that rate likes best, and tells whether it rated any above 0.
+func (e *evener) moveBest(from, to *load, rate func(offer) float64) bool {
+	if from == to || e.standing[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
+		return false
+	}
+	var best *catalog.Stream
+	highest := 0.0
+	for _, o := range e.offers[from] {
+		rating := rate(o)
+		if s := o.stream; rating > highest && !slices.Contains(o.on, to) && o.keepsRacks(from, to) && !e.changed[s] && !e.busy(e.feeding[s.Leader.Node]) {
+			best = s
+			highest = rating
+		}
+	}
+	if best == nil {
+		return false
+	}
+	e.changed[best] = true
+	e.add(best, to.ID, from.ID)
+	e.sort()
+	return true
+}
+
+// opens tells whether the racks allow any replica to go from one node to another.
+func (e *evener) opens(from, to *load) bool {
+	way := route{from, to.Rack}
+	barred, known := e.barred[way]
+	if !known {
+		barred = !slices.ContainsFunc(e.offers[from], func(o offer) bool { return o.keepsRacks(from, to) })
+		e.barred[way] = barred
+	}
+	return !barred
+}
+
+func (e *evener) busy(c copies) bool {
+	return e.paced && (c.count >= movesMax || c.bytes >= moveBytesMax)
+}
+
+type mean struct{ sum, count float64 }
+
+func (m mean) with(x float64) mean { return mean{m.sum + x, m.count + 1} }
+
+func (m mean) value() float64 { return m.sum / max(m.count, 1) }
+
+// BalanceReplicas returns the moves that follow a catalog.OrderBalance, one for each stream at
+// most: first out of crowded racks, then those of an Evening. It ignores the pace.
+func BalanceReplicas(s *catalog.State, standing map[protocol.NodeID]Standing, sizes *Sizes) (moves []catalog.Move) {
+	r := newReconciler(s, standing, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+	r.paced = false
+	r.spares = func(*catalog.Stream) bool { return false }
+	for _, g := range r.gaps() {
+		if g.kind == crowding {
+			r.close(g)
+		}
+	}
+	r.even()
+	for _, a := range r.steps.Added {
+		moves = append(moves, catalog.Move{Stream: a.Stream, From: a.Instead, To: a.Node})
+	}
+	return moves
+}
+
+// Uneven tells whether the nodes stay uneven until an operator orders a balance. automatic says
+// whether the cluster balances by itself. Even then it spares the streams from before 0.3,
+// because the catalog does not know whether an operator has placed them.
+func Uneven(s *catalog.State, standing map[protocol.NodeID]Standing, sizes *Sizes, automatic bool) bool {
+	if sizes == nil || s.Balancing().Order != 0 {
+		return false
+	}
+	r := newReconciler(s, standing, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+	r.spares = func(s *catalog.Stream) bool {
+		if s.Copies.Placed {
+			return !s.Copies.Inherited
+		}
+		return automatic
+	}
+	r.even()
+	return len(r.steps.Added) > 0
+}
