@@ -26,6 +26,9 @@ type Evening struct {
 	Spread bool
 	// Leaders lets Spread move the replicas that lead, which makes their publishers reconnect.
 	Leaders bool
+	// Earlier, if set, is an earlier catalog. Spread neither counts nor moves the streams that it
+	// lacks, so that short-lived ones push no others around.
+	Earlier *catalog.State
 }
 
 // evener adds the moves of an Evening to the steps of one call.
@@ -35,7 +38,7 @@ type evener struct {
 	measure func(*load) float64
 	nodes   []*load // those that have been measured, from light to heavy by measure
 	offers  map[*load][]offer
-	changed map[*catalog.Stream]bool // a stream has one move at most
+	changed map[*catalog.Stream]bool // the streams that get no further move
 	barred  map[route]bool
 }
 
@@ -80,6 +83,7 @@ func (r *reconciler) even() {
 	if !r.evening.Spread || r.removing() {
 		return
 	}
+	e.ignoreYoung()
 	// Bytes come first, and small streams then even out the counts. A node below the mean would
 	// get back what it gives, and one above it would pass on what it gets. So such nodes take part
 	// only when nothing else is left to do.
@@ -89,6 +93,24 @@ func (r *reconciler) even() {
 	e.repeat(count, e.spreader(func(from, to *load, x excess) bool { return x.replicas > 0 && fuller(from, to) }))
 	if r.copying == 0 || !r.paced {
 		e.repeat(e.weight, e.spreader(func(_, _ *load, x excess) bool { return x.fill > 0 || x.replicas > 0 }))
+	}
+}
+
+func (e *evener) ignoreYoung() {
+	earlier := e.evening.Earlier
+	if earlier == nil {
+		return
+	}
+	for s := range e.state.Streams() {
+		if _, old := earlier.Incarnation(s.Incarnation); old {
+			continue
+		}
+		e.changed[s] = true
+		for _, x := range s.Replicas {
+			if !x.Leaving {
+				e.loads[x.Node].replicas--
+			}
+		}
 	}
 }
 

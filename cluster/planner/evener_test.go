@@ -444,6 +444,26 @@ func TestEven_spares(t *testing.T) {
 	}
 }
 
+func TestEven_waitsForNewStreamsToLast(t *testing.T) {
+	f := newFleet(t, racks(6, "")...)
+	f.reconciler.Delay = 60_000
+	f.create("", times(6, 0)...)
+	moves := 0
+	pass := func(span protocol.Tick) {
+		for end := f.now + span; f.now < end; f.now += 1_000 {
+			moves += f.settle()
+		}
+	}
+	pass(2 * f.reconciler.Delay)
+	moves = 0
+	f.create("n1 n2 n3", times(6, 0)...)
+	if pass(f.reconciler.Delay); moves > 0 {
+		t.Errorf("new streams cause %d moves at once", moves)
+	}
+	pass(2 * f.reconciler.Delay)
+	f.wantEven("replicas", f.counts())
+}
+
 // A copy of a damaged stream might never end.
 func TestEven_sparesDamagedStreams(t *testing.T) {
 	f := newFleet(t, racks(6, "")...)

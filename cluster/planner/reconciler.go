@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -38,8 +39,11 @@ type Reconciler struct {
 	calmAt protocol.Tick            // when the nodes will have been unchanged for the delay
 	fit    map[protocol.NodeID]bool // whether each member is up and not drained
 	sizes  *Sizes
-	nodes  map[protocol.NodeID]spell
-	disks  map[protocol.NodeID]disks.State
+	// recent is the catalog at recentAt. It becomes earlier after the delay.
+	earlier, recent *catalog.State
+	recentAt        protocol.Tick
+	nodes           map[protocol.NodeID]spell
+	disks           map[protocol.NodeID]disks.State
 	// idle, standing and evening are the inputs of the last call, if it found nothing to do.
 	idle     *catalog.State
 	standing map[protocol.NodeID]Standing
@@ -156,12 +160,17 @@ func (r *Reconciler) eveningOf(view *catalog.State, now protocol.Tick) Evening {
 		r.fit = fit
 		r.calmAt = now + r.Delay
 	}
+	if r.Delay > 0 && (r.recent == nil || now >= r.recentAt+r.Delay) {
+		r.earlier = cmp.Or(r.recent, view)
+		r.recent = view
+		r.recentAt = now
+	}
 	switch {
 	case r.sizes == nil:
 	case view.Balancing().Order != 0:
 		return Evening{Sizes: r.sizes, Relieve: true, Spread: true, Leaders: true}
 	case r.Automatic(view):
-		return Evening{Sizes: r.sizes, Relieve: true, Spread: now >= r.calmAt, Leaders: r.Leaders}
+		return Evening{Sizes: r.sizes, Relieve: true, Spread: now >= r.calmAt, Leaders: r.Leaders, Earlier: r.earlier}
 	}
 	return Evening{Sizes: r.sizes}
 }
