@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -531,6 +532,32 @@ func TestEven_anUpgradedClusterWaitsForAnOrder(t *testing.T) {
 	f.wantEven("replicas", f.counts())
 	if order := f.state.Balancing().Order; order != 0 || uneven() {
 		t.Errorf("order %d is left; advice: %v", order, uneven())
+	}
+}
+
+func TestEven_anOrderWaitsForAllNodes(t *testing.T) {
+	for name, hinder := range map[string]func(f *fleet, on bool){
+		"down":    func(f *fleet, on bool) { f.down = map[bool]protocol.NodeID{true: "n4"}[on] },
+		"drained": func(f *fleet, on bool) { f.do(&catalog.MarkNode{ID: "n4", Draining: on}) },
+		"slow": func(f *fleet, on bool) {
+			f.reconciler.SeeDisks(map[protocol.NodeID]disks.State{"n4": map[bool]disks.State{true: disks.Slow}[on]})
+		},
+		"resting": func(f *fleet, on bool) {
+			f.reconciler.nodes = map[protocol.NodeID]spell{"n4": {up: true, rest: rest{until: map[bool]protocol.Tick{true: restMost}[on]}}}
+		},
+	} {
+		f := newFleet(t, racks(4, "")...)
+		f.reconciler.ByDefault = false
+		f.create("n1 n2 n3", times(12, gigabyte)...)
+		f.do(&catalog.OrderBalance{})
+		hinder(f, true)
+		if f.settle(); f.state.Balancing().Order == 0 {
+			t.Errorf("the order ends while the empty node is %s", name)
+		}
+		hinder(f, false)
+		if f.settle(); f.state.Balancing().Order != 0 || f.counts()["n4"] != 9 {
+			t.Errorf("after n4 was %s, the nodes hold %v, and order %d is left", name, f.counts(), f.state.Balancing().Order)
+		}
 	}
 }
 

@@ -3,7 +3,6 @@ package planner
 import (
 	"cmp"
 	"maps"
-	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
@@ -128,7 +127,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 	r.nodes = nodes
 	evening := r.eveningOf(view, now)
 	if view == r.idle && maps.Equal(standing, r.standing) && evening == r.evening {
-		return Steps{Balanced: r.doneOrder(view, now)}
+		return Steps{Balanced: r.doneOrder(view)}
 	}
 	surveyed := false // findings change although the catalog does not
 	steps := Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
@@ -145,7 +144,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 		r.idle = view
 	}
 	if steps.Empty() {
-		steps.Balanced = r.doneOrder(view, now)
+		steps.Balanced = r.doneOrder(view)
 	}
 	return steps
 }
@@ -176,20 +175,20 @@ func (r *Reconciler) eveningOf(view *catalog.State, now protocol.Tick) Evening {
 }
 
 // doneOrder is called when nothing is to move. It returns the operator's order to balance, unless
-// a node or a stream is about to allow further moves. Otherwise it returns 0.
-func (r *Reconciler) doneOrder(view *catalog.State, now protocol.Tick) uint64 {
+// a node or a stream may yet allow further moves. Otherwise it returns 0. So the order stays open
+// while a node is down, drained or unfit.
+func (r *Reconciler) doneOrder(view *catalog.State) uint64 {
 	order := view.Balancing().Order
 	if order == 0 || !r.sizes.Shows(order) {
 		return 0
 	}
 	for n := range view.Nodes() {
-		if s := r.nodes[n.ID]; n.Leaving || s.up && (now < s.since+r.SteadyAfter || !r.sizes.Has(n.ID)) {
+		if is := r.standing[n.ID]; is != NodeReady && is != NodeFull || n.Draining || !r.sizes.Has(n.ID) {
 			return 0
 		}
 	}
 	for s := range view.Streams() {
-		changing := !s.Led() || !s.Stable() || s.Target != ""
-		if changing && !slices.ContainsFunc(s.Replicas, func(x catalog.Replica) bool { return !r.nodes[x.Node].up }) {
+		if !s.Led() || !s.Stable() || s.Target != "" {
 			return 0
 		}
 	}

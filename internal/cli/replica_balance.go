@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -58,19 +59,47 @@ move from then on.`,
 		if stop {
 			return l.done(b, "the balance is stopped; the moves under way go on\n")
 		}
-		if err := output.PrintOne(t.Out, l.format, b, func(w io.Writer) error { return showBalance(w, b) }); err != nil || !wait {
+		if err := output.PrintOne(t.Out, l.format, b, func(w io.Writer) error { return showBalance(w, b) }); err != nil {
 			return err
 		}
-		if !b.Continues {
+		if wait && !b.Continues {
 			return terminal.Fail(terminal.Failed, "the first moves have begun, but --wait needs version 0.4.0 on all nodes").
 				Suggest("run millrace replica balance --all again until it has nothing to do")
 		}
+		if dry || !b.Continues {
+			return nil
+		}
+		noted := ""
 		_, err := poll(cmd.Context(), t, l.cluster, func(c admin.Cluster) (bool, string) {
-			return !c.Balancing, output.Plural(c.Moving, "stream") + " moving"
+			if why := balanceWaitsFor(c); c.Balancing && why != "" && why != noted {
+				l.note("the balance can't end while %s; millrace replica balance --stop gives it up", why)
+				noted = why
+			}
+			progress := output.Plural(c.Moving, "stream") + " moving"
+			if c.Moving == 0 {
+				progress = "no stream moves now; a node pauses after its start, and after a copy that did not fit"
+			}
+			return !c.Balancing || !wait, progress
 		})
 		return err
 	}
 	return cmd
+}
+
+// balanceWaitsFor names what keeps an order to balance open, or returns "".
+func balanceWaitsFor(c admin.Cluster) string {
+	var why []string
+	for _, m := range c.Members {
+		switch {
+		case m.State != admin.StateOf(true):
+			why = append(why, m.Node+" is down")
+		case m.Draining:
+			why = append(why, m.Node+" is drained")
+		case m.DiskPace != "":
+			why = append(why, "the disk of "+m.Node+" is "+m.DiskPace)
+		}
+	}
+	return strings.Join(why, ", and ")
 }
 
 func showBalance(w io.Writer, b admin.Balance) error {

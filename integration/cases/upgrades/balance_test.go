@@ -5,6 +5,7 @@ package upgrades
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/admin"
@@ -50,6 +51,12 @@ func TestUpgrade_balancesOnlyOnOrder(t *testing.T) {
 		t.Fatalf("after the upgrade the nodes hold %v replicas", got)
 	}
 
+	n1.Run(t, "node", "drain", "n4").Want(0)
+	if out := n1.Run(t, "replica", "balance", "--all"); out.Code != 0 || !strings.Contains(out.Err, "can't end while n4 is drained") {
+		t.Errorf("a balance beside a drained node: %+v", out)
+	}
+	n1.Run(t, "replica", "balance", "--stop").Want(0, "stopped")
+	n1.Run(t, "node", "undrain", "n4").Want(0)
 	advice.Run("replica balance --all --wait", "goes on until the nodes are even")
 	if got := held(); slices.Max(got)-slices.Min(got) > 1 {
 		t.Errorf("after the balance the nodes hold %v replicas", got)
