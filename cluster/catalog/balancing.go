@@ -26,6 +26,7 @@ func (*OrderBalance) apply(e *edit) []Outcome {
 		if old.Copies.Placed {
 			s, _ := e.modify(old.Incarnation)
 			s.Copies.Placed = false
+			s.Copies.Moved = false
 			e.putStream(s)
 		}
 	}

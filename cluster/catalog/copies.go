@@ -23,6 +23,9 @@ type Copies struct {
 	Inherited bool `json:"inherited,omitempty"`
 	// Placed means that the cluster moves no replica to spread racks or bytes. OrderBalance ends that.
 	Placed bool `json:"placed,omitempty"`
+	// Moved means that an operator has changed the replicas of an Inherited stream. Without it,
+	// such a stream is Placed only because an operator may have done so.
+	Moved bool `json:"moved,omitempty" since:"5"`
 }
 
 // Copies returns the number of replicas that the arguments ask for.
@@ -107,6 +110,7 @@ func (e *edit) placedByHand(s *Stream, before int) {
 		s.Copies = Copies{Wanted: now, Placed: true}
 	default:
 		s.Copies.Placed = true
+		s.Copies.Moved = s.Copies.Inherited && e.Agreed() >= Release04
 	}
 }
 

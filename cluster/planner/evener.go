@@ -324,7 +324,7 @@ func Uneven(s *catalog.State, standing map[protocol.NodeID]Standing, sizes *Size
 	r := newReconciler(s, standing, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
 	r.spares = func(s *catalog.Stream) bool {
 		if s.Copies.Placed {
-			return !s.Copies.Inherited
+			return !s.Copies.Inherited || s.Copies.Moved
 		}
 		return automatic
 	}

@@ -535,6 +535,26 @@ func TestEven_anUpgradedClusterWaitsForAnOrder(t *testing.T) {
 	}
 }
 
+// Streams from before 0.3 count for the advice, until an operator moves them.
+func TestUneven_sparesWhatAnOperatorHasMoved(t *testing.T) {
+	w, _ := cluster(t, "n1", "n2", "n3", "n4", "n5")
+	for i := range 10 {
+		w.led(fmt.Sprint("s", i), "n1", "n2", "n3")
+	}
+	w.agree(catalog.Release04)
+	f := newFleet(t, racks(5, "")...)
+	f.state = w.state
+	if !Uneven(f.state, nil, f.measure(), true) {
+		t.Error("two empty nodes cause no advice")
+	}
+	for s := range f.state.Streams() {
+		f.do(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.Incarnation, Node: "n4", Instead: "n3"}}})
+	}
+	if f.finish(); Uneven(f.state, nil, f.measure(), true) {
+		t.Error("the advice is to undo the operator's moves")
+	}
+}
+
 func TestEven_anOrderWaitsForAllNodes(t *testing.T) {
 	for name, hinder := range map[string]func(f *fleet, on bool){
 		"down":    func(f *fleet, on bool) { f.down = map[bool]protocol.NodeID{true: "n4"}[on] },
