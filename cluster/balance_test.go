@@ -125,6 +125,10 @@ func TestBalance_growsAndShrinks(t *testing.T) {
 		if err := first.RemoveNodes(within(t), "n4", "n9"); !errors.Is(err, catalog.ErrNodeMissing) || first.View().StayingNodes() != 5 {
 			t.Errorf("removing a stranger too: %v", err)
 		}
+		follower := others(y.all, leaderOf(t, y.all))[0]
+		if err := follower.Members().Remove(within(t), "n1", "n2", "n3", "n4", "n5"); !errors.Is(err, catalog.ErrUnsafe) {
+			t.Errorf("the leader's own check of all nodes: %v", err)
+		}
 		if err := first.RemoveNodes(within(t), "n4", "n5"); err != nil {
 			t.Fatal(err)
 		}

@@ -55,7 +55,7 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 }
 
 // RemoveNodes starts to take nodes out of the cluster; see membership.Members.Remove. It also
-// refuses if a stream would keep too few good copies. It removes all of them or none.
+// refuses if a stream would keep too few good copies.
 func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) error {
 	if err := c.Current(ctx); err != nil {
 		return err
@@ -63,21 +63,14 @@ func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) err
 	if err := c.members.CanRemove(nodes...); err != nil {
 		return err
 	}
-	var drains, removals []catalog.Body
+	var removals []catalog.Body
 	for _, node := range nodes {
-		drains = append(drains, &catalog.MarkNode{ID: node, Draining: true, Leaving: c.View().Leaving(node)})
 		removals = append(removals, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
 	}
 	if err := c.checkCopies(ctx, removals...); err != nil {
 		return err
 	}
-	if len(nodes) == 1 {
-		return c.members.Remove(ctx, nodes[0])
-	}
-	// The drains come first, so that no replica is copied from one of these nodes to another. A
-	// refusal means that a node has left already.
-	_, err := c.raft.ProposeAll(ctx, append(drains, removals...))
-	return err
+	return c.members.Remove(ctx, nodes...)
 }
 
 // checkPatience is how long a command waits for copies to become good. It covers an election.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ type Members struct {
 
 	admit            func(context.Context, applicant) error
 	transfer, remove func(context.Context, protocol.NodeID) error
+	removeAll        func(context.Context, []protocol.NodeID) error
 	overview         metaraft.Call[metaraft.None, Overview]
 }
 
@@ -29,6 +31,7 @@ func newMembers(c *Config, p *peers) *Members {
 	m.admit = metaraft.RegisterAction(c.Raft, metaraft.MethodEnter, m.admitHere)
 	m.transfer = metaraft.RegisterAction(c.Raft, metaraft.MethodTransfer, m.transferHere)
 	m.remove = metaraft.RegisterAction(c.Raft, metaraft.MethodRemove, m.removeHere)
+	m.removeAll = metaraft.RegisterAction(c.Raft, metaraft.MethodRemoveAll, m.removeAllHere)
 	m.overview = metaraft.Register(c.Raft, metaraft.MethodMembers, m.overviewHere)
 	return m
 }
@@ -163,10 +166,38 @@ func (m *Members) Drain(ctx context.Context, node protocol.NodeID, drain bool) e
 	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: drain, Leaving: drain && member && n.Leaving})
 }
 
-// Remove starts to take a node out of the cluster: its replicas move to other nodes, and then its
-// membership ends. The node need not be up. Remove refuses if the metadata or a stream would lose
-// its majority.
-func (m *Members) Remove(ctx context.Context, node protocol.NodeID) error { return m.remove(ctx, node) }
+// Remove starts to take nodes out of the cluster: their replicas move to other nodes, and then their
+// membership ends. They need not be up. Remove refuses all of them if the metadata or a stream would
+// lose its majority. Several nodes need Release04.
+func (m *Members) Remove(ctx context.Context, nodes ...protocol.NodeID) error {
+	if len(nodes) == 1 {
+		return m.remove(ctx, nodes[0])
+	}
+	if err := m.c.Raft.View().Requires(catalog.Release04); err != nil {
+		return err
+	}
+	return m.removeAll(ctx, nodes)
+}
+
+// removeAllHere drains the nodes first, so that no replica is copied from one of them to another.
+// Each mark is a command of its own. After an error some may be set, and a repetition sets the rest.
+func (m *Members) removeAllHere(ctx context.Context, nodes []protocol.NodeID) error {
+	if err := m.CanRemove(nodes...); err != nil {
+		return err
+	}
+	var drains, removals []catalog.Body
+	for _, node := range nodes {
+		drains = append(drains, &catalog.MarkNode{ID: node, Draining: true, Leaving: m.c.Raft.View().Leaving(node)})
+		removals = append(removals, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+	}
+	results, err := m.c.Raft.ProposeAll(ctx, append(drains, removals...))
+	for _, r := range results {
+		if refusal := r.Err(); !errors.Is(refusal, catalog.ErrNodeMissing) { // such a node has just left
+			err = cmp.Or(err, refusal)
+		}
+	}
+	return err
+}
 
 func (m *Members) removeHere(ctx context.Context, node protocol.NodeID) error {
 	if err := m.CanRemove(node); err != nil {

@@ -22,6 +22,7 @@ const (
 	MethodMembers     uint16 = 0x0109
 	MethodBarrier     uint16 = 0x010a
 	MethodUneven      uint16 = 0x010b
+	MethodRemoveAll   uint16 = 0x010c
 	// Every node answers these itself.
 	MethodWho   uint16 = 0x0110
 	MethodUsage uint16 = 0x0111
