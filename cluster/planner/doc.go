@@ -9,17 +9,18 @@
 // On the leader of the metadata:
 //
 //   - Placer chooses the nodes of a new stream (place.go).
-//   - Planner knows which streams need attention. NextSteps says what they need (steps.go,
-//     moves.go, disks.go), and Elections remembers the answers to those steps.
-//   - Planner.Balance adds the handovers that spread leaders evenly (balancer.go).
+//   - Planner knows which streams need attention. NextSteps says what they need (steps.go), and
+//     Elections remembers the answers to those steps. handovers.go and disks.go move leaders, and
+//     replica_removal.go empties the nodes that leave.
+//   - Planner.Balance adds the handovers that spread leaders evenly (leader_balancer.go).
 //   - Reconcile gives each stream its wanted replicas, and Reconciler times the nodes for it.
-//     It also evens out the nodes (evener.go). scale.go has the measure for that, which rests on Sizes.
+//     It also moves replicas until the nodes are even (replica_balance.go), by the measure in scale.go.
 //
 // On every node:
 //
 //   - Proposals turns what the replicas ask for into commands.
 //   - Roster decides which replicas should run, and fence.go encodes the requests to them.
-//   - BalanceLeaders and BalanceReplicas plan the moves that an operator asks for.
+//   - BalanceLeaders (leader_plan.go) and BalanceReplicas plan the moves that an operator asks for.
 //
 // Read first: NextSteps (steps.go), then Planner (planner.go).
 package planner

@@ -40,7 +40,7 @@ const (
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
 //	two in one rack, and a free one → move one there, unless they were placed by hand
-//	uneven nodes                    → move one, as far as evening allows (evener.go)
+//	uneven nodes                    → move one, as far as evening allows (replica_balance.go)
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.

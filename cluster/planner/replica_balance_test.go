@@ -616,3 +616,45 @@ func TestPlace_theCreatingNodeHoldsAboutTheMean(t *testing.T) {
 		}
 	}
 }
+
+func TestBalanceReplicas(t *testing.T) {
+	w, up := cluster(t, "n1/a", "n2/b", "n3/c", "n4/a", "n5/b")
+	for i := range 100 {
+		w.led(fmt.Sprintf("s%d", i), "n1", "n2", "n3")
+	}
+	w.ok(register(w.get("s0"), "n2")) // somebody comes or goes: left alone
+	for _, m := range BalanceReplicas(w.state, Standings(w.state, up, nil), nil) {
+		s, _ := w.state.Incarnation(m.Stream)
+		if s.Name == "s0" {
+			t.Error("a stream that is not still is moved")
+		}
+		to, _ := w.state.Node(m.To)
+		from, _ := w.state.Node(m.From)
+		if to.Rack != from.Rack {
+			t.Errorf("from rack %s to %s, where the stream is already", from.Rack, to.Rack)
+		}
+		w.ok(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: m.Stream, Node: m.To}}})
+		s, _ = w.state.Incarnation(m.Stream)
+		w.ok(w.change(s.Name, m.To, true))
+		w.ok(w.change(s.Name, m.From, false))
+	}
+	for id, want := range map[protocol.NodeID][2]int{"n1": {50, 52}, "n4": {48, 50}, "n2": {50, 52}, "n5": {48, 50}, "n3": {100, 100}} {
+		n := 0
+		for s := range w.state.Streams() {
+			if r, ok := s.Replica(id); ok && r.Voter {
+				n++
+			}
+		}
+		if n < want[0] || n > want[1] {
+			t.Errorf("%s holds %d, want %v", id, n, want)
+		}
+	}
+}
+
+func TestBalanceReplicas_evenIsLeftAlone(t *testing.T) {
+	w, up := cluster(t, "n1", "n2", "n3", "n4!down")
+	lopsided(w, 30, "n1", "n2", "n3")
+	if got := BalanceReplicas(w.state, Standings(w.state, up, nil), nil); len(got) != 0 {
+		t.Errorf("moves %v", got)
+	}
+}
