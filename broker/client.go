@@ -66,13 +66,18 @@ func newClient(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission
 		access: access{directory: b.directory},
 		waiter: wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
 	}
-	c.name = c.conn.Peer.String() + " -> " + c.conn.Local.String()
+	c.setName()
 	c.frames = socket.NewReader(c.conn.Stream, b.config.InitialFrameMax)
 	c.frames.Counter, c.frames.Until = &b.stats.receivedBytes, c.since.Add(b.config.HandshakeTimeout)
-	c.log = connectionLog{to: b.config.Log, name: c.name}
 	c.streams = locator{access: &c.access, router: b.router, waiter: &c.waiter, config: c.config, context: b.context}
 	c.flow = flow{node: &b.flow, config: c.config, waiter: &c.waiter, room: make(chan struct{}, 1)}
 	return c
+}
+
+// setName names the connection by its addresses. Call it only before the session runs.
+func (c *Client) setName() {
+	c.name = c.conn.Peer.String() + " -> " + c.conn.Local.String()
+	c.log = connectionLog{to: c.config.Log, name: c.name}
 }
 
 // attend runs a session, and then releases what the client holds.

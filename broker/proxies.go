@@ -22,6 +22,9 @@ func parseProxies(list []string) (all proxies, _ error) {
 		if err != nil {
 			return nil, fmt.Errorf("stream.proxies has %q: use an IP address, or a network such as 10.0.0.0/24", text)
 		}
+		if network.Bits() == 0 {
+			return nil, fmt.Errorf("stream.proxies has %q, so any client could choose its own address: list only the load balancers", text)
+		}
 		all = append(all, network)
 	}
 	return all, nil
@@ -41,6 +44,7 @@ func (c *Client) learnPeer() error {
 	if err := c.conn.ReadProxyHeader(c.frames.Until); err != nil {
 		return err
 	}
+	c.setName()
 	err := b.admission.Assign(c.ticket, c.conn.Peer.Addr())
 	if err != nil {
 		b.stats.refused.Add(1)

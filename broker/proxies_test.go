@@ -159,7 +159,20 @@ func TestBalancer_headersOnlyFromProxies(t *testing.T) {
 			log.wantLine(t, "stream.proxies")
 		})
 	}
-	if err := (broker.Config{Proxies: []string{"lb.example.com"}}).Validate(); err == nil || !strings.Contains(err.Error(), "stream.proxies") {
-		t.Errorf("a host name gives %v", err)
+	for _, bad := range []string{"lb.example.com", "0.0.0.0/0", "10.0.0.5/0", "::/0"} {
+		if err := (broker.Config{Proxies: []string{bad}}).Validate(); err == nil || !strings.Contains(err.Error(), "stream.proxies") {
+			t.Errorf("%s gives %v", bad, err)
+		}
 	}
+}
+
+func TestBalancer_connectionHasItsClientsName(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := serveBalanced(t, new(logged), balancerAddress)
+		b.enters(t, goodClient, "ann", "right")
+		if list := b.broker.Connections(); len(list) != 1 || !strings.HasPrefix(list[0].Name, goodClient+":40000 -> ") {
+			t.Errorf("the connections are %+v", list)
+		}
+	})
 }
