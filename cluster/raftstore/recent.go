@@ -103,6 +103,11 @@ func (l *recentLog) read() (err error) {
 }
 
 func (l *recentLog) write(b []byte, at int) error {
+	if at == recordsStart {
+		head := make([]byte, recordsStart)
+		copy(head, recentMagic)
+		l.pages.Holds(head)
+	}
 	if err := l.pages.Write(l.file, b, int64(at), recentBytes); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -289,4 +290,45 @@ func FuzzDecodeRecords(f *testing.F) {
 			}
 		}
 	})
+}
+
+// wholePages is a disk that reports writes for which the kernel would read an evicted page.
+type wholePages struct {
+	vfs.FS
+	t *testing.T
+}
+
+func (d wholePages) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := d.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return wholePagesFile{f, d.t}, nil
+}
+
+type wholePagesFile struct {
+	vfs.File
+	t *testing.T
+}
+
+func (f wholePagesFile) WriteVAt(bufs [][]byte, at int64) (int, error) {
+	n, err := f.File.WriteVAt(bufs, at)
+	if at%vfs.PageBytes != 0 || n%vfs.PageBytes != 0 {
+		f.t.Errorf("%d bytes were written at %d", n, at)
+	}
+	return n, err
+}
+
+// That holds for the first record of a generation too, and after a restart.
+func TestRecent_writesWholePages(t *testing.T) {
+	t.Parallel()
+	disk := wholePages{vfstest.NewMem(), t}
+	db := newMemoryDB()
+	l := openAllowed(t, disk, db)
+	for index := range uint64(20) {
+		noError(t, l.StoreLog(entry(index+1, 1, recentBytes/10)))
+	}
+	if got, want := describe(t, openAllowed(t, disk, db)), describe(t, l); got != want || db.generation < 3 {
+		t.Errorf("generation %d holds %s, want %s", db.generation, got, want)
+	}
 }
