@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -79,19 +80,46 @@ func (c *Copy) SameMessages(other *Copy) error {
 	return nil
 }
 
-// ReadCopy reads the offsets [first, next) from a node's replica through a client.
+// ReadCopy reads the offsets [first, next) from a node's own replica through a client. The Copy has
+// a Problem if the node keeps relaying another node's replica.
 func (n *Node) ReadCopy(stream string, first, next uint64) Copy {
 	return n.ReadCopyWithin(stream, first, next, time.Minute)
 }
 
 // ReadCopyWithin is ReadCopy with a bound on how long it may take.
 func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.Duration) Copy {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	// A node returns to its own replica once it hears that this has caught up.
+	for until := time.Now().Add(patience / 2); ; time.Sleep(100 * time.Millisecond) {
+		if c := n.readCopy(ctx, stream, first, next); !errors.Is(c.Problem, ErrRelayed) || time.Now().After(until) {
+			return c
+		}
+	}
+}
+
+// ErrRelayed says that a node has served a reader from another node's replica.
+var ErrRelayed = errors.New("the node relays another node's replica")
+
+// checkSource fails unless the node's consumers of a stream read its own replica. They share one source.
+func (n *Node) checkSource(stream string) error {
+	var consumers admin.Across[admin.Consumer]
+	if err := n.Call("GET", "/api/v1/consumers?node="+n.Name, nil, &consumers); err != nil {
+		return err
+	}
+	for _, c := range consumers.Items {
+		if c.VHost == "/" && c.Stream == stream && c.Source != n.Name && c.Source != "" { // releases without the relay name none
+			return fmt.Errorf("%w: that of %s", ErrRelayed, c.Source)
+		}
+	}
+	return nil
+}
+
+func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) Copy {
 	c := newCopy(fmt.Sprintf("as readers of node %s see it", n.Name), chunk.Offset(first))
 	if first == next {
 		return c
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
 	conn, err := client.Dial(ctx, client.Config{Addr: n.Stream, Name: "checker"})
 	if err != nil {
 		c.fail("dial: %w", err)
@@ -121,7 +149,9 @@ func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.D
 			}
 		},
 	})
+	var source error
 	if err == nil {
+		source = n.checkSource(stream)
 		select {
 		case err = <-done:
 		case <-conn.Done():
@@ -130,7 +160,13 @@ func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.D
 			err = ctx.Err()
 		}
 	}
+	if err == nil && source == nil {
+		source = n.checkSource(stream)
+	}
 	conn.Abort() // from here on nothing is delivered any more
+	if source != nil {
+		c.fail("%w", source)
+	}
 	if err != nil {
 		c.fail("reading ended at offset %d of %d: %w", c.Next, next, err)
 	}

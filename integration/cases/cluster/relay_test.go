@@ -3,8 +3,10 @@
 package cluster
 
 import (
+	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -27,6 +29,9 @@ func TestRelay_outlivesItsSource(t *testing.T) {
 	entry.Run(t, "tracking", "set", s.Name, "app", "7", "--yes").Want(0)
 	entry.Run(t, "tracking", "get", s.Name, "app").Want(0, "7")
 	entry.Request("GET", "/console/streams/%2F/orders/messages?count=1", nil).Want(t, 200, `"offset"`)
+	if got := entry.ReadCopyWithin(s.Name, 255, 256, time.Second); !errors.Is(got.Problem, harness.ErrRelayed) {
+		t.Errorf("relayed chunks pass for the node's own copy: %v", got.Problem)
+	}
 
 	c.Start()
 	follower := rig.Follow(t, entry, s)
