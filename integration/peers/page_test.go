@@ -2,6 +2,7 @@ package peers
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -38,11 +39,14 @@ func pageWith(t *testing.T, figures string) []byte {
 	if !found {
 		t.Fatalf("%s lacks the lines %q and %q", pagePath, pageBegin, pageEnd)
 	}
-	return []byte(before + pageBegin + figures + pageEnd + after)
+	return []byte(before + pageBegin + goalColumn.ReplaceAllString(figures, "$1") + pageEnd + after)
 }
 
+// goalColumn matches a line of the table of all figures. The goals are for contributors, so the page lacks that column.
+var goalColumn = regexp.MustCompile(`(?m)^((?:\|[^|\n]*){6}\|)[^|\n]*\|$`)
+
 func TestPage_hasAPlaceForTheFigures(t *testing.T) {
-	if page := string(pageWith(t, "new\n")); !strings.Contains(page, pageBegin+"new\n"+pageEnd) || !strings.Contains(page, "## Method") {
+	if page := string(pageWith(t, "|1|2|3|4|5|6|goal|\n")); !strings.Contains(page, pageBegin+"|1|2|3|4|5|6|\n"+pageEnd) || !strings.Contains(page, "## Method") {
 		t.Errorf("the page has become:\n%s", page)
 	}
 }
