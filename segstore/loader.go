@@ -129,7 +129,9 @@ func (r *Reader) loader() *loader {
 
 // beginLoad runs work on another goroutine, and returns ErrNotReady.
 func (r *Reader) beginLoad(part span, work func()) error {
-	slots, wake, job := r.loader().slots, r.Wake, &load{part: part}
+	slots := r.loader().slots
+	wake := r.Wake
+	job := &load{part: part}
 	r.residence.load = job
 	r.Rest()
 	go func() {
@@ -172,7 +174,7 @@ func (r *Reader) mayLocate() error {
 // mayRead returns nil if n bytes at the Reader's position need not wait for the disk. It believes a
 // load that has just ended, so a Reader gets on even if the page cache keeps nothing.
 func (r *Reader) mayRead(n int) error {
-	l, s, known := r.loader(), r.segment, &r.residence
+	l := r.loader()
 	if l == nil {
 		return nil
 	}
@@ -180,6 +182,8 @@ func (r *Reader) mayRead(n int) error {
 	if err != nil {
 		return err
 	}
+	s := r.segment
+	known := &r.residence
 	part := span{s, r.position, r.position + int64(n)}
 	if job != nil {
 		known.cached = job.part
@@ -190,7 +194,8 @@ func (r *Reader) mayRead(n int) error {
 	}
 	end := max(s.end.Load(), part.to)
 	part.to = min((part.to+windowBytes-1)/windowBytes*windowBytes, end)
-	ahead, cached := min(part.to+windowBytes, end), true
+	ahead := min(part.to+windowBytes, end)
+	cached := true
 	s.withFile(func(f vfs.File) { cached = f.Cached(part.from, ahead-part.from) })
 	if !cached {
 		return r.beginLoad(part, func() { l.load(part, ahead) })

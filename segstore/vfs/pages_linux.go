@@ -13,7 +13,8 @@ import (
 func (f *osFile) Cached(off, n int64) bool {
 	page := int64(os.Getpagesize())
 	length := off%page + n
-	pages, told := make([]byte, (length+page-1)/page), false
+	pages := make([]byte, (length+page-1)/page)
+	told := false
 	_ = f.conn.Control(func(fd uintptr) { // a closed file tells nothing
 		mapped, err := unix.Mmap(int(fd), off-off%page, int(length), unix.PROT_NONE, unix.MAP_SHARED)
 		if err != nil {
