@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -70,13 +69,10 @@ func (d *deliverer) deliver() (more bool, err error) {
 // ends just this subscription.
 func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
 	used, skipped, atEnd, caughtUp := 0, 0, false, false
-	broken := sub.startIfReached()
+	broken := d.prepare(sub)
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
-	if reader.Wake == nil {
-		reader.Wake = func() { d.out.advanced(sub.use) }
-	}
 	stale := sub.member != nil && d.groups.isStale()
-	if stale || broken != nil || sub.start.Ahead {
+	if stale || broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub) {
 		credit, atEnd = 0, true
 	}
 	for most := d.socket.RoundBytes(turnBytes); used < credit && bytes < most && !d.socket.Full(); {
@@ -87,7 +83,8 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 			break
 		}
 		if errors.Is(failure, segstore.ErrNotReady) {
-			atEnd, caughtUp = true, false // the reader's Wake queues it again
+			atEnd = true // the reader's Wake queues it again
+			caughtUp = false
 			break
 		}
 		caughtUp = reader.CaughtUp(commit)
@@ -138,18 +135,40 @@ func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.Vi
 	return reader.Next(commit)
 }
 
-// startIfReached opens the real reader once a lagging replica has reached the subscription's start.
-func (sub *subscription) startIfReached() error {
-	if !sub.start.Ahead || !route.Reached(sub.relay, sub.start.Spec) {
+// prepare readies a subscription's reader for its turn. It opens the real one once a lagging replica
+// has reached the start.
+func (d *deliverer) prepare(sub *subscription) error {
+	wake := sub.reader.Wake
+	if wake == nil {
+		wake = func() { d.out.advanced(sub.use) }
+		sub.reader.Wake = wake
+		_, sub.firstEnd = sub.relay.Committed()
+	}
+	if !sub.start.Ahead {
 		return nil
 	}
-	reader, err := sub.relay.Attach(sub.start.Spec)
-	if err != nil {
-		return err
+	reader, err := sub.start.Attach(sub.relay, wake)
+	if reader != nil {
+		sub.reader.Close()
+		sub.reader = reader
+		sub.start.Ahead = false
+		return d.prepare(sub)
 	}
-	sub.reader.Close()
-	sub.reader, sub.start.Ahead = reader, false
-	return nil
+	if errors.Is(err, segstore.ErrNotReady) {
+		return nil
+	}
+	return err
+}
+
+// awaitsLastChunk reports whether a subscription must wait until the disk tells the last committed
+// chunk. Applications read up to the one that their first delivery names. So it must not be older
+// than the subscription.
+func (d *deliverer) awaitsLastChunk(sub *subscription) bool {
+	last := &sub.use.last
+	if !d.handshake.deliverV2.Load() || max(last.Next, sub.reader.Offset()) >= sub.firstEnd {
+		return false
+	}
+	return last.Update(sub.relay, sub.reader.Wake) && last.Next < sub.firstEnd
 }
 
 // overtaken records that retention deleted messages before the subscription read them. It goes on
@@ -175,7 +194,7 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	d.stats.deliveredChunks.Add(1)
 	size := chunk.ClientHeaderLength + int(h.DataLength)
 	if d.handshake.deliverV2.Load() {
-		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.use.committedChunk(sub.relay, h)), size)
+		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.committedChunk(h)), size)
 	} else {
 		d.socket.Buf = wire.AppendDeliverV1(d.socket.Buf, sub.id, size)
 	}
@@ -207,17 +226,12 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 
 // committedChunk returns the base offset of the last committed chunk with messages, as far as this
 // node knows. A reader at the tail is delivering that chunk. For other readers it is looked up
-// once per advance of the commit. Only the writer calls it.
-func (use *streamUse) committedChunk(replica route.Log, delivered *chunk.Header) chunk.Offset {
-	if _, next := replica.Committed(); next > delivered.Next() && next != use.committedNext {
-		if reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last}); err == nil {
-			use.committedBase = max(use.committedBase, reader.Offset()) // the next source may lag
-			use.committedNext = next
-			reader.Close()
-		} else if errors.Is(err, segstore.ErrDamaged) {
-			use.committedNext = next // the search would fail again
-		}
+// once per advance of the commit, and the old one counts meanwhile. Only the writer calls it.
+func (sub *subscription) committedChunk(delivered *chunk.Header) chunk.Offset {
+	last := &sub.use.last
+	if _, next := sub.relay.Committed(); next > delivered.Next() {
+		last.Update(sub.relay, sub.reader.Wake)
 	}
 	// The answer never falls, although the committed offset may lag behind the commit after a start.
-	return max(use.committedBase, delivered.BaseOffset)
+	return max(last.Base, delivered.BaseOffset)
 }

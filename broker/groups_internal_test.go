@@ -29,7 +29,7 @@ func TestServe_endOfStaleness(t *testing.T) {
 	directory := new(contacts)
 	b := &Broker{config: Config{Memory: admission.NewBudget(memoryMin)}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
 	s := newSession(newClient(b, server, nil, nil))
-	sub := &subscription{use: &streamUse{}, member: new(member), credit: 1}
+	sub := &subscription{relay: new(route.Relay), use: &streamUse{}, member: new(member), credit: 1}
 	s.out.activate(sub, new(segstore.Reader), route.Start{})
 	_, _, seen := s.out.next()
 	directory.ago.Store(int64(time.Hour))

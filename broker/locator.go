@@ -51,7 +51,7 @@ func (l *locator) openRelay(stream string) (*route.Relay, error) {
 }
 
 // openReader opens a reader at the position that the client asks for. If the Relay's
-// source has not reached it, the reader is a placeholder until startIfReached replaces it.
+// source has not reached it, the reader is a placeholder until deliverer.prepare replaces it.
 func (l *locator) openReader(relay *route.Relay, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
 	var start route.Start
 	reader, err := awaitLeader(l, func() (_ *segstore.Reader, err error) {

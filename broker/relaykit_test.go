@@ -38,8 +38,9 @@ type meshNode struct {
 	*server
 	mesh  *mesh
 	name  string
-	disk  *fakeNode    // has its replica
-	files *vfstest.Mem // of disk; nil for n1
+	disk  *fakeNode     // has its replica
+	files *vfstest.Mem  // of disk; nil for n1
+	cold  *vfstest.Cold // lies above files
 
 	silent  bool // it answers no request
 	old     bool // it knows no method of the relay
@@ -78,7 +79,8 @@ func meshOver(t *testing.T, first *fakeNode, leader broker.Replicas, change func
 		n, replicas := &meshNode{mesh: m, name: name, disk: first}, leader
 		if name != nodeName {
 			n.files = vfstest.NewMem()
-			n.disk = newFakeNode(t, n.files, "data")
+			n.cold = vfstest.NewCold(n.files)
+			n.disk = newFakeNode(t, n.cold, "data")
 			replicas = n.disk
 		}
 		m.nodes[name] = n
@@ -181,14 +183,19 @@ func (m *mesh) append(chunks, size int, except ...string) {
 }
 
 func (m *mesh) fillReplica(r *fakeReplica, from int) {
+	m.storeIn(r, from)
+	r.commit()
+}
+
+// storeIn gives a replica the chunks from an offset on, without committing them.
+func (m *mesh) storeIn(r *fakeReplica, from int) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	for offset := from; offset < len(m.sizes); offset++ {
 		data := chunk.AppendSimple(nil, messageAt(offset, m.sizes[offset]))
 		filter := []byte([]string{"even", "odd"}[offset%2])
 		r.storeLocked(&replication.Batch{IDs: []uint64{0}, Ends: []uint32{uint32(len(data))}, Data: data, Filters: [][]byte{filter}}, "")
 	}
-	r.mu.Unlock()
-	r.commit()
 }
 
 // Ask implements broker.Peers.

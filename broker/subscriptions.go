@@ -43,8 +43,9 @@ type subscription struct {
 	// Owned by the writer while the phase is running, and otherwise guarded by outbox.mu.
 	reader   *segstore.Reader // nil for an inactive member; an unused placeholder while start.Ahead
 	start    route.Start
-	jumps    uint64    // of the reader, as far as they are counted
-	loggedAt time.Time // when a jump was last logged
+	firstEnd chunk.Offset // the stream's committed end at the reader's first turn
+	jumps    uint64       // of the reader, as far as they are counted
+	loggedAt time.Time    // when a jump was last logged
 
 	// For operators.
 	creditsLeft atomic.Int64

@@ -25,8 +25,7 @@ type streamUse struct {
 	reserved      int         // calls of reserve that await their attach or cancel
 	unwatch       func()      // ends the watch on the stream's Relay
 
-	// Owned by the writer: the base offset of the last committed chunk, and the offset after it.
-	committedBase, committedNext chunk.Offset
+	last route.LastChunk // owned by the writer
 
 	// Guarded by outbox.mu.
 	advances uint64          // how often the commit has advanced

@@ -28,13 +28,16 @@ const (
 	// AtTimestamp is the first chunk not older than Spec.Timestamp. Without one, it equals
 	// Next.
 	AtTimestamp
+	// LastCached is Last for a caller that must not wait for the disk. Attach returns ErrNotReady
+	// unless the chunk is in memory.
+	LastCached
 )
 
 func (k SpecKind) String() string {
 	switch k {
 	case First:
 		return "first"
-	case Last:
+	case Last, LastCached:
 		return "last"
 	case Next:
 		return "next"
@@ -117,6 +120,10 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 		r.lsn, r.offset = lay.start.LSN, lay.start.Offset
 	case Last:
 		err = r.toLast(lay, commit)
+	case LastCached:
+		if !r.toLastCached(lay, commit) {
+			return ErrNotReady
+		}
 	case AtOffset:
 		r.split.from = min(spec.Offset, next)
 		switch {

@@ -24,7 +24,8 @@ type History interface {
 type Cursor interface {
 	// Next returns the chunk that holds q.From, or the first one after it. ok is false at the
 	// stream's end. If the chunk must be fetched first, Next returns ErrNotReady. It then calls
-	// q.Wake once it has the chunk or an error, and that must be within a bounded time.
+	// q.Wake once it has the chunk or an error, and that must be within a bounded time. Unless
+	// q.Blocking is set, it may call a function that the Reader's owner has given it instead.
 	Next(q *Demand) (v View, ok bool, err error)
 	// CaughtUp reports whether Next has given out all that is committed.
 	CaughtUp() bool
@@ -41,6 +42,8 @@ type Demand struct {
 	Since chunk.Timestamp
 	// Wake may be called from any goroutine. It does not block.
 	Wake func()
+	// Blocking means that the Reader has no Wake of its own. Its goroutine waits for this one.
+	Blocking bool
 
 	reader *Reader
 }
@@ -231,6 +234,7 @@ func (r *Reader) awaitCursor() (View, bool, error) {
 		}
 	}
 	r.demand.Wake = r.signal
+	r.demand.Blocking = true
 	for {
 		if v, ok, err := r.cursor.Next(&r.demand); !errors.Is(err, ErrNotReady) {
 			return v, ok, err

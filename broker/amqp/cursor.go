@@ -86,16 +86,18 @@ func (c *cursor) open(relay *route.Relay, start route.Start, from chunk.Offset) 
 	if start.Ahead {
 		return nil
 	}
-	return c.attach()
-}
-
-func (c *cursor) attach() (err error) {
-	if c.reader, err = c.relay.Attach(c.start.Spec); err == nil {
-		c.reader.VerifyAll() // so that the data is in memory
-		c.reader.Wake = c.wake
-		c.reader.Rest()
+	reader, err := relay.Attach(start.Spec)
+	if err == nil {
+		c.use(reader)
 	}
 	return err
+}
+
+func (c *cursor) use(reader *segstore.Reader) {
+	c.reader = reader
+	reader.VerifyAll() // so that the data is in memory
+	reader.Wake = c.wake
+	reader.Rest()
 }
 
 // next returns the next message, which is valid until the next call or the end of the turn. It reads
@@ -160,13 +162,16 @@ func (c *cursor) reserve(t *turn, bytes int) bool {
 
 func (c *cursor) nextChunk(t *turn) error {
 	if c.reader == nil {
-		if c.start.Ahead && !route.Reached(c.relay, c.start.Spec) {
-			t.atEnd, t.caughtUp = true, true
-			return nil
-		}
-		if err := c.attach(); err != nil {
+		reader, err := c.start.Attach(c.relay, c.wake)
+		if err != nil && !errors.Is(err, segstore.ErrNotReady) {
 			return err
 		}
+		if reader == nil {
+			t.atEnd = true
+			t.caughtUp = err == nil
+			return nil
+		}
+		c.use(reader)
 	}
 	c.reader.Admit = t.admit
 	if c.needs > 0 {

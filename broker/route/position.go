@@ -65,6 +65,10 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 type Start struct {
 	Spec  segstore.Spec
 	Ahead bool // the Relay's source has not reached Spec yet
+
+	// For Attach.
+	search diskSearch[*segstore.Reader]
+	tried  sourceEnd // where the last search began
 }
 
 // FindStart finds the position that a subscriber asks for. It fails with ErrUnavailable if no node
@@ -73,7 +77,7 @@ type Start struct {
 // The source may lag, and the end of its log then looks like the end of the stream. A reader
 // that asks for offset 1950 could start at 1000, and one that asks for "next" would get everything
 // that the source still lacks. So unless the local replica holds the position, FindStart asks other
-// nodes. The subscription then waits until Reached is true.
+// nodes. The subscription then waits until Start.Attach returns a Reader.
 func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (Start, error) {
 	here := Start{Spec: spec}
 	stream, ok := r.config.Catalog.View().Incarnation(relay.stream)
@@ -94,23 +98,23 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	_, next := relay.Committed()
 	switch {
 	case err == nil:
-		return Start{segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, offset > next}, nil
+		return Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, Ahead: offset > next}, nil
 	case spec.Kind == segstore.AtOffset:
-		return Start{spec, true}, nil
+		return Start{Spec: spec, Ahead: true}, nil
 	case local && spec.Kind == segstore.AtTimestamp:
 		if searchErr == nil {
 			spec.Offset = searched // see Relay.Attach
 		}
-		return Start{spec, true}, nil
+		return Start{Spec: spec, Ahead: true}, nil
 	case local && spec.Kind == segstore.Last:
 		return here, nil // without a majority, readers get the last chunk that is known here
 	}
 	return here, err // "next" is refused, since no new message can reach this node now
 }
 
-// Reached reports whether a subscription can stop waiting for its position. Damage on the way
+// reached reports whether a subscription can stop waiting for its position. Damage on the way
 // there ends the wait too, so that Attach reports it. So does a time that another node can't find.
-func Reached(relay *Relay, spec segstore.Spec) bool {
+func reached(relay *Relay, spec segstore.Spec) bool {
 	ok, err := holds(relay, spec)
 	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !relay.source.Load().isLocal()
 }

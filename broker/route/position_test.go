@@ -31,10 +31,22 @@ func failingWith(err error) *Relay {
 
 func TestReached_doesNotWaitForDamage(t *testing.T) {
 	at := segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 1}
-	if !Reached(failingWith(&segstore.DamageError{}), at) {
+	if !reached(failingWith(&segstore.DamageError{}), at) {
 		t.Error("a subscription would wait at the damage without an error")
 	}
-	if Reached(failingWith(segstore.ErrClosed), at) {
+	if reached(failingWith(segstore.ErrClosed), at) {
 		t.Error("a closed log has reached the position")
+	}
+}
+
+func TestLastChunk_neverFalls(t *testing.T) {
+	remote := new(Relay)
+	remote.source.Store(&source{node: "n2"})
+	remote.raise(5, 10)
+	for name, relay := range map[string]*Relay{"the source lags": remote, "the search fails": failingWith(segstore.ErrClosed)} {
+		last := LastChunk{Base: 7, Next: 8}
+		if last.Update(relay, nil) || last.Base != 7 {
+			t.Errorf("%s: got %d after 7", name, last.Base)
+		}
 	}
 }

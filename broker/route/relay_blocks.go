@@ -27,7 +27,8 @@ type block struct {
 	ahead   int       // how many blocks after it are wanted
 	atTail  bool      // it follows a commit, so the Relay's watchers wait for it
 	waiters map[*cursor]func()
-	err     error // why it was given up
+	blocked []func() // wakes the Readers that wait in Next, and so watch nothing
+	err     error    // why it was given up
 
 	// From then on.
 	contents
@@ -69,14 +70,18 @@ func (b *block) readBytes(wanted int) int {
 // pace that spares publishers.
 const crowdMin = 32
 
-func (b *block) await(c *cursor, wake func()) {
+func (b *block) await(c *cursor, q *segstore.Demand) {
+	if q.Blocking {
+		b.blocked = append(b.blocked, q.Wake)
+		return
+	}
 	if b.atTail {
 		return
 	}
 	if b.waiters == nil {
 		b.waiters = map[*cursor]func(){}
 	}
-	b.waiters[c] = wake
+	b.waiters[c] = q.Wake
 }
 
 // wake tells the Readers that wait for a block. With all, it tells the Relay's other Readers too.
@@ -89,7 +94,9 @@ func (b *block) wake(all bool) {
 			rs.later = append(rs.later, wake)
 		}
 	}
+	rs.later = append(rs.later, b.blocked...)
 	b.waiters = nil
+	b.blocked = nil
 	if blocks := &b.relay.blocks; blocks.tail == b {
 		blocks.tail = nil
 	}

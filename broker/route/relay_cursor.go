@@ -18,10 +18,11 @@ type cursor struct {
 	source    *source // of the last call
 
 	// For the local replica.
-	reader *segstore.Reader // nil until the replica has a chunk at the offset
-	commit chunk.LSN        // the replica's, as last seen
-	last   chunk.Header     // of the chunk that reader has just given out, or zero
-	detour time.Time        // until then it reads other nodes, to pass damage; or zero
+	reader *segstore.Reader             // nil until the replica has a chunk at the offset
+	search diskSearch[*segstore.Reader] // for reader
+	commit chunk.LSN                    // the replica's, as last seen
+	last   chunk.Header                 // of the chunk that reader has just given out, or zero
+	detour time.Time                    // until then it reads other nodes, to pass damage; or zero
 
 	// For other nodes. The cursor does not keep its block in memory while it rests.
 	block    *block    // that it reads or waits for
@@ -65,6 +66,7 @@ func (c *cursor) detach() {
 		c.reader.Close()
 	}
 	c.reader = nil
+	c.search.abandon()
 	c.commit = 0
 	c.position = 0
 }
@@ -142,10 +144,13 @@ func (c *cursor) readsLocally() bool {
 // fromReplica uses the replica's own commit. Another node's could cover chunks that this log must still replace.
 func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err error) {
 	if c.reader == nil {
-		if _, next := c.source.replica.Committed(); c.at >= next {
+		replica := c.source.replica
+		if _, next := replica.Committed(); c.at >= next {
 			return v, false, nil
 		}
-		if c.reader, err = c.source.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: c.at}); err != nil {
+		spec := segstore.Spec{Kind: segstore.AtOffset, Offset: c.at}
+		c.reader, err = c.search.poll(c.relay, q.Wake, func() (*segstore.Reader, error) { return replica.Attach(spec) })
+		if err != nil {
 			return v, false, err
 		}
 	}
@@ -158,7 +163,7 @@ func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err 
 
 func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
 	if c.held == nil {
-		if err := c.take(q.Wake); c.held == nil {
+		if err := c.take(q); c.held == nil {
 			return segstore.View{}, false, err
 		}
 	}
@@ -182,7 +187,7 @@ func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
 // take holds the block with the cursor's offset. It returns nil without one at the stream's end.
 //
 // Errors: segstore.ErrNotReady, or why no node supplies the block.
-func (c *cursor) take(wake func()) error {
+func (c *cursor) take(q *segstore.Demand) error {
 	r := c.relay
 	r.all.mu.Lock()
 	defer r.all.unlock()
@@ -215,7 +220,7 @@ func (c *cursor) take(wake func()) error {
 		}
 		switch {
 		case b.state != arrived:
-			b.await(c, wake)
+			b.await(c, q)
 			return segstore.ErrNotReady
 		case len(b.chunks) == 0: // retention has deleted these offsets
 			c.at = b.next

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -98,5 +100,37 @@ func TestPick(t *testing.T) {
 		if got := pick(list, failures, row.current, now); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
 		}
+	}
+}
+
+// A Reader without Wake watches nothing, so the block itself must wake it.
+func TestBlock_wakesBlockingReaders(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct {
+		atTail  bool
+		readers int
+	}{{true, 1}, {false, crowdMin}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &Relay{all: newRelays(t.Context(), Config{}), users: 1}
+			r.watchers.Store(new([]*func()))
+			r.raise(0, 1)
+			r.blocks.sorted = []*block{{relay: r, state: asked, atTail: row.atTail}}
+			returned := make(chan error, row.readers)
+			for range row.readers {
+				go func() {
+					_, _, err := segstore.NewReader(&cursor{relay: r}, 0).Next(0)
+					returned <- err
+				}()
+			}
+			synctest.Wait()
+			if len(returned) > 0 {
+				t.Fatalf("a Reader has not waited: %v", <-returned)
+			}
+			r.Release()
+			synctest.Wait()
+			if len(returned) < row.readers {
+				t.Fatalf("%+v: %d Readers have returned", row, len(returned))
+			}
+		})
 	}
 }

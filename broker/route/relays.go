@@ -21,6 +21,7 @@ type relays struct {
 	context context.Context
 
 	withinRack, acrossRacks atomic.Uint64 // bytes received
+	searches                chan struct{} // holds a token for each running diskSearch
 
 	mu        sync.Mutex // guards the fields below; see unlock
 	byStream  map[chunk.Incarnation]*Relay
@@ -42,6 +43,7 @@ func newRelays(ctx context.Context, config Config) *relays {
 	return &relays{
 		config: config, context: ctx, memory: blockMemory{max: config.RelayBytes},
 		byStream: map[chunk.Incarnation]*Relay{}, suppliers: map[string]*supplier{},
+		searches: make(chan struct{}, searchesMax),
 	}
 }
 
