@@ -92,9 +92,9 @@ func discover(ctx context.Context, client *http.Client, issuer string) (string, 
 }
 
 func newClient(authorities string) (*http.Client, error) {
-	pool, err := authoritiesOf(authorities)
+	pool, err := usertext.Authorities(authorities)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("oauth.ca: %w", err)
 	}
 	return &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: pool}},

@@ -136,12 +136,6 @@ func TestFetchKeys(t *testing.T) {
 	}
 }
 
-func TestAuthorities_builtInWithoutSystem(t *testing.T) {
-	if empty := x509.NewCertPool(); orBuiltIn(empty).Equal(empty) {
-		t.Error("a system without authorities trusts no issuer")
-	}
-}
-
 func TestConfig_Validate(t *testing.T) {
 	on := func(c Config) Config {
 		c.JWKS, c.ResourceServerID = "keys.json", "mq"

@@ -1,4 +1,4 @@
-package tokens
+package usertext
 
 import (
 	"crypto/x509"
@@ -6,22 +6,20 @@ import (
 	"sync"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
-
-	"github.com/millrace/millrace/internal/usertext"
 )
 
-// authoritiesOf returns those in a file, or else the public ones.
-func authoritiesOf(path string) (*x509.CertPool, error) {
+// Authorities returns those in a file, or else the public ones.
+func Authorities(path string) (*x509.CertPool, error) {
 	if path == "" {
 		return publicAuthorities(), nil
 	}
-	text, err := usertext.ReadPEM(path)
+	text, err := ReadPEM(path)
 	if err != nil {
-		return nil, fmt.Errorf("oauth.ca: %w", err)
+		return nil, err
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("oauth.ca: %s has no certificate in PEM", path)
+		return nil, fmt.Errorf("%s has no certificate in PEM", path)
 	}
 	return pool, nil
 }
