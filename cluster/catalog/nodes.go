@@ -188,6 +188,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 			e.nodeChanged(n.ID)
 		}
 	}
+	e.haltAfterRecovery(c.Keep)
 	return one(nil)
 }
 

@@ -27,6 +27,7 @@ type snapshot struct {
 
 	Topics []*TopicPermission `json:"topic-permissions,omitempty" since:"5"`
 	Copied []Item             `json:"copied,omitempty" since:"5"`
+	Bucket *Bucket            `json:"bucket,omitempty" since:"5"`
 
 	Balancing Balancing `json:"balancing,omitzero" since:"5"`
 }
@@ -63,6 +64,7 @@ func (s *State) snapshot() *snapshot {
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
 		Topics:      slices.Collect(s.TopicPermissions()),
+		Bucket:      s.bucket,
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -100,7 +102,10 @@ func Restore(b []byte) (*State, error) {
 }
 
 func (shot *snapshot) state() (*State, error) {
-	e := &edit{State: State{agreed: shot.Format, version: shot.Version, gossipKey: shot.GossipKey, balancing: shot.Balancing}}
+	e := &edit{State: State{agreed: shot.Format, version: shot.Version, gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing}}
+	if shot.Bucket != nil && shot.Bucket.compile() != nil {
+		return nil, fmt.Errorf("%w: snapshot: the bucket has a bad pattern", ErrMalformed)
+	}
 	if n := len(shot.GossipKey); n != 0 && n != gossipKeyBytes {
 		return nil, fmt.Errorf("%w: snapshot: a gossip key of %d bytes", ErrMalformed, n)
 	}
@@ -223,7 +228,7 @@ func (s *Stream) equal(t *Stream) bool {
 	return s.VHost == t.VHost && s.Name == t.Name && s.Incarnation == t.Incarnation &&
 		s.Arguments == t.Arguments && s.Trim == t.Trim && s.Origin == t.Origin && s.Created == t.Created && s.Creator == t.Creator &&
 		s.Mirror == t.Mirror && slices.Equal(s.Holes, t.Holes) && s.Set == t.Set && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
-		s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
+		s.Stored == t.Stored && s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)
 }

@@ -36,6 +36,7 @@ type State struct {
 	copied      tree[string, Item] // by Item.key
 	requests    memory
 	gossipKey   []byte
+	bucket      *Bucket
 	balancing   Balancing
 
 	// loads is derived from streams, so that placing one needs no walk.
@@ -165,6 +166,8 @@ type Stream struct {
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
 	// Holes are the offsets that it skips, because a lost copy may have given them out.
 	Holes chunk.Holes `json:"holes,omitempty" since:"5"`
+	// Stored is set if the stream is saved to the bucket.
+	Stored Stored `json:"stored,omitzero" since:"5"`
 
 	// Epoch is the newest that was given out (A1); it grows only.
 	Epoch chunk.Epoch `json:"epoch"`

@@ -147,6 +147,9 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
 		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)
 	}
+	if e.bucket.Selects(n.Name) {
+		stream.beginSaving()
+	}
 	vhost.Policies.Govern(stream)
 	return stream, nil
 }
