@@ -52,7 +52,10 @@ var layers = []layer{
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/catalog", "admin/...", "internal/disks"},
 		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
-	{path: "node", may: []string{"node/mirror", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
+	{path: "node/bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "node/config", "internal/usertext"},
+		libraries: []string{"node/bucket/objects"},
+		reason:    "it reads replicas and changes the catalog, and no client waits for it"},
+	{path: "node", may: []string{"node/mirror", "node/bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
@@ -75,6 +78,7 @@ var pure = []string{
 	"segstore/chunk", "segstore/manifest", "segstore/plan", "segstore/retention",
 	"replication/protocol",
 	"cluster/catalog", "cluster/planner",
+	"node/bucket/layout",
 	"internal/disks", "internal/fields", "internal/ring",
 }
 

@@ -1,0 +1,216 @@
+package objects
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+// s3Store is a whole bucket. It uses only what all stores agree on: single uploads with Content-MD5.
+type s3Store struct {
+	core      minio.Core
+	bucket    string
+	transport *http.Transport
+}
+
+// idleConnectionsMax lets readers of history keep their connections.
+const idleConnectionsMax = 64
+
+func openS3(c Config, bucket string) (*s3Store, error) {
+	host, secure, err := parseEndpoint(c.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	authorities, err := usertext.Authorities(c.CA)
+	if err != nil {
+		return nil, fmt.Errorf("bucket.ca: %w", err)
+	}
+	transport := &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: authorities}, TLSHandshakeTimeout: silenceMax,
+		MaxIdleConnsPerHost: idleConnectionsMax, IdleConnTimeout: time.Minute, DisableCompression: true,
+	}
+	region := cmp.Or(c.Region, os.Getenv("AWS_REGION")) // without one, the library asks the store
+	credentials, err := openCredentials(c.Credentials, region)
+	if err != nil {
+		return nil, fmt.Errorf("bucket.credentials: %w", err)
+	}
+	client, err := minio.New(host, &minio.Options{Creds: credentials, Secure: secure, Region: region, Transport: transport, MaxRetries: 1})
+	if err != nil {
+		return nil, fmt.Errorf("bucket.endpoint: %w", err)
+	}
+	return &s3Store{minio.Core{Client: client}, bucket, transport}, nil
+}
+
+// explain turns the library's error into ours.
+func explain(ctx context.Context, err error) error {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case answer.Code == minio.NoSuchKey:
+		return ErrNotFound
+	case answer.Code != "":
+		return fmt.Errorf("the store answers %s: %.300q", answer.Code, answer.Message)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("%w; see bucket.ca", err)
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("the connection broke before the answer")
+	}
+	return err
+}
+
+func (s *s3Store) Put(ctx context.Context, key string, data []byte) error {
+	ctx, cancel := limited(ctx, len(data))
+	defer cancel()
+	_, err := s.core.Client.PutObject(ctx, s.bucket, key, bytes.NewReader(data), int64(len(data)),
+		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, SendContentMd5: true})
+	return explain(ctx, err)
+}
+
+func (s *s3Store) Delete(ctx context.Context, key string) error {
+	ctx, cancel := limited(ctx, 0)
+	defer cancel()
+	if err := explain(ctx, s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})); !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	return nil
+}
+
+func (s *s3Store) Copy(ctx context.Context, from, to string) error {
+	ctx, cancel := limited(ctx, 0)
+	defer cancel()
+	_, err := s.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: s.bucket, Object: to}, minio.CopySrcOptions{Bucket: s.bucket, Object: from})
+	return explain(ctx, err)
+}
+
+// watchdog ends a request that makes no progress. It does not count the time that the caller takes.
+type watchdog struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+}
+
+func watch(ctx context.Context) *watchdog {
+	w := new(watchdog)
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.timer = time.AfterFunc(silenceMax, func() { w.cancel(errSilent) })
+	return w
+}
+
+func (w *watchdog) end() {
+	w.timer.Stop()
+	w.cancel(nil)
+}
+
+func (s *s3Store) Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error) {
+	var options minio.GetObjectOptions
+	ranged := from > 0 || length != ToEnd
+	if length != ToEnd {
+		options.Set("Range", fmt.Sprintf("bytes=%d-%d", from, from+length-1))
+	} else if ranged {
+		options.Set("Range", fmt.Sprintf("bytes=%d-", from))
+	}
+	w := watch(ctx)
+	body, _, header, err := s.core.GetObject(w.ctx, s.bucket, key, options)
+	if err != nil {
+		defer w.end()
+		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			return http.NoBody, nil
+		}
+		return nil, explain(w.ctx, err)
+	}
+	w.timer.Stop()
+	result := watchedBody{body, w}
+	if ranged && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", from)) {
+		return nil, errors.Join(errors.New("the store does not send the range that was asked for"), result.Close())
+	}
+	return result, nil
+}
+
+type watchedBody struct {
+	body io.ReadCloser
+	*watchdog
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.timer.Reset(silenceMax)
+	n, err := b.body.Read(p)
+	b.timer.Stop()
+	if err != nil && err != io.EOF && b.ctx.Err() != nil {
+		err = context.Cause(b.ctx)
+	}
+	return n, err
+}
+
+func (b watchedBody) Close() error {
+	defer b.end()
+	return b.body.Close()
+}
+
+func (s *s3Store) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		w, n := watch(ctx), 0
+		defer w.end()
+		options := minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: min(limit, pageKeys), FetchOwner: new(false)}
+		for o := range s.core.ListObjectsIter(w.ctx, s.bucket, options) {
+			w.timer.Stop()
+			if o.Err != nil {
+				yield(Object{}, explain(w.ctx, o.Err))
+				return
+			}
+			// Consoles and some stores keep an empty object for each folder.
+			if folder := strings.HasSuffix(o.Key, "/") && o.Size == 0; !folder {
+				n++
+				if !yield(Object{o.Key, o.Size, o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"}, nil) || n == limit {
+					return
+				}
+			}
+			w.timer.Reset(silenceMax)
+		}
+		if w.ctx.Err() != nil { // the library then ends the list as if it were complete
+			yield(Object{}, context.Cause(w.ctx))
+		}
+	}
+}
+
+// Warnings describes the bucket's own rules that work against ours. It says nothing about those that it may not read.
+func (c *Client) Warnings(ctx context.Context) (warnings []string) {
+	if c.s3 == nil {
+		return nil
+	}
+	ctx, cancel := limited(ctx, 0)
+	defer cancel()
+	if rules, err := c.s3.core.GetBucketLifecycle(ctx, c.s3.bucket); err == nil {
+		ours := strings.TrimPrefix(c.Location.Path+"/", "/")
+		for _, r := range rules.Rules {
+			theirs := cmp.Or(r.RuleFilter.Prefix, r.RuleFilter.And.Prefix, r.Prefix)
+			switch class := r.Transition.StorageClass; {
+			case r.Status != "Enabled", !strings.HasPrefix(ours, theirs) && !strings.HasPrefix(theirs, ours):
+			case !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull():
+				warnings = append(warnings, fmt.Sprintf("the lifecycle rule %q deletes objects that streams still need; remove it", r.ID))
+			case class == "GLACIER" || class == "DEEP_ARCHIVE":
+				warnings = append(warnings, fmt.Sprintf("the lifecycle rule %q moves objects to %s, where they can't be read; remove it", r.ID, class))
+			}
+		}
+	}
+	if versioning, err := c.s3.core.GetBucketVersioning(ctx, c.s3.bucket); err == nil && versioning.Enabled() {
+		warnings = append(warnings, "the bucket keeps versions, so purged messages stay in it until a lifecycle rule deletes noncurrent versions")
+	}
+	return warnings
+}
