@@ -1,0 +1,25 @@
+package layout
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// JudgeClaims returns why a cluster must not use its folder, or "". b must have been current when
+// the list began. The verdict holds only if b has not changed since.
+//
+// A claim below the held one is a leftover. It may be a late upload of our own. If a rival wrote it,
+// that rival finds our higher claim, and halts.
+func JudgeClaims(b *catalog.Bucket, listed []catalog.Claim) string {
+	for _, c := range listed {
+		if c.Serial >= b.Held.Serial && c != b.Held && !slices.Contains(b.Pending, c) {
+			return fmt.Sprintf("another cluster has written %s/%s; one of the two runs on a copy of the other's data", b.Cluster, ClaimKey(c))
+		}
+	}
+	if b.Held.Random != 0 && !slices.Contains(listed, b.Held) {
+		return fmt.Sprintf("this cluster's claim %s/%s is missing; the folder was emptied, replaced or used by another cluster", b.Cluster, ClaimKey(b.Held))
+	}
+	return ""
+}

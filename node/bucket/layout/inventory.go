@@ -1,0 +1,208 @@
+package layout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Inventory is a parsed list of keys. Every slice is in the order of the keys.
+type Inventory struct {
+	Claims    []catalog.Claim
+	Manifests []Manifest
+	// Flawed are manifests, and Foreign the keys that we don't write.
+	Flawed  []Flaw
+	Foreign []string
+
+	streams map[chunk.Incarnation]*Objects
+}
+
+// Objects are those of one stream. Parts and Cuts lack the flawed ones.
+type Objects struct {
+	Stream chunk.Incarnation
+	Parts  []Part
+	Cuts   []Cut
+	Flawed []Flaw
+}
+
+// Flaw is an object of ours that can't be read.
+type Flaw struct {
+	Key      string
+	Why      string
+	Archived bool
+}
+
+func (f Flaw) String() string { return f.Key + " " + f.Why }
+
+// Add takes the next entry of a list.
+func (v *Inventory) Add(key string, size int64, archived bool) {
+	sound := func(seal Seal, flawed *[]Flaw) bool {
+		switch {
+		case archived:
+			*flawed = append(*flawed, Flaw{key, "is archived; move it back to a storage class that can be read", true})
+		case size != seal.Size:
+			*flawed = append(*flawed, Flaw{Key: key, Why: fmt.Sprintf("has %d bytes instead of %d", size, seal.Size)})
+		}
+		return !archived && size == seal.Size
+	}
+	switch kind, _, _ := strings.Cut(key, "/"); kind + "/" {
+	case AsidePrefix:
+		return
+	case PartsPrefix:
+		if p, ok := ParsePart(key); ok {
+			if o := v.enter(p.Stream); sound(p.Seal, &o.Flawed) {
+				o.Parts = append(o.Parts, p)
+			}
+			return
+		}
+	case CutsPrefix:
+		if c, ok := ParseCut(key); ok {
+			if o := v.enter(c.Stream); sound(c.Seal, &o.Flawed) {
+				o.Cuts = append(o.Cuts, c)
+			}
+			return
+		}
+	case ManifestsPrefix:
+		if m, ok := ParseManifest(key); ok {
+			if sound(m.Seal, &v.Flawed) {
+				v.Manifests = append(v.Manifests, m)
+			}
+			return
+		}
+	case ClaimsPrefix:
+		if c, ok := ParseClaim(key); ok {
+			v.Claims = append(v.Claims, c)
+			return
+		}
+	}
+	v.Foreign = append(v.Foreign, key)
+}
+
+func (v *Inventory) enter(stream chunk.Incarnation) *Objects {
+	if v.streams == nil {
+		v.streams = map[chunk.Incarnation]*Objects{}
+	}
+	if v.streams[stream] == nil {
+		v.streams[stream] = &Objects{Stream: stream}
+	}
+	return v.streams[stream]
+}
+
+// Of returns a stream's objects. The result is never nil.
+func (v *Inventory) Of(stream chunk.Incarnation) *Objects {
+	if o := v.streams[stream]; o != nil {
+		return o
+	}
+	return &Objects{Stream: stream}
+}
+
+// Streams returns the streams that have objects, in order.
+func (v *Inventory) Streams() (streams []chunk.Incarnation) {
+	for i := range v.streams { // order-free: sorted below
+		streams = append(streams, i)
+	}
+	slices.Sort(streams)
+	return streams
+}
+
+// Strays describes the keys that belong to no stream, and that nothing deletes.
+func (v *Inventory) Strays() (texts []string) {
+	for _, f := range v.Flawed {
+		texts = append(texts, f.String())
+	}
+	for _, key := range v.Foreign {
+		texts = append(texts, fmt.Sprintf("%.200q is not an object of Millrace", key))
+	}
+	return texts
+}
+
+// LastCut returns the newest cut by the order of the keys.
+func (o *Objects) LastCut() (_ Cut, ok bool) {
+	if len(o.Cuts) == 0 {
+		return Cut{}, false
+	}
+	return o.Cuts[len(o.Cuts)-1], true
+}
+
+// Keys returns the keys of the cuts, and then those of the parts.
+func (o *Objects) Keys() (keys []string) {
+	for _, c := range o.Cuts {
+		keys = append(keys, c.Key())
+	}
+	for _, p := range o.Parts {
+		keys = append(keys, p.Key())
+	}
+	return keys
+}
+
+// Condemn moves an object to the flawed ones, because reading it has shown damage.
+func (o *Objects) Condemn(key, why string) {
+	o.Parts = slices.DeleteFunc(o.Parts, func(p Part) bool { return p.Key() == key })
+	o.Cuts = slices.DeleteFunc(o.Cuts, func(c Cut) bool { return c.Key() == key })
+	o.Flawed = append(o.Flawed, Flaw{Key: key, Why: why})
+}
+
+// Range holds the offsets from First up to Next.
+type Range struct {
+	First chunk.Offset `json:"first_offset"`
+	Next  chunk.Offset `json:"next_offset"`
+}
+
+func (r Range) String() string { return fmt.Sprintf("offsets %d to %d", r.First, r.Next-1) }
+
+// Cover chooses parts for the offsets from first up to next, and returns the ranges that no part has.
+// All three lists ascend. The chosen parts may overlap, and reach beyond the range.
+func Cover(parts []Part, first, next chunk.Offset) (chosen []Part, gaps []Range) {
+	for _, p := range slices.Backward(parts) {
+		if next <= first || p.Next <= first {
+			break
+		}
+		if p.Next < next {
+			gaps = append(gaps, Range{p.Next, next})
+			next = p.Next
+		}
+		if p.First < next {
+			chosen = append(chosen, p)
+			next = p.First
+		}
+	}
+	if first < next {
+		gaps = append(gaps, Range{first, next})
+	}
+	slices.Reverse(chosen)
+	slices.Reverse(gaps)
+	return chosen, gaps
+}
+
+func gapsOf(parts []Part, first, next chunk.Offset) []Range {
+	_, gaps := Cover(parts, first, next)
+	return gaps
+}
+
+// Faults describes what is wrong with a saved stream's objects. before is the stream as it was
+// before the list began, and after as it was when the list had ended.
+func (o *Objects) Faults(before, after *catalog.Stream) (faults []string) {
+	for _, f := range o.Flawed {
+		faults = append(faults, f.String())
+	}
+	gaps := gapsOf(o.Parts, after.Stored.First, before.Stored.Next)
+	if last, ok := o.LastCut(); ok {
+		gaps = append(gapsOf(o.Parts, last.First, min(last.From, after.Stored.First)), gaps...)
+		if last.Epoch > after.Epoch {
+			faults = append(faults, fmt.Sprintf("%s was not written by this cluster, whose stream is at epoch %d", last.Key(), after.Epoch))
+		}
+	}
+	for _, gap := range gaps {
+		faults = append(faults, fmt.Sprintf("the bucket lacks %s", gap))
+	}
+	return faults
+}
+
+// Lacks reports whether a cut that was written before the list is missing, and has no successor.
+func (o *Objects) Lacks(cut catalog.SavedCut) bool {
+	last, _ := o.LastCut()
+	return last.Place().Compare(cut) < 0
+}

@@ -1,0 +1,172 @@
+// Package layout names the objects in a bucket, and decides from their keys alone.
+//
+// It is pure: it makes no request and reads no clock. JudgeClaims says whether a cluster may use its
+// folder, Sweep what may be deleted, and PlanResume how a stream continues after a halt. Package
+// saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
+//
+// All keys here are relative to a cluster's folder.
+package layout
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// The prefixes of the kinds of keys. A list shows all cuts before the parts that they need.
+const (
+	AsidePrefix     = "aside/"
+	ClaimsPrefix    = "claims/"
+	CutsPrefix      = "cuts/"
+	ManifestsPrefix = "manifests/"
+	PartsPrefix     = "parts/"
+)
+
+// ClusterName returns the name of a cluster's folder.
+func ClusterName(random uint64) string { return fmt.Sprintf("%016x", random) }
+
+// IsCluster reports whether a name can be that of a cluster's folder.
+func IsCluster(name string) bool {
+	n, err := strconv.ParseUint(name, 16, 64)
+	return err == nil && ClusterName(n) == name
+}
+
+// Seal ends the key of a file. So a key always names the same bytes, and a list shows a file that was cut.
+type Seal struct {
+	Size     int64
+	Checksum uint32 // the file's last CRC
+}
+
+func (s Seal) text() string { return fmt.Sprintf("%010d-%08x", s.Size, s.Checksum) }
+
+// Part is a stream file with the chunks from First up to Next. Parts may overlap.
+type Part struct {
+	Stream      chunk.Incarnation
+	Next, First chunk.Offset
+	Time        chunk.Timestamp // of the last chunk
+	Totals      catalog.Totals  // running totals at Next
+	Digest      chunk.Digest    // the log's running digest at Next
+	Seal
+}
+
+// Key returns the part's key.
+func (p Part) Key() string {
+	return fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%s",
+		PartsOf(p.Stream), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.text())
+}
+
+// PartsOf returns the prefix of a stream's parts.
+func PartsOf(stream chunk.Incarnation) string { return PartsPrefix + stream.String() + "/" }
+
+// PartsAfter returns a text that sorts before exactly those parts of a stream whose Next is above an offset.
+func PartsAfter(stream chunk.Incarnation, o chunk.Offset) string {
+	return fmt.Sprintf("%s%020d.", PartsOf(stream), o)
+}
+
+// Cut is a stream file with a stream's state at one moment. The stream then had the offsets from
+// First up to Next. Parts hold those below From, and the cut holds the rest.
+type Cut struct {
+	Stream            chunk.Incarnation
+	Epoch             chunk.Epoch
+	ClockMillis       int64 // catalog.Bucket.ClockMillis; it rises with each cut of an epoch
+	Time              chunk.Timestamp
+	First, From, Next chunk.Offset
+	Digest            chunk.Digest // the log's running digest at Next
+	Seal
+}
+
+// Key returns the cut's key.
+func (c Cut) Key() string {
+	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", CutsFrom(c.Stream, c.Place()), c.Time, c.First, c.From, c.Next, c.Digest, c.text())
+}
+
+// Place returns what orders the cut among those of its stream.
+func (c Cut) Place() catalog.SavedCut {
+	return catalog.SavedCut{Epoch: c.Epoch, ClockMillis: c.ClockMillis}
+}
+
+// CutsOf returns the prefix of a stream's cuts.
+func CutsOf(stream chunk.Incarnation) string { return CutsPrefix + stream.String() + "-" }
+
+// CutsFrom returns a text that sorts before a cut and all later ones.
+func CutsFrom(stream chunk.Incarnation, c catalog.SavedCut) string {
+	return fmt.Sprintf("%s%020d-%015d-", CutsOf(stream), c.Epoch, c.ClockMillis)
+}
+
+// Manifest is the manifest of a backup, with the definitions at one moment.
+type Manifest struct {
+	ClockMillis int64
+	Time        chunk.Timestamp
+	Seal
+}
+
+// Key returns the manifest's key.
+func (m Manifest) Key() string {
+	return fmt.Sprintf("%s%015d-%015d-%s", ManifestsPrefix, m.ClockMillis, m.Time, m.text())
+}
+
+// ClaimKey returns the key of a claim.
+func ClaimKey(c catalog.Claim) string {
+	return fmt.Sprintf("%s%020d-%016x", ClaimsPrefix, c.Serial, c.Random)
+}
+
+// Each parser takes only a key that it would write the same way, and whose numbers make sense.
+
+// ParsePart reverses Part.Key.
+func ParsePart(key string) (Part, bool) {
+	f := fieldsOf(strings.Replace(strings.TrimPrefix(key, PartsPrefix), "/", "-", 1))
+	p := Part{
+		Stream: chunk.Incarnation(f.hex()), Next: chunk.Offset(f.count()), First: chunk.Offset(f.count()), Time: chunk.Timestamp(f.millis()),
+		Totals: catalog.Totals{Bytes: f.count(), Messages: f.count()}, Digest: chunk.Digest(f.hex()), Seal: f.seal(),
+	}
+	return p, p.First < p.Next && p.Key() == key
+}
+
+// ParseCut reverses Cut.Key.
+func ParseCut(key string) (Cut, bool) {
+	f := fieldsOf(strings.TrimPrefix(key, CutsPrefix))
+	c := Cut{
+		Stream: chunk.Incarnation(f.hex()), Epoch: chunk.Epoch(f.count()), ClockMillis: f.millis(), Time: chunk.Timestamp(f.millis()),
+		First: chunk.Offset(f.count()), From: chunk.Offset(f.count()), Next: chunk.Offset(f.count()), Digest: chunk.Digest(f.hex()), Seal: f.seal(),
+	}
+	return c, c.Epoch > 0 && c.First <= c.From && c.From <= c.Next && c.Key() == key
+}
+
+// ParseManifest reverses Manifest.Key.
+func ParseManifest(key string) (Manifest, bool) {
+	f := fieldsOf(strings.TrimPrefix(key, ManifestsPrefix))
+	m := Manifest{ClockMillis: f.millis(), Time: chunk.Timestamp(f.millis()), Seal: f.seal()}
+	return m, m.Key() == key
+}
+
+// ParseClaim reverses ClaimKey.
+func ParseClaim(key string) (catalog.Claim, bool) {
+	f := fieldsOf(strings.TrimPrefix(key, ClaimsPrefix))
+	c := catalog.Claim{Serial: f.count(), Random: f.hex()}
+	return c, c.Random != 0 && ClaimKey(c) == key
+}
+
+// fields reads the numbers between hyphens. A bad one reads as 0, so the key is not written the same way again.
+type fields struct{ rest string }
+
+func fieldsOf(text string) *fields { return &fields{text} }
+
+func (f *fields) number(base int, most uint64) uint64 {
+	var text string
+	text, f.rest, _ = strings.Cut(f.rest, "-")
+	if n, err := strconv.ParseUint(text, base, 64); err == nil && n <= most {
+		return n
+	}
+	return 0
+}
+
+func (f *fields) hex() uint64   { return f.number(16, math.MaxUint64) }
+func (f *fields) count() uint64 { return f.number(10, math.MaxInt64) }
+func (f *fields) millis() int64 { return int64(f.number(10, 1e15-1)) }
+func (f *fields) seal() Seal {
+	return Seal{int64(f.number(10, 1e10-1)), uint32(f.number(16, math.MaxUint32))}
+}

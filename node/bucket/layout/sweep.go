@@ -1,0 +1,133 @@
+package layout
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Survey is what a sweep knows.
+type Survey struct {
+	// Inventory is a complete list of the cluster's folder.
+	Inventory *Inventory
+	// Before and After were read from a majority, before the list began and after it had ended.
+	Before, After *catalog.State
+	// Named holds the streams that any listed manifest names. It is nil unless all were read.
+	Named map[chunk.Incarnation]bool
+}
+
+// Sweeping is what a sweep does.
+type Sweeping struct {
+	// Delete must be carried out in order, and only up to the first failure.
+	Delete   []string
+	Findings []catalog.SweepFinding
+	// Uncut are the streams whose last cut is missing.
+	Uncut []chunk.Incarnation
+}
+
+// Sweep decides which objects nothing needs any more. In doubt it keeps them. ok is false if the
+// survey allows no decision at all.
+func Sweep(s *Survey) (w Sweeping, ok bool) {
+	if !s.sound() {
+		return w, false
+	}
+	manifests := s.Inventory.Manifests
+	for i := 0; i+1 < len(manifests) && s.old(manifests[i+1].ClockMillis); i++ {
+		w.Delete = append(w.Delete, manifests[i].Key())
+	}
+	for stream := range s.After.Streams() {
+		s.sweepStream(&w, stream)
+	}
+	for _, i := range s.Orphans() {
+		if s.Named != nil && !s.Named[i] {
+			w.Delete = append(w.Delete, s.Inventory.Of(i).Keys()...)
+		}
+	}
+	for _, text := range s.strays() {
+		w.Findings = append(w.Findings, catalog.SweepFinding{Text: text})
+	}
+	return w, true
+}
+
+func (s *Survey) sound() bool {
+	before, after := s.Before.Bucket(), s.After.Bucket()
+	if !before.Started() || !after.Started() || before.Cluster != after.Cluster || before.URL != after.URL {
+		return false
+	}
+	claimed := func(b *catalog.Bucket) bool { return b.Held.Random != 0 && JudgeClaims(b, s.Inventory.Claims) == "" }
+	return before.Halt == "" && after.Halt == "" && s.After.BucketKeepMillis() > 0 && (claimed(before) || claimed(after))
+}
+
+// old reports whether an object was written at least bucket.keep_deleted before the list began. Its
+// writer may have read the clock from a claim that was almost stale.
+func (s *Survey) old(clockMillis int64) bool {
+	b := s.Before.Bucket()
+	return b.ClockMillis-clockMillis-b.FreshMillis() >= s.After.BucketKeepMillis()
+}
+
+func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
+	before, existed := s.Before.Incarnation(after.Incarnation)
+	if !existed || !after.Saved() || after.Restoring() || after.Stored.Halt != "" || before.Stored.Since != after.Stored.Since {
+		return
+	}
+	o := s.Inventory.Of(after.Incarnation)
+	faults := o.Faults(before, after)
+	for _, text := range faults {
+		w.Findings = append(w.Findings, catalog.SweepFinding{Stream: o.Stream, Text: text})
+	}
+	if o.Lacks(before.Stored.Cut) {
+		w.Uncut = append(w.Uncut, o.Stream)
+		return
+	}
+	last, cut := o.LastCut()
+	if len(faults) > 0 || !cut || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
+		return
+	}
+	kept := o.Cuts
+	for len(kept) > 1 && s.old(kept[1].ClockMillis) {
+		w.Delete = append(w.Delete, kept[0].Key())
+		kept = kept[1:]
+	}
+	needed := after.Stored.First
+	for _, c := range kept {
+		needed = min(needed, c.First)
+	}
+	for _, p := range o.Parts {
+		if p.Next <= needed {
+			w.Delete = append(w.Delete, p.Key())
+		}
+	}
+}
+
+// Orphans returns the streams that go unless a manifest names them. The caller reads the manifests only if there are some.
+func (s *Survey) Orphans() []chunk.Incarnation {
+	if !s.sound() || len(s.Inventory.Manifests) == 0 || len(s.Inventory.Flawed) > 0 {
+		return nil
+	}
+	return slices.DeleteFunc(s.Inventory.Streams(), func(i chunk.Incarnation) bool {
+		o := s.Inventory.Of(i)
+		young := slices.ContainsFunc(o.Cuts, func(c Cut) bool { return !s.old(c.ClockMillis) })
+		return known(s.Before, i) || known(s.After, i) || young || len(o.Flawed) > 0
+	})
+}
+
+// strays also names the flawed objects of deleted streams.
+func (s *Survey) strays() []string {
+	texts := s.Inventory.Strays()
+	for _, i := range s.Inventory.Streams() {
+		if _, live := s.After.Incarnation(i); !live {
+			for _, f := range s.Inventory.Of(i).Flawed {
+				texts = append(texts, f.String())
+			}
+		}
+	}
+	return texts
+}
+
+// known reports whether a stream exists, or can be undeleted.
+func known(view *catalog.State, i chunk.Incarnation) bool {
+	_, live := view.Incarnation(i)
+	_, kept := view.Deleted(i)
+	return live || kept
+}
