@@ -1,0 +1,129 @@
+package saving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
+)
+
+// lease decides whether this node may write to the bucket. It needs two things.
+//
+// The catalog's claim must have changed lately, while this process watched. A copy of a data
+// directory has a claim too, but one that its cluster did not just write.
+//
+// The node must also have found that claim through its own settings. The same URL may lead two
+// nodes to different places, such as a folder that one of them has not mounted.
+type lease struct {
+	config *Config
+
+	mu       sync.Mutex // guards the four fields below
+	watching bool       // the view has been current, so later changes are news
+	cluster  string
+	held     catalog.Claim
+	renewed  time.Time // when held changed; zero if that was before watching
+
+	finding chan struct{} // its one slot guards found
+	found   found
+}
+
+// found is the result of looking for the claim in the store.
+type found struct {
+	cluster string
+	until   time.Time
+	err     error
+}
+
+var (
+	errOff     = errors.New("the cluster saves to no bucket")
+	errNoClaim = errors.New("the cluster has no fresh claim in the bucket")
+)
+
+func newLease(c *Config) *lease { return &lease{config: c, finding: make(chan struct{}, 1)} }
+
+// watch must be called once the view has been current.
+func (l *lease) watch() {
+	l.look()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watching = true
+}
+
+// look returns the catalog's record, and when this process saw its claim renewed.
+func (l *lease) look() (*catalog.Bucket, time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := l.config.Metadata.View().Bucket()
+	if b != nil && (b.Cluster != l.cluster || b.Held != l.held) {
+		l.cluster = b.Cluster
+		l.held = b.Held
+		l.renewed = time.Time{}
+		if l.watching && b.Held.Random != 0 {
+			l.renewed = time.Now()
+		}
+	}
+	return b, l.renewed
+}
+
+// fresh is the part of the decision that needs no request.
+func (l *lease) fresh() (*catalog.Bucket, error) {
+	b, renewed := l.look()
+	switch {
+	case b == nil:
+		return nil, errOff
+	case b.Halt != "":
+		return nil, fmt.Errorf("saving is halted: %s", b.Halt)
+	case b.URL != l.config.URL:
+		return nil, fmt.Errorf("the cluster saves to %s, and bucket.url of this node is %q", b.URL, l.config.URL)
+	case renewed.IsZero() || time.Since(renewed) >= millis(b.FreshMillis()):
+		return nil, errNoClaim
+	}
+	return b, nil
+}
+
+// permit returns the catalog's record if this node may write to a cluster's folder now.
+func (l *lease) permit(ctx context.Context, cluster string) (*catalog.Bucket, error) {
+	select {
+	case l.finding <- struct{}{}:
+		defer func() { <-l.finding }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	b, err := l.fresh()
+	if err != nil {
+		return nil, err
+	}
+	if began := time.Now(); l.found.cluster != b.Cluster || !began.Before(l.found.until) {
+		err := l.find(ctx, b)
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		l.found = found{b.Cluster, began.Add(millis(b.IntervalMillis)), err}
+		if err != nil {
+			l.found.until = time.Now().Add(l.config.tick())
+		}
+	}
+	if l.found.err != nil {
+		return nil, l.found.err
+	}
+	if b, err = l.fresh(); err == nil && b.Cluster != cluster {
+		return nil, errOff
+	}
+	return b, err
+}
+
+func (l *lease) find(ctx context.Context, before *catalog.Bucket) error {
+	listed, err := listClaims(ctx, l.config.folder(before))
+	if err != nil || layout.JudgeClaims(before, listed) == "" {
+		return err
+	}
+	view, err := l.config.current(ctx) // the claim may have been renewed meanwhile
+	if after := view.Bucket(); err != nil || after == nil || after.Held.Random == 0 || layout.JudgeClaims(after, listed) != "" {
+		return fmt.Errorf("this node does not find the cluster's claim at %s; all nodes must reach the same store", before.URL)
+	}
+	return nil
+}

@@ -1,0 +1,363 @@
+package saving
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// scene runs a test on a cluster whose stream 1 has ten saved parts. Its log holds the newest local chunks, or all.
+func scene(t *testing.T, local int, test func(*testing.T, *site, *model)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newWorld(t, 1).newSite()
+		m := c.create("orders", 1, "n2")
+		m.local = local
+		c.start()
+		for range 20 {
+			c.publish(m, 4200)
+		}
+		c.pass(15 * time.Second)
+		if s := c.stored(1); s.Next != 40 || s.Cut.Next != 40 || s.Size().Messages != 40 {
+			t.Fatalf("the stream is not saved: %+v", s)
+		}
+		test(t, c, m)
+	})
+}
+
+func (c *site) stored(i chunk.Incarnation) catalog.Stored {
+	s, _ := c.view().Incarnation(i)
+	return s.Stored
+}
+
+func (c *site) counts() map[string]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.requests)
+}
+
+func (c *site) locked(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+}
+
+// data returns the keys of all but the claims.
+func (c *site) data() []string {
+	return slices.DeleteFunc(c.bucket.Keys(""), func(key string) bool { return strings.Contains(key, layout.ClaimsPrefix) })
+}
+
+func (c *site) wantFinding(text string) {
+	c.t.Helper()
+	if found := fmt.Sprint(c.view().Bucket().Findings); !strings.Contains(found, text) || text == "" && found != "[]" {
+		c.t.Errorf("the sweep has found %s, want %q", found, text)
+	}
+}
+
+func (c *site) mustResume(r Resume) []Change {
+	c.t.Helper()
+	changes, err := c.resume(r)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return changes
+}
+
+// TestBudget runs many trickling streams, in `make long` 10,000. Their budget is high, because each second of virtual time costs a scan.
+func TestBudget(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.latency = time.Millisecond
+		streams, rate := *budgetStreams, *budgetStreams/50
+		w.settings.PartBytes = PartBytes
+		w.settings.UploadsPerSecond = float64(rate)
+		c := w.newSite()
+		c.start()
+		c.pass(10 * time.Second)
+		var logs []*model
+		for i := range streams {
+			logs = append(logs, c.create(fmt.Sprint("s", i), chunk.Incarnation(i+1), nodeIDs[i%3]))
+		}
+		turn := time.Duration(streams) * time.Second / time.Duration(3*rate)
+		for range 16 {
+			for _, m := range logs {
+				c.publish(m, 10)
+			}
+			time.Sleep(turn / 8)
+		}
+		budget := 2 * streams
+		if puts := c.counts()["put cuts/"]; puts > budget+3*(rate+1) || puts < budget*9/10 {
+			t.Errorf("%d cuts in %v, and the budget is %d", puts, 2*turn, budget)
+		}
+		for _, n := range c.nodes {
+			report := n.service.Report()
+			if late := slices.IndexFunc(report.Unsaved, func(u Unsaved) bool { return u.For > min(report.Patience, turn+w.settings.Interval) }); late >= 0 {
+				t.Errorf("%+v has not had its turn", report.Unsaved[late])
+			}
+		}
+		time.Sleep(turn + w.settings.Interval)
+
+		before := c.counts()
+		for i := range c.nodes {
+			c.restart(i)
+		}
+		time.Sleep(4 * w.settings.Interval)
+		for what, count := range c.counts() {
+			if !strings.HasPrefix(what, "delete") && (strings.Contains(what, "cuts") || strings.Contains(what, "parts")) && count != before[what] {
+				t.Errorf("idle streams have made %d requests %q", count-before[what], what)
+			}
+		}
+		if unsaved := c.nodes[0].service.Report().Unsaved; len(unsaved) > 0 {
+			t.Errorf("%d idle streams count as unsaved after a restart", len(unsaved))
+		}
+
+		for s := range c.view().Streams() {
+			c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: s.Name, Incarnation: s.Incarnation}}})
+		}
+		time.Sleep(w.settings.KeepDeleted)
+		if v, _ := List(t.Context(), c.folder()); len(v.Streams()) != streams {
+			t.Errorf("only %d deleted streams can still be restored", len(v.Streams()))
+		}
+		time.Sleep(2 * w.settings.KeepDeleted)
+		if left := c.data(); len(left) != 1 {
+			t.Errorf("deleted streams have left %d objects", len(left)-1)
+		}
+	})
+}
+
+func TestOutage_limitsStillApply(t *testing.T) {
+	scene(t, 4, func(t *testing.T, c *site, m *model) {
+		c.locked(func() { c.down = true })
+		for range 20 {
+			c.publish(m, 4200)
+		}
+		c.pass(10 * c.settings.Interval)
+		report := c.nodes[1].service.Report()
+		if m.offsetAt(m.start) > 40 || len(report.Unsaved) != 1 || report.Unsaved[0].For < report.Patience || report.Unsaved[0].Err == nil {
+			t.Errorf("the log starts at %d, and the node reports %+v", m.offsetAt(m.start), report)
+		}
+		c.locked(func() { m.keep = 8 })
+		c.pass(3 * time.Second)
+		if s := c.stored(1); s.First != 64 || s.Next != 64 || m.offsetAt(m.start) != 64 {
+			t.Errorf("the limit does not apply: %+v", s)
+		}
+		c.locked(func() { c.down = false })
+		c.pass(3 * c.settings.Interval)
+		if s := c.stored(1); s.Cut.Next != 80 || s.Size().Messages != 16 || len(c.nodes[1].service.Report().Unsaved) > 0 {
+			t.Errorf("saving has not resumed: %+v", s)
+		}
+	})
+}
+
+func TestNewLimit_savesFirst(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		c.publish(m, 10)
+		c.pass(2 * time.Second) // the next cut is an interval away
+		for range 19 {
+			c.publish(m, 10)
+		}
+		c.must(&catalog.SetRetention{VHost: "/", Name: "orders", Incarnation: 1, Change: catalog.RetentionChange{MaxLengthBytes: new(int64(1))}})
+		c.locked(func() { m.keep = 4 })
+		c.pass(10 * time.Second)
+		v, _ := List(t.Context(), c.folder())
+		if !slices.ContainsFunc(v.Of(1).Cuts, func(c layout.Cut) bool { return c.First == 0 && c.Next == 80 }) || c.stored(1).First != 72 {
+			t.Errorf("no cut has what the limit has deleted: %+v\n%s", c.stored(1), strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+func TestFlush(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		for next := chunk.Offset(42); next < 48; next += 2 {
+			c.publish(m, 10)
+			began := time.Now()
+			err := c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1, 2})
+			if err != nil || c.stored(1).Cut.Next != next || time.Since(began) > time.Second {
+				t.Errorf("after %v: %v, %+v", time.Since(began), err, c.stored(1))
+			}
+		}
+		c.locked(func() { c.down = true })
+		c.publish(m, 10)
+		if err := c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1}); err == nil {
+			t.Error("a flush succeeds without the bucket")
+		}
+	})
+}
+
+func TestSweep_hasMissingCutAndManifestWritten(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		for _, key := range slices.Concat(c.bucket.Keys(layout.CutsPrefix), c.bucket.Keys(layout.ManifestsPrefix)) {
+			_ = c.bucket.Delete(t.Context(), key)
+		}
+		c.pass(30 * time.Second)
+		if len(c.bucket.Keys(layout.CutsPrefix)) != 1 || len(c.bucket.Keys(layout.ManifestsPrefix)) != 1 {
+			t.Errorf("the bucket has\n%s", strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+func TestResume_afterHarm(t *testing.T) {
+	remove := func(c *site, key string) { _ = c.bucket.Delete(c.t.Context(), key) }
+	rewrite := func(change func([]byte) []byte) func(*site, string) {
+		return func(c *site, key string) {
+			data, _ := c.bucket.Bytes(key)
+			_ = c.bucket.Put(c.t.Context(), key, change(slices.Clone(data)))
+		}
+	}
+	cut := rewrite(func(b []byte) []byte { return b[:100] })
+	flip := rewrite(func(b []byte) []byte { return slices.Replace(b, 500, 501, b[500]^1) })
+	for _, row := range []struct {
+		name    string
+		local   int
+		harm    func(*site, string)
+		finding string
+		want    Change
+		first   chunk.Offset
+	}{
+		{"missing, and in the log", 0, remove, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}}, 0},
+		{"cut, and in the log", 0, cut, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
+		{"damaged, and in the log", 0, flip, "", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
+		{"missing from the history", 4, remove, "lacks offsets 8 to 11", Change{GivesUp: []layout.Range{{First: 0, Next: 12}}, Aside: 3}, 12},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			scene(t, row.local, func(t *testing.T, c *site, _ *model) {
+				key := c.bucket.Keys(layout.PartsPrefix)[2]
+				row.harm(c, key)
+				harmed := c.data()
+				c.pass(3 * c.settings.KeepDeleted)
+				c.wantFinding(row.finding)
+				_, own, _ := strings.Cut(key, "/")
+				if err := ReadObject(t.Context(), c.folder(), own); err == nil || !strings.Contains(err.Error(), "offsets 8 to 11") {
+					t.Errorf("reading the object: %v", err)
+				}
+				row.want.Stream = 1
+				row.want.VHost = "/"
+				row.want.Name = "orders"
+				for _, dry := range []bool{true, false} {
+					if !slices.Equal(c.data(), harmed) {
+						t.Errorf("the objects have changed before the resume:\n%s", strings.Join(c.data(), "\n"))
+					}
+					if got := c.mustResume(Resume{Dry: dry, Damaged: []string{own}}); fmt.Sprint(got) != fmt.Sprint([]Change{row.want}) {
+						t.Errorf("resume says %+v, want %+v", got, row.want)
+					}
+				}
+				c.pass(3 * c.settings.KeepDeleted)
+				c.wantFinding("")
+				if s := c.stored(1); s.First != row.first || s.Next != 40 || s.Size().Messages != uint64(40-row.first) || len(c.bucket.Keys(layout.AsidePrefix)) != row.want.Aside {
+					t.Errorf("%+v\n%s", s, strings.Join(c.data(), "\n"))
+				}
+			})
+		})
+	}
+}
+
+func TestSweep_keepsForeignObjects(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		for _, key := range []string{"notes.txt", "claims/x", layout.PartsOf(1) + "1", layout.PartsOf(9) + "1"} {
+			_ = c.folder().Put(t.Context(), key, nil)
+		}
+		before := c.data()
+		c.pass(3 * c.settings.KeepDeleted)
+		c.wantFinding(`"notes.txt" is not an object of Millrace`)
+		if b := c.view().Bucket(); len(b.Findings) != 4 || b.Halt != "" || !slices.Equal(c.data(), before) {
+			t.Errorf("%+v\n%s", b, strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+func TestHalt(t *testing.T) {
+	for _, row := range []struct {
+		name, why string
+		cause     func(*site)
+	}{
+		{"cluster recover", "was recovered from n1", func(c *site) {
+			c.must(&catalog.GiveUpNodes{Keep: "n1"})
+			c.nodes[1].stop()
+			c.nodes[2].stop()
+			c.nodes = c.nodes[:1]
+		}},
+		{"missing claim", "is missing", func(c *site) {
+			for _, key := range c.bucket.Keys(layout.ClaimsPrefix) {
+				_ = c.bucket.Delete(c.t.Context(), key)
+			}
+		}},
+		{"another URL", "bucket.url of n1 is s3://moved", func(c *site) {
+			c.stop()
+			c.settings.URL = "s3://moved"
+			c.start()
+		}},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			scene(t, 0, func(t *testing.T, c *site, m *model) {
+				c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "orders", Incarnation: 1}}})
+				m = c.create("later", 2, "n1")
+				c.pass(2*c.settings.Interval + time.Second)
+				row.cause(c)
+				c.pass(2 * c.settings.Interval)
+				if _, err := c.resume(Resume{}); !errors.As(err, new(*BusyError)) {
+					t.Errorf("a resume directly after the halt: %v", err)
+				}
+				before := c.bucket.Keys("")
+				c.publish(m, 10)
+				c.pass(4 * c.settings.KeepDeleted)
+				if why := c.view().Bucket().Halt; !strings.Contains(why, row.why) || !slices.Equal(c.bucket.Keys(""), before) {
+					t.Errorf("halted by %q, with\n%s", why, strings.Join(c.bucket.Keys(""), "\n"))
+				}
+				c.mustResume(Resume{})
+				c.pass(3 * c.settings.Interval)
+				if c.stored(2).Cut.Next != 2 || len(c.bucket.Keys(layout.PartsOf(1))) != 10 {
+					t.Errorf("after the resume: %+v\n%s", c.stored(2), strings.Join(c.data(), "\n"))
+				}
+			})
+		})
+	}
+}
+
+func TestOff_deletesNothing(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		old := c.view().Bucket().Cluster
+		c.must(&catalog.StopBucket{Cluster: old})
+		c.pass(time.Second)
+		before := c.bucket.Keys(old)
+		c.pass(3 * c.settings.KeepDeleted)
+		if b := c.view().Bucket(); b.Cluster == old || c.stored(1).Next != 40 || !slices.Equal(c.bucket.Keys(old), before) {
+			t.Errorf("%+v\n%s", b, strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+func TestStreams_pattern(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newWorld(t, 1).newSite()
+		saved := func(pattern, create string, want ...string) {
+			c.stop()
+			c.settings.Streams = pattern
+			c.start()
+			c.pass(3 * c.settings.Interval)
+			c.create(create, chunk.Incarnation(c.view().StreamCount()+1), "n1")
+			var got []string
+			for s := range c.view().Streams() {
+				if s.Saved() {
+					got = append(got, s.Name)
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("with %q, %q are saved; want %q", pattern, got, want)
+			}
+		}
+		saved("^a", "a1", "a1")
+		saved("^a", "b1", "a1")
+		saved("^b", "a2", "a1", "b1")
+	})
+}
