@@ -18,6 +18,9 @@ type Cut struct {
 	Holes       uint64 // offsets between them without a message
 	// Skips are Settings.Holes. They may also lie before First, or from Next on.
 	Skips chunk.Holes
+	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
+	Epoch  chunk.Epoch
+	Digest chunk.Digest
 	Tracked
 }
 
@@ -37,13 +40,28 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 			return
 		}
 		log := r.core.run.log
-		cut := &Cut{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Tracked: *tracked}
+		cut := &Cut{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Epoch: r.core.epoch, Digest: log.Digest(), Tracked: *tracked}
 		if cut.Holes, err = log.Holes(cut.First, cut.Next); err != nil {
 			answer(nil, err)
 			return
 		}
 		r.requests.awaitTail(func(err error) { answer(cut, err) })
 	})
+}
+
+// Progress tells whether a stream needs a new cut.
+type Progress struct {
+	Epoch chunk.Epoch // that the replica leads, or 0
+	// Changes rises with every commit and every stored offset, and Bytes with the data of every chunk.
+	Changes, Bytes uint64
+	// Expired is where retention would start the log but for Settings.Floor, or 0.
+	Expired chunk.Offset
+}
+
+// Progress waits for no turn.
+func (r *Replica) Progress() Progress {
+	commit, _ := r.committed.get()
+	return Progress{r.ElectionState().Leads, uint64(commit) + r.stores.stored(), r.counters.bytes.Load(), chunk.Offset(r.retention.expired.Load())}
 }
 
 // Copy describes what a replica holds, whether that is committed or not.

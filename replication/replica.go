@@ -251,6 +251,8 @@ type Settings struct {
 	RetainAge   time.Duration
 	// Trim names messages that retention deletes whatever those bounds are.
 	Trim retention.Trim
+	// Floor is set if the stream is saved to a bucket. Retention deletes only below it, and reports the rest in Progress.
+	Floor *chunk.Offset
 	// FilterLength is the size in bytes of a chunk's filter, if entries have
 	// filter values; 16 by default.
 	FilterLength int
@@ -305,6 +307,7 @@ func (r *Replica) configure(s Settings) {
 	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.retains())
+	r.retention.expired.Store(0)
 	r.assembly.draft.filterLength = s.FilterLength
 	if r.core.run != nil {
 		r.core.run.log.Configure(s.Log)

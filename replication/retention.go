@@ -16,7 +16,8 @@ import (
 // the protocol the new log start. Followers move theirs to it as soon as E3 allows.
 type retainer struct {
 	core    *core
-	limited atomic.Bool // the stream has a limit or a trim; any goroutine may read this
+	limited atomic.Bool   // the stream has a limit or a trim; any goroutine may read this
+	expired atomic.Uint64 // Progress.Expired; any goroutine may read this
 
 	due         bool      // check the limits at the end of this turn
 	rollCheck   bool      // check whether age or damage calls for a new segment
@@ -65,6 +66,9 @@ func (r *retainer) committed(lsn chunk.LSN) {
 func (r *retainer) apply() {
 	c, queries, due := r.core, r.queries, r.due
 	r.queries, r.due = nil, false
+	if c.epoch == 0 {
+		storeIfChanged(&r.expired, 0)
+	}
 	if !c.healthy() {
 		r.leaderStart = 0
 		for _, q := range queries {
@@ -106,7 +110,11 @@ func (r *retainer) moveStart() {
 		r.leaderStart = 0 // the protocol asks again when a snapshot is committed
 	}
 	if err == nil && s.retains() && c.epoch != 0 {
-		_, err = log.Retention.Apply(r.policyNow(s))
+		policy, now := r.policyNow(s)
+		_, err = log.Retention.Apply(policy, now)
+		if s.Floor != nil {
+			r.expired.Store(uint64(log.Retention.Expired(policy, now)))
+		}
 	}
 	if err != nil {
 		c.counters.fail(err)
@@ -130,7 +138,7 @@ func (r *retainer) policyNow(s *Settings) (retention.Policy, chunk.Timestamp) {
 
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	policy := retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
+	policy := retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim, Floor: s.Floor}
 	if s.Mirror {
 		policy.Source = &retention.Source{First: r.sourceFirst, BytesCap: s.BytesCap, AgeCap: s.AgeCap}
 	}

@@ -32,6 +32,14 @@ func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved b
 	return true, r.moveStart(n)
 }
 
+// Expired returns the offset at which a policy would start the log without its floor, or 0.
+func (r *Retention) Expired(policy retention.Policy, now chunk.Timestamp) chunk.Offset {
+	in := r.input()
+	in.Policy = policy
+	in.Now = now
+	return retention.Expired(in)
+}
+
 // Units reports what a policy would do with each retention unit now, oldest first.
 func (r *Retention) Units(policy retention.Policy, now chunk.Timestamp) []retention.Unit {
 	in := r.input()

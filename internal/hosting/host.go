@@ -60,6 +60,9 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			settings.Mirror = s.Mirrored()
 			settings.Holes = s.Holes
+			if s.Saved() {
+				settings.Floor = new(s.Stored.First)
+			}
 			settings.BytesCap = s.Capped().MaxLengthBytes
 			settings.AgeCap = s.Capped().MaxAge
 			return settings

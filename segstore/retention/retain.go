@@ -18,6 +18,8 @@ type Policy struct {
 	Trim Trim
 	// Source, if set, spares the messages that the source of a mirror still has.
 	Source *Source
+	// Floor is set if the stream is saved to a bucket. The log start does not pass it.
+	Floor *chunk.Offset
 }
 
 // Source says what a mirror keeps beyond its limits. Its source has other segments, and RabbitMQ
@@ -50,17 +52,26 @@ type RetainInput struct {
 // those messages, because a roll by age starts an empty unit after them.
 //
 // Retain keeps the longest run of newest units that fits the policy. Where E3 does not
-// allow the log to start there, it starts at the highest unit below where E3 does.
+// allow the log to start there, or the policy's floor does not, it starts at the highest unit below where both do.
 func Retain(in *RetainInput) int {
 	starts := unitStarts(in.Segments)
 	keep, _ := wanted(in, starts)
-	for keep > 0 && !MayStart(in, starts[keep]) {
+	for keep > 0 && (!MayStart(in, starts[keep]) || aboveFloor(in, starts[keep])) {
 		keep--
 	}
 	if len(starts) == 0 {
 		return 0
 	}
 	return starts[keep]
+}
+
+// Expired returns the offset at which Retain would start the log without a floor, or 0 if it would remove nothing.
+func Expired(in RetainInput) chunk.Offset {
+	in.Policy.Floor = nil
+	if n := Retain(&in); n > 0 {
+		return in.Segments[n].BaseOffset
+	}
+	return 0
 }
 
 // wanted returns the first unit that the policy keeps, ignoring E3, and why the earlier ones
@@ -74,6 +85,10 @@ func wanted(in *RetainInput, starts []int) (keep int, why Verdict) {
 		return n, Trimmed
 	}
 	return keep, why
+}
+
+func aboveFloor(in *RetainInput, segment int) bool {
+	return in.Policy.Floor != nil && in.Segments[segment].BaseOffset > *in.Policy.Floor
 }
 
 // unspared returns the number of units that a mirror may delete.

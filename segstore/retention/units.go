@@ -50,6 +50,8 @@ const (
 	HoldClocks
 	// HoldRestored: restored messages stay for the age limit, counted from the restore.
 	HoldRestored
+	// HoldFloor: the catalog does not have the stream's new start yet.
+	HoldFloor
 )
 
 func (h Hold) String() string {
@@ -57,6 +59,7 @@ func (h Hold) String() string {
 		"", "its messages are not committed yet", "no complete snapshot of tracking lies behind it",
 		"the snapshot of tracking behind it is not committed yet", "the snapshot of tracking behind it is not synced yet",
 		"the next check must end this unit first", "the clocks are not trusted yet", "restored messages stay for max-age after the restore",
+		"the stream is saved to a bucket, and the metadata must record its new start first",
 	}[h]
 }
 
@@ -101,6 +104,9 @@ func Units(in *RetainInput) []Unit {
 		default:
 			u.Verdict = why
 			u.Hold = holds(in, starts[keep])
+			if u.Hold == HoldNone && aboveFloor(in, starts[keep]) {
+				u.Hold = HoldFloor
+			}
 		}
 	}
 	return units
