@@ -95,6 +95,9 @@ func (b *Bucket) Member(node protocol.NodeID) (BucketMember, bool) {
 
 // BucketKeepMillis returns the longest time for which a member keeps deleted objects, or 0 if none has reported.
 func (s *State) BucketKeepMillis() (keep int64) {
+	if s.bucket == nil {
+		return 0
+	}
 	for _, m := range s.bucket.Members {
 		if _, member := s.Node(m.Node); member {
 			keep = max(keep, m.KeepMillis)

@@ -48,8 +48,9 @@ type SavedCut struct {
 	ClockMillis int64           `json:"clock-ms"`
 	Time        chunk.Timestamp `json:"time"`
 	Next        chunk.Offset    `json:"next,omitempty"`
-	// Remainder counts the messages that the cut holds itself.
-	Remainder Totals `json:"remainder,omitzero"`
+	// The cut itself holds the messages from From on, and Remainder counts them.
+	From      chunk.Offset `json:"from,omitempty"`
+	Remainder Totals       `json:"remainder,omitzero"`
 	// Terms is a hash of the stream's name and limits. Sum is one of all that the cut says, or 0 if the cut is lost.
 	Terms uint64 `json:"terms,omitempty"`
 	Sum   uint64 `json:"sum,omitempty"`
@@ -65,6 +66,14 @@ func (s *Stream) Saved() bool { return s.Stored.Since != 0 }
 
 // Size counts the messages between First and Next.
 func (s *Stored) Size() Totals { return s.Totals.Minus(s.Dropped) }
+
+// Held counts the stream's messages in the bucket: those of the parts, and those that only the last cut has.
+func (s *Stored) Held() Totals {
+	if s.Cut.From != s.Next {
+		return s.Size()
+	}
+	return s.Size().Plus(s.Cut.Remainder)
+}
 
 // beginSaving is for a stream whose present epoch has no leader yet.
 func (s *Stream) beginSaving() {

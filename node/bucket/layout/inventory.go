@@ -16,6 +16,8 @@ type Inventory struct {
 	// Flawed are manifests, and Foreign the keys that we don't write.
 	Flawed  []Flaw
 	Foreign []string
+	// Aside counts the objects below AsidePrefix.
+	Aside int
 
 	streams map[chunk.Incarnation]*Objects
 }
@@ -50,6 +52,7 @@ func (v *Inventory) Add(key string, size int64, archived bool) {
 	}
 	switch kind, _, _ := strings.Cut(key, "/"); kind + "/" {
 	case AsidePrefix:
+		v.Aside++
 		return
 	case PartsPrefix:
 		if p, ok := ParsePart(key); ok {
@@ -125,6 +128,14 @@ func (o *Objects) LastCut() (_ Cut, ok bool) {
 		return Cut{}, false
 	}
 	return o.Cuts[len(o.Cuts)-1], true
+}
+
+// newestClock returns the highest clock of a cut, or 0.
+func (o *Objects) newestClock() (newest int64) {
+	for _, c := range o.Cuts {
+		newest = max(newest, c.ClockMillis)
+	}
+	return newest
 }
 
 // Keys returns the keys of the cuts, and then those of the parts.

@@ -170,7 +170,7 @@ func TestSweep(t *testing.T) {
 	keys := map[string]string{
 		"claim": ClaimKey(claim), "manifest": Manifest{ClockMillis: 1}.Key(), "last manifest": Manifest{ClockMillis: 870}.Key(),
 		"cut": cut(1, 1, 5, 0), "second cut": cut(1, 1, 870, 10), "last cut": cut(1, 1, 871, 20),
-		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": cut(2, 1, 870, 0),
+		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": cut(2, 1, 869, 0),
 	}
 	const all = "manifest, cut, part, orphan"
 	for _, row := range []struct {
@@ -185,6 +185,7 @@ func TestSweep(t *testing.T) {
 		{name: "a manifest can't be read", unread: true, deletes: "manifest, cut, part"},
 		{name: "a manifest is cut", cutShort: "last manifest", deletes: "cut, part", finds: "has 1 bytes"},
 		{name: "the deleted stream has a young cut", adds: cut(2, 1, 871, 0), deletes: "manifest, cut, part"},
+		{name: "no old manifest follows its last cut", adds: cut(2, 1, 870, 0), deletes: "manifest, cut, part"},
 		{name: "the stream appears during the list", after: []catalog.Body{create("t", 2)}, deletes: "manifest, cut, part"},
 		{name: "it can be undeleted", after: []catalog.Body{&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s", Incarnation: 1}}, KeepMillis: 1}}, deletes: "manifest, orphan"},
 		{name: "parts are recorded during the list", after: []catalog.Body{step(catalog.StoreStep{Parts: catalog.NewParts{From: 30, Next: 40}})}, deletes: all},

@@ -3,6 +3,7 @@ package layout
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -149,9 +150,47 @@ func storedFrom(s *catalog.Stream, parts []Part, first chunk.Offset) catalog.Sto
 	return stored
 }
 
-// Strangers returns what a halted cluster must move aside because its catalog does not explain it:
-// streams and manifests from a time that the cluster has lost. It also returns the command that ends the halt.
-func Strangers(v *Inventory, view *catalog.State, url string) (streams []chunk.Incarnation, manifests []string, _ *catalog.ResumeBucket) {
+// Straddler returns a recorded part that contradicts the log, and is the only one with the offsets
+// directly before the log's start. The log has lost its end, so those offsets are still the stream's.
+// A shorter copy of the part saves the history.
+func (o *Objects) Straddler(s *catalog.Stream, l *Log) (straddler Part, found bool) {
+	for _, p := range o.Parts {
+		switch {
+		case p.First >= l.First || p.Next < l.First:
+		case l.agrees(s, p.Next, p.Digest):
+			return Part{}, false
+		case l.First < p.Next && p.Next <= s.Stored.Next:
+			straddler = p
+			found = s.Stored.First < l.First
+		}
+	}
+	return straddler, found
+}
+
+// Insert adds a part.
+func (o *Objects) Insert(p Part) {
+	at, _ := slices.BinarySearchFunc(o.Parts, p.Key(), func(q Part, key string) int { return strings.Compare(q.Key(), key) })
+	o.Parts = slices.Insert(o.Parts, at, p)
+}
+
+// ManifestAt returns the last manifest that was written up to a clock.
+func (v *Inventory) ManifestAt(clockMillis int64) (last Manifest, found bool) {
+	for _, m := range v.Manifests {
+		if m.ClockMillis <= clockMillis {
+			last = m
+			found = true
+		}
+	}
+	return last, found
+}
+
+// Strangers returns what a halted cluster must move aside, because its catalog does not explain it. The
+// cluster may have lost a time, and `cluster recover` drops streams without deleting them. So a stream
+// that the catalog lacks counts as deleted only if a manifest has said so. named holds the streams of
+// the ManifestAt the catalog's clock, and is nil if that can't be read.
+//
+// It also returns the command that ends the halt.
+func Strangers(v *Inventory, view *catalog.State, named map[chunk.Incarnation]bool, url string) (streams []chunk.Incarnation, manifests []string, _ *catalog.ResumeBucket) {
 	b := view.Bucket()
 	resume := &catalog.ResumeBucket{Ref: b.Ref(), URL: url}
 	for _, c := range v.Claims {
@@ -163,13 +202,11 @@ func Strangers(v *Inventory, view *catalog.State, url string) (streams []chunk.I
 			manifests = append(manifests, m.Key())
 		}
 	}
+	last, _ := v.ManifestAt(b.ClockMillis)
 	for _, i := range v.Streams() {
-		var newest int64
-		for _, c := range v.Of(i).Cuts {
-			newest = max(newest, c.ClockMillis)
-		}
+		newest := v.Of(i).newestClock()
 		resume.ClockMillis = max(resume.ClockMillis, newest)
-		if !known(view, i) && (newest == 0 || newest >= b.ClockMillis) {
+		if deleted := named != nil && !named[i] && 0 < newest && newest < last.ClockMillis; !deleted && !known(view, i) {
 			streams = append(streams, i)
 		}
 	}

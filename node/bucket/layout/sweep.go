@@ -24,6 +24,8 @@ type Sweeping struct {
 	Findings []catalog.SweepFinding
 	// Uncut are the streams whose last cut is missing.
 	Uncut []chunk.Incarnation
+	// Manifest asks for a new one, whose age will show how long a stream has been deleted.
+	Manifest bool
 }
 
 // Sweep decides which objects nothing needs any more. In doubt it keeps them. ok is false if the
@@ -43,6 +45,10 @@ func Sweep(s *Survey) (w Sweeping, ok bool) {
 		if s.Named != nil && !s.Named[i] {
 			w.Delete = append(w.Delete, s.Inventory.Of(i).Keys()...)
 		}
+	}
+	for _, i := range s.Inventory.Streams() {
+		undated := len(manifests) == 0 || manifests[len(manifests)-1].ClockMillis <= s.Inventory.Of(i).newestClock()
+		w.Manifest = w.Manifest || undated && !known(s.After, i)
 	}
 	for _, text := range s.strays() {
 		w.Findings = append(w.Findings, catalog.SweepFinding{Text: text})
@@ -101,14 +107,18 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 }
 
 // Orphans returns the streams that go unless a manifest names them. The caller reads the manifests only if there are some.
+//
+// An idle stream has old cuts even if it was just deleted, and no manifest may have named it. So it needs
+// an old manifest that is newer than its cuts. If that lacks the stream, the deletion is as old.
 func (s *Survey) Orphans() []chunk.Incarnation {
-	if !s.sound() || len(s.Inventory.Manifests) == 0 || len(s.Inventory.Flawed) > 0 {
+	if !s.sound() || len(s.Inventory.Flawed) > 0 {
 		return nil
 	}
 	return slices.DeleteFunc(s.Inventory.Streams(), func(i chunk.Incarnation) bool {
 		o := s.Inventory.Of(i)
-		young := slices.ContainsFunc(o.Cuts, func(c Cut) bool { return !s.old(c.ClockMillis) })
-		return known(s.Before, i) || known(s.After, i) || young || len(o.Flawed) > 0
+		newest := o.newestClock()
+		dated := slices.ContainsFunc(s.Inventory.Manifests, func(m Manifest) bool { return m.ClockMillis > newest && s.old(m.ClockMillis) })
+		return known(s.Before, i) || known(s.After, i) || !dated || len(o.Flawed) > 0
 	})
 }
 

@@ -53,7 +53,7 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 		f.part.Next = c.Next()
 		f.part.Time = c.Timestamp
 		f.part.Digest = c.After
-		f.part.Totals = f.part.Totals.Plus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)})
+		f.part.Totals = f.part.Totals.Plus(totalsOf(&c.Chunk))
 		f.data += uint64(len(c.Data))
 		if f.part.Next == to || f.buffer.Len() >= fullBytes {
 			return f, nil
@@ -64,13 +64,17 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 
 func (f *file) empty() bool { return f.part.First == f.part.Next }
 
-// finish ends the file, and returns its bytes.
-func (f *file) finish(end *archive.Batch) ([]byte, error) {
-	contents, err := f.writer.Finish(end)
+func totalsOf(c *archive.Chunk) catalog.Totals {
+	return catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)}
+}
+
+// finish ends a file, and returns its bytes.
+func finish(writer *archive.Writer, buffer *bytes.Buffer, end *archive.Batch) ([]byte, error) {
+	contents, err := writer.Finish(end)
 	if err != nil {
 		return nil, err
 	}
-	return f.buffer.Bytes(), archive.SetVersion(bytesAt(f.buffer.Bytes()), contents.Version())
+	return buffer.Bytes(), archive.SetVersion(bytesAt(buffer.Bytes()), contents.Version())
 }
 
 type bytesAt []byte

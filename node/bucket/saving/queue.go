@@ -149,6 +149,7 @@ func (q *queue) scan(ctx context.Context) {
 			continue
 		}
 		j.seen = true
+		report.SavedBytes += s.Stored.Held().Bytes
 		if j.expires(now, barred == nil) && len(expiries) < expiriesMax {
 			dropped := s.Stored.Dropped.Plus(j.log.Totals(s.Stored.First, j.progress.Expired))
 			expiries = append(expiries, catalog.StoreStep{Stream: s.Incarnation, Epoch: j.epoch, First: j.progress.Expired, Dropped: dropped})
@@ -200,6 +201,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 	}
 	if j == nil {
 		j = &job{reign: &reign{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
+		j.backlog = s.Restoring() // it gets no cut, whose round would find the parts that the last leader has left
 		q.jobs[s.Incarnation] = j
 	}
 	if j.stream != s {

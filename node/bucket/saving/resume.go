@@ -1,12 +1,14 @@
 package saving
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
@@ -32,7 +34,8 @@ type Resume struct {
 // Change says what a resume does to one stream, or with Stream 0 to the manifests.
 type Change struct {
 	Stream chunk.Incarnation `json:"incarnation,omitzero"`
-	// VHost and Name are empty if the cluster does not know the stream.
+	// Unknown means that the cluster lacks the stream. Its name is then empty unless a cut tells it.
+	Unknown bool           `json:"unknown,omitempty"`
 	VHost   string         `json:"vhost,omitempty"`
 	Name    string         `json:"name,omitempty"`
 	GivesUp []layout.Range `json:"gives_up,omitempty"`
@@ -55,7 +58,7 @@ func (e *BusyError) Error() string {
 	return fmt.Sprintf("another cluster may still use this folder; that is known in %v", e.Wait.Round(time.Second))
 }
 
-// ErrNotHere means that this node can't take part in a resume.
+// ErrNotHere means that this node can't look at the cluster's objects.
 var ErrNotHere = errors.New("this node does not see the cluster's bucket")
 
 // resumeAttempts bounds the plans for a stream whose start keeps moving.
@@ -63,14 +66,11 @@ const resumeAttempts = 5
 
 // BeginResume completes a request. Errors: *BusyError, ErrNotHere.
 func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
-	view, err := s.config.current(ctx)
+	view, err := s.readable(ctx)
 	if err != nil {
 		return err
 	}
 	b := view.Bucket()
-	if b == nil || s.config.Store == nil {
-		return fmt.Errorf("%w: it has no bucket.url, or saving has not begun", ErrNotHere)
-	}
 	r.Ref = b.Ref()
 	r.URL = s.config.URL
 	r.Halted = b.Halt != ""
@@ -169,7 +169,7 @@ func condemn(ctx context.Context, folder objects.Store, o *layout.Objects, suspe
 // resumeStream returns nil if the stream needs nothing. It halts the stream before it changes
 // anything, so neither uploads nor the sweep get in between.
 func (s *Service) resumeStream(ctx context.Context, r *Resume, stream *catalog.Stream, o *layout.Objects) (*Change, error) {
-	stream, plan, err := s.planResume(ctx, stream.Incarnation, o)
+	stream, plan, err := s.planResume(ctx, stream.Incarnation, o, objects.Within(s.config.Store, r.Ref.Cluster), true)
 	if err != nil || !plan.Needed {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation) erro
 	if err := condemn(ctx, folder, inventory.Of(i), r.Damaged); err != nil {
 		return err
 	}
-	stream, plan, err := s.planResume(ctx, i, inventory.Of(i))
+	stream, plan, err := s.planResume(ctx, i, inventory.Of(i), folder, false)
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,8 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation) erro
 }
 
 // planResume takes its cut after the list, so the log has all that its own uploads have.
-func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects) (stream *catalog.Stream, _ layout.Resumption, err error) {
+// Unless dry is set, it may add a part.
+func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects, folder objects.Store, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
 	log := s.config.Log(i)
 	if log == nil {
 		return nil, layout.Resumption{}, errMoved
@@ -228,16 +229,51 @@ func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout
 		var cut *Cut
 		var compared *layout.Log
 		if _, stream, cut, err = takeCut(ctx, s.config, i, log); err == nil {
-			compared, err = compareWith(log, cut, o.Probes(&stream.Stored))
+			compared, err = compareWith(log, cut, append(o.Probes(&stream.Stored), cut.First))
 		}
 		if err == nil {
-			return stream, layout.PlanResume(stream, o, compared), nil
+			if p, found := o.Straddler(stream, compared); found {
+				err = shorten(ctx, folder, o, p, compared, dry)
+			}
+			return stream, layout.PlanResume(stream, o, compared), err
 		}
 		if !errors.Is(err, errAgain) && !errors.Is(err, errMoved) {
 			break
 		}
 	}
 	return nil, layout.Resumption{}, err
+}
+
+// shorten adds a part with the chunks of p that precede the log's start.
+func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p layout.Part, log *layout.Log, dry bool) error {
+	var buffer bytes.Buffer
+	writer, short := archive.NewWriter(&buffer, archive.Version1, p.Stream, p.First), p
+	contents, err := ReadPart(ctx, folder, p, func(c *archive.Chunk) error {
+		if c.Next() > log.First {
+			short.Totals = short.Totals.Minus(totalsOf(c))
+			return nil
+		}
+		short.Time = c.Timestamp
+		return writer.Add(c)
+	})
+	if errors.Is(err, ErrDamaged) || err == nil && writer.Next() != log.First {
+		return nil // the plan gives the history up
+	}
+	if err != nil {
+		return err
+	}
+	data, err := finish(writer, &buffer, &archive.Batch{Description: &contents.Description})
+	if err != nil {
+		return err
+	}
+	short.Next = log.First
+	short.Digest = log.Digests[log.First]
+	short.Seal = sealOf(data)
+	o.Insert(short)
+	if dry {
+		return nil
+	}
+	return folder.Put(ctx, short.Key(), data)
 }
 
 func moveAside(ctx context.Context, folder objects.Store, keys []string) error {
@@ -264,42 +300,71 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 	if err != nil {
 		return nil, err
 	}
-	var streams []chunk.Incarnation
+	last, found := inventory.ManifestAt(view.Bucket().ClockMillis)
+	var end catalog.Body = &catalog.NoteSweep{Cluster: r.Ref.Cluster}
+	var strangers []chunk.Incarnation
 	var keys []string
-	var resume *catalog.ResumeBucket
 	if r.Halted {
-		streams, keys, resume = layout.Strangers(inventory, view, r.URL)
-	}
-	for _, f := range inventory.Flawed {
-		if !f.Archived {
-			keys = append(keys, f.Key)
+		var named map[chunk.Incarnation]bool
+		if found {
+			if named, err = namedBy(ctx, folder, last); err != nil && !errors.Is(err, ErrDamaged) {
+				return nil, err
+			}
 		}
+		strangers, keys, end = layout.Strangers(inventory, view, named, r.URL)
 	}
-	for _, m := range inventory.Manifests {
-		if key := m.Key(); slices.Contains(r.Damaged, key) && errors.Is(ReadObject(ctx, folder, key), ErrDamaged) {
-			keys = append(keys, key)
-		}
-	}
-	if len(keys) > 0 {
+	if keys = append(keys, flawedManifests(ctx, folder, inventory, r.Damaged)...); len(keys) > 0 {
 		changes = append(changes, Change{Aside: len(keys)})
 	}
-	for _, i := range streams {
-		own := inventory.Of(i).Keys()
-		changes = append(changes, Change{Stream: i, Aside: len(own)})
-		keys = append(keys, own...)
+	for _, i := range strangers {
+		changes = append(changes, describeStranger(ctx, folder, inventory.Of(i)))
+		keys = append(keys, inventory.Of(i).Keys()...)
 	}
 	if r.Dry {
 		return changes, nil
 	}
-	if err := moveAside(ctx, folder, keys); err != nil {
+	if found && (inventory.Aside > 0 || len(strangers) > 0) { // with a manifest, what lies aside is a folder that can be restored
+		err = folder.Copy(ctx, last.Key(), layout.AsidePrefix+last.Key())
+	}
+	if err == nil {
+		err = moveAside(ctx, folder, keys)
+	}
+	if err != nil {
 		return changes, err
 	}
-	if r.Halted {
-		err = s.config.do(ctx, resume)
-	} else {
-		err = s.config.do(ctx, &catalog.NoteSweep{Cluster: r.Ref.Cluster})
-	}
+	err = s.config.do(ctx, end)
 	s.upkeep.forget()
 	signal(s.claimer.wake)
 	return changes, err
+}
+
+func flawedManifests(ctx context.Context, folder objects.Store, v *layout.Inventory, suspects []string) (keys []string) {
+	for _, f := range v.Flawed {
+		if !f.Archived {
+			keys = append(keys, f.Key)
+		}
+	}
+	for _, m := range v.Manifests {
+		if key := m.Key(); slices.Contains(suspects, key) && errors.Is(ReadObject(ctx, folder, key), ErrDamaged) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// describeStranger takes the name from the last cut, if that can be read.
+func describeStranger(ctx context.Context, folder objects.Store, o *layout.Objects) Change {
+	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.Cuts) + len(o.Parts)}
+	last, cut := o.LastCut()
+	if !cut {
+		return change
+	}
+	if last.First < last.Next {
+		change.GivesUp = []layout.Range{{First: last.First, Next: last.Next}}
+	}
+	if contents, err := ReadCut(ctx, folder, last, nil); err == nil {
+		change.VHost = contents.VHost
+		change.Name = contents.Name
+	}
+	return change
 }

@@ -79,6 +79,7 @@ func (r *round) run(ctx context.Context) error {
 	step := catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch}
 	remainder, err := r.putParts(ctx, &step.Parts)
 	if err == nil && remainder != nil && r.withCut {
+		saved.From = remainder.part.First
 		saved.Remainder = remainder.part.Totals.Minus(cmp.Or(step.Parts.Totals, stored.Totals))
 		if err = r.putCut(ctx, remainder, &saved); err == nil {
 			step.Cut = saved
@@ -237,7 +238,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	default:
 		return u, f, nil
 	}
-	data, err := f.finish(&archive.Batch{Description: r.description()})
+	data, err := finish(f.writer, &f.buffer, &archive.Batch{Description: r.description()})
 	if err != nil {
 		return u, nil, err
 	}
@@ -271,7 +272,7 @@ func (r *round) description() *archive.Description {
 func (r *round) putCut(ctx context.Context, remainder *file, saved *catalog.SavedCut) error {
 	end := archive.Batch{Offsets: r.cut.Offsets, Sequences: r.cut.Sequences, Description: r.description()}
 	end.Description.Skips = r.cut.Skips
-	data, err := remainder.finish(&end)
+	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -253,7 +254,8 @@ func TestResume_afterHarm(t *testing.T) {
 				}
 				c.pass(3 * c.settings.KeepDeleted)
 				c.wantFinding("")
-				if s := c.stored(1); s.First != row.first || s.Next != 40 || s.Size().Messages != uint64(40-row.first) || len(c.bucket.Keys(layout.AsidePrefix)) != row.want.Aside {
+				aside := len(c.bucket.Keys("aside/parts/")) + len(c.bucket.Keys("aside/cuts/"))
+				if s := c.stored(1); s.First != row.first || s.Next != 40 || s.Size().Messages != uint64(40-row.first) || aside != row.want.Aside {
 					t.Errorf("%+v\n%s", s, strings.Join(c.data(), "\n"))
 				}
 			})
@@ -321,6 +323,67 @@ func TestHalt(t *testing.T) {
 			})
 		})
 	}
+}
+
+// `cluster recover` drops a stream that had no replica on the remaining node. The bucket then has its only copy.
+func TestResume_keepsDroppedStream(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		c.pass(3 * c.settings.KeepDeleted)
+		c.must(&catalog.HaltBucket{Ref: c.view().Bucket().Ref(), Why: "recovered"})
+		c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "orders", Incarnation: 1}}})
+		c.pass(5 * c.settings.Interval)
+		want := Change{Stream: 1, Unknown: true, VHost: "/", Name: "orders", GivesUp: []layout.Range{{First: 0, Next: 40}}, Aside: 11}
+		if got := c.mustResume(Resume{}); fmt.Sprint(got) != fmt.Sprint([]Change{want}) {
+			t.Errorf("resume says %+v", got)
+		}
+		c.pass(4 * c.settings.KeepDeleted)
+		aside, _ := List(t.Context(), objects.Within(c.folder(), "aside"))
+		if len(aside.Manifests) != 1 || len(aside.Of(1).Keys()) != 11 {
+			t.Errorf("the stream can't be restored from\n%s", strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+// A recovery has left the log without its end, and it starts inside a part that reaches beyond that end.
+func TestResume_keepsHistoryOfShortenedLog(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		c.locked(func() {
+			m.chunks = slices.Clone(m.chunks[:17])
+			m.start = 17
+		})
+		c.elect(1, "n1")
+		c.publish(m, 10)
+		c.pass(3 * c.settings.Interval)
+		if c.stored(1).Halt == "" {
+			t.Fatalf("the stream has not halted: %+v", c.stored(1))
+		}
+		if got := c.mustResume(Resume{}); len(got) != 1 || fmt.Sprint(got[0].GivesUp) != "[offsets 34 to 39]" {
+			t.Errorf("resume says %+v", got)
+		}
+		c.pass(3 * c.settings.KeepDeleted)
+		c.wantFinding("")
+		if s := c.stored(1); s.First != 0 || s.Next != 34 || s.Held().Messages != 36 || s.Halt != "" {
+			t.Errorf("%+v\n%s", s, strings.Join(c.data(), "\n"))
+		}
+	})
+}
+
+func TestSweep_datesDeletionOfUnnamedStream(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		c.locked(func() { c.noManifests = true })
+		c.publish(c.create("unnamed", 2, "n1"), 9000)
+		c.pass(3 * c.settings.KeepDeleted)
+		c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "unnamed", Incarnation: 2}}})
+		c.locked(func() { c.noManifests = false })
+		c.pass(c.settings.KeepDeleted)
+		if len(c.bucket.Keys(layout.PartsOf(2))) != 1 {
+			t.Error("the stream is swept too early")
+		}
+		c.pass(2 * c.settings.KeepDeleted)
+		if len(c.bucket.Keys(layout.PartsOf(2))) != 0 {
+			t.Error("the stream is never swept")
+		}
+	})
 }
 
 func TestOff_deletesNothing(t *testing.T) {

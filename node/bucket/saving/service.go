@@ -21,8 +21,10 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin/backup/archive"
@@ -122,6 +124,8 @@ const (
 	BuffersMax = 4
 	// metadataTimeout bounds a call of the metadata, and the wait for a cut.
 	metadataTimeout = 15 * time.Second
+	// startTicks is how long the metadata's leader may take to turn saving on.
+	startTicks = 60
 )
 
 // tick is how often the loops look for work.
@@ -157,6 +161,8 @@ type Service struct {
 	queue   *queue
 	claimer *claimer
 	upkeep  *upkeep
+	// ticksOff counts for how long the catalog has had no bucket.
+	ticksOff atomic.Int64
 }
 
 // New returns a Service that does nothing until Run.
@@ -164,7 +170,7 @@ func New(c Config) *Service {
 	c.PartBytes = cmp.Or(c.PartBytes, PartBytes)
 	l := newLease(&c)
 	u := newUpkeep(&c, l)
-	return &Service{&c, l, newQueue(&c, l), newClaimer(&c, l, u), u}
+	return &Service{config: &c, lease: l, queue: newQueue(&c, l), claimer: newClaimer(&c, l, u), upkeep: u}
 }
 
 // Run works until ctx ends.
@@ -185,10 +191,14 @@ func (s *Service) report(ctx context.Context) {
 	c := s.config
 	own := catalog.BucketMember{Node: c.Metadata.Node(), URL: c.URL, KeepMillis: c.KeepDeleted.Milliseconds()}
 	for sleep(ctx, c.tick()) {
-		if b := c.Metadata.View().Bucket(); b != nil {
-			if known, _ := b.Member(own.Node); known != own {
-				_ = c.do(ctx, &catalog.ReportBucket{Cluster: b.Cluster, Member: own}) // the next tick repeats it
-			}
+		b := c.Metadata.View().Bucket()
+		if b == nil {
+			s.ticksOff.Add(1)
+			continue
+		}
+		s.ticksOff.Store(0)
+		if known, _ := b.Member(own.Node); known != own {
+			_ = c.do(ctx, &catalog.ReportBucket{Cluster: b.Cluster, Member: own}) // the next tick repeats it
 		}
 	}
 }
@@ -197,6 +207,8 @@ func (s *Service) report(ctx context.Context) {
 type Report struct {
 	// Unsaved lists the streams that the node leads, and that have changed since their last cut.
 	Unsaved []Unsaved
+	// SavedBytes counts the messages that the bucket holds of the streams that the node leads.
+	SavedBytes uint64
 	// Patience is the longest time for which a stream should be unsaved.
 	Patience time.Duration
 	// Upkeep is the present failure of the claim, the manifests or the sweep, if any.
@@ -216,16 +228,23 @@ func (s *Service) Report() Report {
 	if published := s.queue.report.Load(); published != nil {
 		r = *published
 	}
-	if s.config.Metadata.View().Bucket() != nil && s.config.leads() {
-		r.Upkeep = cmp.Or(s.claimer.failure.get(), s.upkeep.manifestFailure.get(), s.upkeep.sweepFailure.get())
+	switch b, interval := s.config.Metadata.View().Bucket(), s.config.Interval; {
+	case s.config.Store == nil:
+	case s.ticksOff.Load() > startTicks:
+		r.Upkeep = errors.New("saving has not begun; all nodes need release 0.4 and bucket.url")
+	case b != nil && s.config.leads() && !b.Started():
+		r.Upkeep = s.claimer.failure.lasting(0)
+	case b != nil && s.config.leads() && b.Halt == "":
+		r.Upkeep = cmp.Or(s.claimer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0))
 	}
 	return r
 }
 
 // failure holds the result of a loop's last attempt. It logs when failures begin and end.
 type failure struct {
-	mu  sync.Mutex
-	err error
+	mu    sync.Mutex
+	err   error
+	since time.Time
 }
 
 func (f *failure) set(ctx context.Context, log Logger, what string, err error) {
@@ -235,15 +254,20 @@ func (f *failure) set(ctx context.Context, log Logger, what string, err error) {
 	case ctx.Err() != nil:
 	case err != nil && f.err == nil:
 		log.Warn(what+" fails", "error", err)
+		f.since = time.Now()
 	case err == nil && f.err != nil:
 		log.Info(what + " works again")
 	}
 	f.err = err
 }
 
-func (f *failure) get() error {
+// lasting returns the failure if no attempt has succeeded for so long.
+func (f *failure) lasting(d time.Duration) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if time.Since(f.since) < d {
+		return nil
+	}
 	return f.err
 }
 

@@ -47,18 +47,16 @@ type simulation struct {
 	barred *site
 	// diverged are the streams whose log has lost messages that the bucket may have, with the epoch in which that happened.
 	diverged map[chunk.Incarnation]chunk.Epoch
-	// sent has the time at which each cut was sent. deleted has that of each deletion of a stream that a manifest named.
-	sent     map[string]time.Time
-	named    map[chunk.Incarnation]bool
-	deleted  map[chunk.Incarnation]time.Time
-	resuming bool
-	streams  int
+	// sent has the time at which each cut was sent. deleted has that of each deletion of a stream.
+	sent    map[string]time.Time
+	deleted map[chunk.Incarnation]time.Time
+	streams int
 }
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{
 		world: newWorld(t, seed), diverged: map[chunk.Incarnation]chunk.Epoch{},
-		sent: map[string]time.Time{}, named: map[chunk.Incarnation]bool{}, deleted: map[chunk.Incarnation]time.Time{},
+		sent: map[string]time.Time{}, deleted: map[chunk.Incarnation]time.Time{},
 	}
 	s.skew = 300 * 24 * 3600_000
 	s.owner = s.newSite()
@@ -221,11 +219,9 @@ func (s *simulation) calm() {
 		halted = halted || stream.Stored.Halt != ""
 	}
 	if halted {
-		s.set(func() { s.resuming = true })
 		if _, err := s.owner.resume(Resume{}); err != nil {
 			s.t.Fatalf("resume: %v", err)
 		}
-		s.set(func() { s.resuming = false })
 	}
 	s.owner.pass(30 * time.Second)
 }
@@ -285,18 +281,8 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	}
 	cut, isCut := layout.ParseCut(key)
 	part, isPart := layout.ParsePart(key)
-	manifest, isManifest := layout.ParseManifest(key)
 	_, aside := s.bucket.Bytes(c.state.Bucket().Cluster + "/" + layout.AsidePrefix + key)
 	switch {
-	case kind == objects.Put && isManifest:
-		m, err := ReadManifest(s.t.Context(), c.folder(), manifest)
-		if err != nil {
-			s.t.Error(err)
-			return
-		}
-		for _, e := range m.Streams {
-			s.named[e.Incarnation] = true
-		}
 	case kind == objects.Put && isCut:
 		s.sent[key] = issued
 		if contents, err := ReadCut(s.t.Context(), c.folder(), cut, nil); err != nil || contents.Sequences[0].Sequence != uint64(cut.Next) {
@@ -314,7 +300,7 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 func (s *simulation) checkGone(i chunk.Incarnation, key string) {
 	_, live := s.owner.state.Incarnation(i)
 	_, kept := s.owner.state.Deleted(i)
-	if live || kept || s.named[i] && time.Since(s.deleted[i]) < s.settings.KeepDeleted {
+	if live || kept || time.Since(s.deleted[i]) < s.settings.KeepDeleted {
 		s.t.Errorf("invariant 4: %s is deleted, and a restore may need it", key)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -200,13 +201,15 @@ func (u *upkeep) sweep(ctx context.Context) (clean bool, err error) {
 	}
 	var unread error
 	if len(s.Orphans()) > 0 {
-		s.Named, unread = u.named(ctx, b, s.Inventory.Manifests)
+		if s.Named, unread = namedBy(ctx, folder, s.Inventory.Manifests...); unread != nil {
+			unread = fmt.Errorf("deleted streams stay in the bucket: %w", unread)
+		}
 	}
 	w, ok := layout.Sweep(&s)
 	if !ok {
 		return false, nil // the claimer reports what is wrong with the claims
 	}
-	if m := s.Inventory.Manifests; len(m) == 0 || m[len(m)-1].Key() != last.key {
+	if m := s.Inventory.Manifests; w.Manifest || len(m) == 0 || m[len(m)-1].Key() != last.key {
 		u.rewriteIf(last)
 	}
 	if err := u.note(ctx, s.After.Bucket(), &w); err != nil {
@@ -233,12 +236,12 @@ func (u *upkeep) rewriteIf(last written) {
 	}
 }
 
-func (u *upkeep) named(ctx context.Context, b *catalog.Bucket, manifests []layout.Manifest) (map[chunk.Incarnation]bool, error) {
+func namedBy(ctx context.Context, folder objects.Store, manifests ...layout.Manifest) (map[chunk.Incarnation]bool, error) {
 	named := map[chunk.Incarnation]bool{}
 	for _, m := range manifests {
-		manifest, err := ReadManifest(ctx, u.config.folder(b), m)
+		manifest, err := ReadManifest(ctx, folder, m)
 		if err != nil {
-			return nil, fmt.Errorf("deleted streams stay in the bucket: %w", err)
+			return nil, err
 		}
 		for _, e := range manifest.Streams {
 			named[e.Incarnation] = true

@@ -37,11 +37,12 @@ type world struct {
 	bucket   objectstest.Memory
 	group    sync.WaitGroup
 
-	mu       sync.Mutex
-	random   *rand.Rand // only for the test's own goroutine
-	faults   int        // percent of all calls
-	down     bool       // the store
-	requests map[string]int
+	mu          sync.Mutex
+	random      *rand.Rand // only for the test's own goroutine
+	faults      int        // percent of all calls
+	down        bool       // the store
+	noManifests bool       // their uploads fail
+	requests    map[string]int
 	// changed is called after a node's request has changed the bucket, and issued when it sends one.
 	changed func(c *site, kind objects.Kind, key string, issued time.Time)
 	issued  func(c *site, kind objects.Kind, key string)
@@ -472,7 +473,7 @@ func (s nodeStore) request(ctx context.Context, kind objects.Kind, key string, e
 	return s.call(ctx, what, 2*s.settings.KeepDeleted, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.down {
+		if s.down || s.noManifests && what == "put "+layout.ManifestsPrefix {
 			return errFault
 		}
 		err := effect()

@@ -1,0 +1,147 @@
+package saving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Verification is one page of what `bucket verify` finds.
+type Verification struct {
+	Streams  int       `json:"streams"` // whose keys were checked
+	Objects  int       `json:"objects_read"`
+	Bytes    int64     `json:"bytes_read"`
+	Findings []Finding `json:"findings"`
+	// After, if set, is where reading goes on.
+	After string `json:"after,omitempty"`
+}
+
+// Finding is something that is missing or wrong.
+type Finding struct {
+	VHost  string `json:"vhost,omitempty"`
+	Stream string `json:"stream,omitempty"`
+	// Damaged is the key of an object whose bytes are wrong.
+	Damaged string `json:"damaged,omitempty"`
+	// Foreign means that the object is not ours. It endangers nothing.
+	Foreign bool   `json:"foreign,omitempty"`
+	Text    string `json:"text"`
+}
+
+// pageTime is how long one page reads, so that no proxy ends the call.
+const pageTime = 10 * time.Second
+
+// readable returns the catalog, if this node has the cluster's bucket.
+func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
+	view, err := s.config.current(ctx)
+	switch b := view.Bucket(); {
+	case err != nil:
+		return nil, err
+	case b == nil || s.config.Store == nil:
+		return nil, fmt.Errorf("%w: it has no bucket.url, or saving has not begun", ErrNotHere)
+	}
+	return view, nil
+}
+
+// VerifyKeys finds what a sweep would find, in one stream or with 0 in all. It reads no object. Errors: ErrNotHere.
+func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Verification) error {
+	before, err := s.readable(ctx)
+	if err != nil {
+		return err
+	}
+	var inventory *layout.Inventory
+	if folder := s.config.folder(before.Bucket()); only == 0 {
+		inventory, err = List(ctx, folder)
+	} else {
+		inventory, err = ListStream(ctx, folder, only)
+	}
+	if err != nil {
+		return err
+	}
+	after, err := s.config.current(ctx)
+	if err != nil {
+		return err
+	}
+	for stream := range after.Streams() {
+		old, existed := before.Incarnation(stream.Incarnation)
+		if !existed || !stream.Saved() || only != 0 && only != stream.Incarnation {
+			continue
+		}
+		v.Streams++
+		o := inventory.Of(stream.Incarnation)
+		faults := o.Faults(old, stream)
+		if o.Lacks(old.Stored.Cut) {
+			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
+		}
+		for _, text := range faults {
+			v.Findings = append(v.Findings, Finding{VHost: stream.VHost, Stream: stream.Name, Text: text})
+		}
+	}
+	if only == 0 && v.Streams > 0 && len(inventory.Manifests) == 0 {
+		v.Findings = append(v.Findings, Finding{Text: "the bucket has no manifest yet, or has lost it; one is written after the next sweep"})
+	}
+	for i, text := range inventory.Strays() {
+		v.Findings = append(v.Findings, Finding{Text: text, Foreign: i >= len(inventory.Flawed)})
+	}
+	return nil
+}
+
+// VerifyBytes reads the objects after a key for a while, and sets v.After if some are left. Errors: ErrNotHere.
+func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after string, v *Verification) error {
+	view, err := s.readable(ctx)
+	if err != nil {
+		return err
+	}
+	folder, end := s.config.folder(view.Bucket()), time.Now().Add(pageTime)
+	prefixes := []string{layout.CutsPrefix, layout.ManifestsPrefix, layout.PartsPrefix}
+	if only != 0 {
+		prefixes = []string{layout.CutsOf(only), layout.PartsOf(only)}
+	}
+	for _, prefix := range prefixes {
+		for o, err := range folder.List(ctx, prefix, after, 0) {
+			if err == nil {
+				err = v.read(ctx, view, folder, o)
+			}
+			if err != nil {
+				return err
+			}
+			if time.Now().After(end) {
+				v.After = o.Key
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func (v *Verification) read(ctx context.Context, view *catalog.State, folder objects.Store, o objects.Object) error {
+	var one layout.Inventory
+	one.Add(o.Key, o.Size, o.Archived)
+	streams, found := one.Streams(), Finding{Damaged: o.Key}
+	if len(one.Manifests) == 0 && (len(streams) == 0 || len(one.Of(streams[0]).Flawed) > 0) {
+		return nil // VerifyKeys names it
+	}
+	for _, i := range streams {
+		if stream, exists := view.Incarnation(i); exists {
+			found.VHost = stream.VHost
+			found.Stream = stream.Name
+		}
+	}
+	switch err := ReadObject(ctx, folder, o.Key); {
+	case errors.Is(err, objects.ErrNotFound): // the sweep has taken it
+		return nil
+	case errors.Is(err, ErrDamaged):
+		found.Text = err.Error()
+		v.Findings = append(v.Findings, found)
+	case err != nil:
+		return err
+	}
+	v.Objects++
+	v.Bytes += o.Size
+	return nil
+}
