@@ -127,6 +127,19 @@ func TestTemplates_amqp(t *testing.T) {
 	}
 }
 
+func TestTemplates_bucket(t *testing.T) {
+	pods := func(values string) string {
+		return string(installation{values: values}.objects(t)["StatefulSet/millrace"])
+	}
+	contains(t, pods("{bucket: {url: 's3://backups/prod'}, serviceAccountName: saver}"), `"serviceAccountName":"saver"`,
+		`{"name":"MILLRACE_BUCKET__URL","value":"s3://backups/prod"}`, `{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"role"}`)
+	contains(t, pods("bucket: {url: 's3://backups/prod', credentialsSecret: keys}"), `"secretName":"keys"`, `"mountPath":"/etc/millrace/bucket"`,
+		`{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"/etc/millrace/bucket/credentials"}`)
+	if plain := pods("replicas: 3"); strings.Contains(strings.ToLower(plain), "bucket") {
+		t.Errorf("the pods have a bucket by default:\n%s", plain)
+	}
+}
+
 func TestTemplates_oneExternalAddress(t *testing.T) {
 	objects := installation{values: "{external: {enabled: true, shared: true, host: streams.example.com}, amqp: {enabled: true}}"}.objects(t)
 	service := string(objects["Service/millrace-external"])

@@ -21,6 +21,16 @@ adminUser: admin
 # Each pod imports it when it starts.
 definitionsSecret: ""
 
+# Continuous backup. The other bucket.* settings go into `settings`.
+bucket:
+  # s3://BUCKET/PREFIX, or file:///PATH in one of extraVolumes that all pods share.
+  url: ""
+  # A Secret whose key "credentials" has the form of ~/.aws/credentials. Without it, the pods use a role.
+  credentialsSecret: ""
+
+# The pods' ServiceAccount, which may give them a role. The chart does not create it.
+serviceAccountName: ""
+
 # AMQP 0-9-1 on port 5672. With tlsSecret, the nodes serve it over TLS on port 5671 too.
 amqp:
   enabled: false

@@ -99,6 +99,14 @@ labels:
 {{- if .Values.definitionsSecret }}
   {{- $_ := set $settings "definitions.file" "/etc/millrace/definitions/definitions.json" }}
 {{- end }}
+{{- with .Values.bucket }}
+  {{- if .url }}
+    {{- $_ := merge $settings (dict "bucket.url" .url "bucket.credentials" "role") }}
+  {{- end }}
+  {{- if .credentialsSecret }}
+    {{- $_ := set $settings "bucket.credentials" "/etc/millrace/bucket/credentials" }}
+  {{- end }}
+{{- end }}
 {{- if include "millrace.amqp" . }}
   {{- $_ := set $settings "amqp.addr" ":5672" }}
   {{- if .Values.tlsSecret }}

@@ -1,5 +1,6 @@
 {{/* The template of the pods. Each change of it restarts them. */}}
 {{- define "millrace.pod" -}}
+{{- $bucketSecret := (.Values.bucket | default dict).credentialsSecret -}}
 metadata:
   {{- /* The selector wins, because it can't change. */}}
   labels: {{ merge (include "millrace.selector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
@@ -8,6 +9,9 @@ spec:
   # On SIGTERM a node waits for its quorum check, drains, and then needs at most 30 s.
   terminationGracePeriodSeconds: {{ add .Values.stop.quorumSeconds .Values.stop.drainSeconds 45 }}
   automountServiceAccountToken: false
+  {{- with .Values.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   enableServiceLinks: false
   imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
   nodeSelector: {{ toJson .Values.nodeSelector }}
@@ -104,6 +108,9 @@ spec:
         {{- if .Values.definitionsSecret }}
         - {name: definitions, mountPath: /etc/millrace/definitions, readOnly: true}
         {{- end }}
+        {{- if $bucketSecret }}
+        - {name: bucket, mountPath: /etc/millrace/bucket, readOnly: true}
+        {{- end }}
         {{- range .Values.extraVolumeMounts }}
         - {{ toJson . }}
         {{- end }}
@@ -112,7 +119,7 @@ spec:
       secret:
         secretName: {{ required "set clusterSecret to the name of a Secret with the key \"secret\"" .Values.clusterSecret | quote }}
         defaultMode: 0440
-    {{- range $volume, $secret := dict "admin" .Values.adminSecret "tls" .Values.tlsSecret "definitions" .Values.definitionsSecret }}
+    {{- range $volume, $secret := dict "admin" .Values.adminSecret "tls" .Values.tlsSecret "definitions" .Values.definitionsSecret "bucket" $bucketSecret }}
     {{- if $secret }}
     - name: {{ $volume }}
       secret:
