@@ -54,6 +54,8 @@ var sentences = map[string]string{
 	"switch decided":                   "began to promote the mirrors of feed {feed}",
 	"switch given up":                  "began to undo the switch of feed {feed}",
 	"switch undone":                    "undid the switch of feed {feed}",
+	"saving to the bucket resumed":     "resumed saving to the bucket",
+	"saving to the bucket turned off":  "made the cluster forget folder {folder} in the bucket",
 	"feed created":                     "created feed {feed}",
 	"feed deleted":                     "deleted feed {feed}",
 }

@@ -19,6 +19,7 @@ const pages = async () => [
   ["super-stream?name=invoices", "invoices-asia"],
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],
+  ["bucket", "The cluster saves to no bucket"],
   ["consumers", "billing", "waiting", "is active"],
   ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active"],
   ["connections", /worker-2.{0,70}orders/],

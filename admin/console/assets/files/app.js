@@ -7,6 +7,7 @@ import { paused } from "./lib/live.js";
 import { badge, Heading } from "./lib/parts.js";
 import { href, route } from "./lib/route.js";
 import { ThemeSwitch } from "./lib/theme.js";
+import { Bucket } from "./views/bucket.js";
 import { Connections } from "./views/connections.js";
 import { Consumer } from "./views/consumer.js";
 import { Consumers } from "./views/consumers.js";
@@ -37,6 +38,7 @@ const views = [
   { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
+  { path: "bucket", title: "Bucket", View: Bucket, right: "administrator" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },
   { path: "connections", title: "Connections", View: Connections },
