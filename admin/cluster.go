@@ -56,6 +56,7 @@ type Cluster struct {
 	stranded tally // streams that can get no majority from the nodes that are up
 	census   census
 	idle     idleSettings
+	bucket   bucketReport
 
 	lagging replication.Behind
 	copies  copyReport
@@ -194,6 +195,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	c.census = takeCensus(c.Members, view)
 	c.idle = findIdleSettings(view)
 	c.Balancing = view.Balancing().Order != 0
+	c.bucket = bucketReportOf(view)
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {

@@ -96,6 +96,7 @@ func TestContract_metrics(t *testing.T) {
 	h := newFixture(t)
 	conn, _ := h.connect("plain", "/", "")
 	_ = conn.Delete(t.Context(), "missing") // counts as a protocol error
+	h.health.Bucket = &BucketHealth{Requests: map[string]uint64{"put": 1}, Failures: map[string]uint64{"put": 0}}
 	h.health.Feeds = []FeedHealth{{Feed: "dr", States: map[string]int{"level": 1}}}
 	_, body := call(t, h.server().Handler(), "", "GET", "/metrics", nil)
 	families := parse(t, body)

@@ -32,8 +32,10 @@ const (
 // DeletedList answers GET on DeletedPath.
 type DeletedList struct {
 	// KeepMS is how long a stream is kept that is deleted through this node now.
-	KeepMS  int64           `json:"keep_ms"`
-	Streams []DeletedStream `json:"streams"` // oldest first
+	KeepMS int64 `json:"keep_ms"`
+	// BucketKeepMS is how long the bucket keeps the messages of a deleted stream, if there is a bucket.
+	BucketKeepMS int64           `json:"bucket_keep_ms,omitempty"`
+	Streams      []DeletedStream `json:"streams"` // oldest first
 }
 
 // DeletedStream is a deleted stream that is still kept.
@@ -81,7 +83,7 @@ func (a *deletedAPI) list(r *Request) (any, error) {
 		hidden := !r.SeesAll && (err != nil || d.Orphan)
 		return hidden || excludes("vhost", d.Stream.VHost) || excludes("name", d.Stream.Name)
 	})
-	return DeletedList{r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds()), a.describe(r, list, false)}, nil
+	return DeletedList{r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds()), r.View.BucketKeepMillis(), a.describe(r, list, false)}, nil
 }
 
 // describe asks the nodes for their copies. With hold, they keep them for an undelete.

@@ -31,6 +31,8 @@ var (
 	ErrManyDeleted  = errors.New("more than one deleted stream has that name")
 	ErrNotLed       = errors.New("the stream has no leader at present")
 	ErrSource       = errors.New("the source can't be read")
+	ErrNoBucket     = errors.New("nothing is saved to a bucket")
+	ErrBucket       = errors.New("the bucket can't be used")
 	ErrSilent       = errors.New("the node does not answer")
 )
 
@@ -113,6 +115,8 @@ var statuses = []struct {
 	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
 	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
+	{ErrNoBucket, http.StatusNotFound, "no_bucket", "see millrace bucket status, and the settings bucket.url and bucket.streams"},
+	{ErrBucket, http.StatusServiceUnavailable, "bucket_failed", "see millrace bucket check, and then run the command again"},
 	{catalog.ErrFeedExists, http.StatusConflict, "feed_exists", "choose another name, or delete the feed first; its mirrors then wait for the next one"},
 	{catalog.ErrFeedMissing, http.StatusNotFound, "feed_missing", "see millrace mirror list"},
 	{catalog.ErrNoMirror, http.StatusConflict, "no_mirror", "see millrace mirror status"},

@@ -194,6 +194,7 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 		collector[cluster.RaftStatus]{raftMetrics, func() *cluster.RaftStatus { return new(p.Cluster.RaftStatus()) }},
 		collector[Health]{healthMetrics, func() *Health { return new(p.Health()) }},
 		collector[Health]{mirrorMetrics, func() *Health { return new(p.Health()) }},
+		collector[BucketHealth]{bucketMetrics, func() *BucketHealth { return p.Health().Bucket }},
 		collector[logins.Guard]{loginMetrics, func() *logins.Guard { return p.Logins }},
 		collector[broker.Stats]{trafficMetrics, func() *broker.Stats { return new(p.Broker.Stats()) }},
 		collector[usage]{usageMetrics, func() *usage { return a.usage.get(healthTimeout, readUsage) }},

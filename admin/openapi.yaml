@@ -314,6 +314,7 @@ paths:
                 type: object
                 properties:
                   keep_ms: {type: integer, description: How long a stream is kept that is deleted through this node now.}
+                  bucket_keep_ms: {type: integer, description: How long the bucket keeps the messages of a deleted stream. Absent without a bucket.}
                   streams: &deletedStreams
                     type: array
                     items:
@@ -544,6 +545,144 @@ paths:
       parameters: [*bySwitch]
       requestBody: *mirrorRequest
       responses: *mirrorResponses
+  /api/v1/bucket:
+    get:
+      summary: Says what the bucket holds of each stream. It makes no request to the bucket.
+      x-tag: administrator
+      responses:
+        '200':
+          description: The status. url is empty if the cluster saves to no bucket.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  url: {type: string}
+                  folder: {type: string, description: The cluster's own below url.}
+                  halt: {type: string, description: Why nothing is written or deleted.}
+                  keep_deleted_ms: {type: integer}
+                  configured_nodes: {type: array, items: {type: string}, description: The nodes that have a bucket.url.}
+                  unknown: {type: array, items: {type: string}, description: 'The nodes that did not answer, with the reason.'}
+                  streams:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        vhost: {type: string}
+                        stream: {type: string}
+                        state: {type: string, enum: [saved, saving, late, halted, damaged, excluded, unknown]}
+                        reason: {type: string}
+                        first_offset: {type: integer}
+                        next_offset: {type: integer}
+                        messages: {type: integer}
+                        bytes: {type: integer}
+                        saved_at: {type: string, format: date-time, description: The time of the last cut.}
+                        unsaved_ms: {type: integer, description: The age of the oldest change that the bucket lacks.}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bucket/check:
+    post:
+      summary: Has every node try each kind of request on the bucket.
+      x-tag: administrator
+      responses:
+        '200':
+          description: One result for each node.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    node: {type: string}
+                    url: {type: string}
+                    took_ms: {type: integer}
+                    error: {type: string}
+                    warnings: {type: array, items: {type: string}, description: About lifecycle rules and versioning.}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bucket/verify:
+    post:
+      summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                vhost: {type: string}
+                stream: {type: string, description: The default is all streams.}
+                read: {type: boolean}
+                after: {type: string, description: From the previous answer.}
+      responses:
+        '200':
+          description: One page.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  streams: {type: integer}
+                  objects_read: {type: integer}
+                  bytes_read: {type: integer}
+                  after: {type: string, description: Present if objects are left to read.}
+                  findings:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        vhost: {type: string}
+                        stream: {type: string}
+                        damaged: {type: string, description: The key of an object whose bytes are wrong.}
+                        foreign: {type: boolean}
+                        text: {type: string}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bucket/resume:
+    post:
+      summary: Ends a halt, and mends streams whose objects are missing or flawed. 412 while another cluster writes claims.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                dry_run: {type: boolean}
+                damaged: {type: array, items: {type: string}, description: Keys that a verification has named.}
+      responses:
+        '200':
+          description: What changes.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  dry_run: {type: boolean}
+                  halted: {type: boolean, description: The whole cluster was halted.}
+                  changes:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        incarnation: {type: string, description: Absent for manifests.}
+                        unknown: {type: boolean, description: The cluster lacks the stream.}
+                        vhost: {type: string}
+                        name: {type: string}
+                        gives_up: {type: array, items: &offsetRange {type: object, properties: {first_offset: {type: integer}, next_offset: {type: integer}}}}
+                        uploads_again: *offsetRange
+                        objects_aside: {type: integer}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bucket/off:
+    post:
+      summary: Makes the cluster forget its folder in the bucket. No object is deleted.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: object, properties: {folder: {type: string, description: From /api/v1/bucket.}}}}}
+      responses:
+        '204': {description: Done.}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/leader:
     parameters: *stream
     put: &putStreamLeader
@@ -1410,6 +1549,16 @@ components:
               stuck_mirrors: {type: integer}
               stuck: {type: array, items: {type: string}}
               failure: {type: string}
+        bucket:
+          type: object
+          description: Sums up the node's share of saving. Absent without a bucket.
+          properties:
+            unsaved_streams: {type: integer}
+            unsaved_ms: {type: integer}
+            late_streams: {type: integer}
+            late: {type: array, items: {type: string}}
+            failure: {type: string}
+            upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
         stuck_streams: {type: integer, description: 'streams that the node leads and that have no majority, or whose messages have waited 8 s for one'}
         stuck: {type: array, items: {type: string}, description: some of them}
         unreached: {type: array, items: {type: string}, description: nodes to which it has had no link for 5 s}

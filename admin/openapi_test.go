@@ -29,6 +29,10 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	for _, call := range []string{"create", "delete", "resume", "promote", "switch", "demote"} {
 		served = append(served, "POST /api/v1/mirrors/"+call)
 	}
+	served = append(served, "GET /api/v1/bucket") // package node/bucket adds these
+	for _, call := range []string{"check", "verify", "resume", "off"} {
+		served = append(served, "POST /api/v1/bucket/"+call)
+	}
 	for path, methods := range description.Paths {
 		for method := range methods {
 			if method != "parameters" {

@@ -52,6 +52,8 @@ type Health struct {
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
 
 	Keys Keys `json:"keys,omitzero"`
+	// Bucket is nil unless the node or its cluster has a bucket.
+	Bucket *BucketHealth `json:"bucket,omitempty"`
 
 	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
 	GuestPassword bool `json:"-"`
@@ -202,6 +204,14 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "unless it is still running, finish it with millrace mirror switch FEED",
 }, {
+	kind: "bucket_unsaved", level: LevelWarning,
+	text:   func(h *Health) string { return h.Bucket.lateText() },
+	remedy: "millrace bucket check tries the bucket from every node; if that works, NODE gets more messages than it can upload",
+}, {
+	kind: "bucket_failing", level: LevelWarning,
+	text:   func(h *Health) string { return h.Bucket.upkeepText() },
+	remedy: "millrace bucket check tries the bucket from every node; saving goes on by itself once that works",
+}, {
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
 	remedy: "set the clock of NODE, and check its time service",
@@ -325,6 +335,26 @@ var clusterConditions = []condition[Cluster]{{
 		return when(len(c.behind) > 0, "replicas are too far behind their leaders to serve consumers on "+strings.Join(c.behind, ", "))
 	},
 	remedy: "check the disk and the links of that node; millrace replica list STREAM shows how far it is",
+}, {
+	kind: "bucket_halted", level: LevelWarning,
+	text:   func(c *Cluster) string { return c.bucket.haltText() },
+	remedy: "stop any copy of this cluster; millrace bucket resume then says what it gives up, and asks",
+}, {
+	kind: "bucket_damaged", level: LevelCritical,
+	text:   func(c *Cluster) string { return c.bucket.damaged.text("saved streams can't be read from the bucket") },
+	remedy: "put the objects back if you can; millrace bucket resume uploads what the nodes still have, says what it gives up, and asks",
+}, {
+	kind: "bucket_differs", level: LevelWarning,
+	text: func(c *Cluster) string {
+		return c.bucket.differing.text("the cluster saves to " + c.bucket.url + ", but")
+	},
+	remedy: "give all nodes the same bucket.url; to stop saving there, change it on all nodes and run millrace bucket off",
+}, {
+	kind: "bucket_foreign", level: LevelAdvice,
+	text: func(c *Cluster) string {
+		return c.bucket.strays.text("the cluster's folder in the bucket has objects that nothing deletes")
+	},
+	remedy: "move them elsewhere; the next sweep notices that",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },

@@ -192,6 +192,9 @@ const BodyBytesMax = 64 << 10
 // ReadJSON decodes the body and rejects unknown fields.
 func (r *Request) ReadJSON(into any) error { return r.decode(into, BodyBytesMax, true) }
 
+// ReadJSONUpTo is ReadJSON for a body that may be larger.
+func (r *Request) ReadJSONUpTo(into any, bytesMax int64) error { return r.decode(into, bytesMax, true) }
+
 // ReadLenientJSON decodes a body of up to bytesMax and ignores unknown fields.
 func (r *Request) ReadLenientJSON(into any, bytesMax int64) error {
 	return r.decode(into, bytesMax, false)

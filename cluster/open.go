@@ -71,7 +71,9 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// UndeleteWindow is how long the streams that are deleted through this node are kept.
 	UndeleteWindow time.Duration
-	Log            hclog.Logger // nil logs nothing
+	// Deleting, if set, runs before this node deletes streams that are saved to the bucket.
+	Deleting func(context.Context, []*catalog.Stream)
+	Log      hclog.Logger // nil logs nothing
 }
 
 // The types of the parts that a Config needs.
@@ -135,7 +137,7 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 
 // assemble connects the parts. It starts nothing.
 func assemble(config Config, id identity.Identity, addresses *identity.AddressBook) *Cluster {
-	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds()}
+	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds(), deleting: config.Deleting}
 	c.life, c.stop = context.WithCancel(context.Background())
 	c.presence = identity.NewPresence(func(node protocol.NodeID, up bool) {
 		if !up {

@@ -41,7 +41,34 @@ func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string, f Finali
 		return missing(vhost, name)
 	}
 	old := catalog.OldStream{VHost: vhost, Name: name, Incarnation: stream.Incarnation}
-	return c.raft.Do(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)})
+	return c.delete(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)})
+}
+
+// delete carries out a command that deletes streams.
+func (c *Cluster) delete(ctx context.Context, body catalog.Body) error {
+	c.announceDeletion(ctx, body)
+	return c.raft.Do(ctx, body)
+}
+
+// announceDeletion tells Config.Deleting which saved streams a command would delete.
+func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body) {
+	switch body.(type) {
+	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost:
+	default:
+		return
+	}
+	view := c.View()
+	if c.deleting == nil || view.Bucket() == nil {
+		return
+	}
+	var saved []*catalog.Stream
+	_, _, changes := view.Do(catalog.Command{Body: body})
+	for _, x := range changes {
+		if x.Kind == catalog.StreamChanged && x.Stream == nil && x.Before.Saved() {
+			saved = append(saved, x.Before)
+		}
+	}
+	c.deleting(ctx, saved)
 }
 
 func missing(vhost, name string) error {
@@ -50,7 +77,7 @@ func missing(vhost, name string) error {
 
 // DeleteSuperStream deletes a super stream and its partitions.
 func (c *Cluster) DeleteSuperStream(ctx context.Context, vhost, name string, f Finality) error {
-	return c.raft.Do(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepMillis: f.keepMillis(c)})
+	return c.delete(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepMillis: f.keepMillis(c)})
 }
 
 // Deleted tells whether this process has seen the deletion of a stream.

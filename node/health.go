@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/node/bucket"
 	"github.com/millrace/millrace/node/mirror"
 	"github.com/millrace/millrace/replication"
 )
@@ -17,6 +18,7 @@ type startup struct {
 	replicas atomic.Pointer[replication.Node] // nil until the disk is open
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
 	mirrors  atomic.Pointer[mirror.Service]   // nil until the HTTP API is open
+	bucket   atomic.Pointer[bucket.Service]   // the same
 }
 
 const waitsForLeaders = "it waits for the streams to get leaders"
@@ -50,6 +52,9 @@ func (n *Node) Health() admin.Health {
 	}
 	if m := n.startup.mirrors.Load(); m != nil {
 		h.Feeds = m.Health()
+	}
+	if b := n.startup.bucket.Load(); b != nil {
+		h.Bucket = b.Health()
 	}
 	if r := n.startup.replicas.Load(); r != nil {
 		if disk, watched := r.Disk(); watched {

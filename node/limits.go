@@ -22,6 +22,8 @@ type limits struct {
 	cache int64
 	// replay is how many bytes of the page cache the readers of old messages may fill.
 	replay int64
+	// bucket bounds the buffers for the bucket.
+	bucket int64
 	// segments is how many segment files are open at a time; 0: the store's default.
 	segments int
 	// deleted is how many deleted files stay open while they are freed in steps.
@@ -43,6 +45,8 @@ const (
 	// further behind are served from the page cache.
 	cachePart     = 8
 	cacheBytesMax = 32 << 20
+	// The bucket's buffers get 1/bucketPart, up to bucket.memory.
+	bucketPart = 4
 	// Replays get 1/replayPart of the machine's memory as page cache, so that live streams keep their
 	// pages. replayBytesDefault applies where the machine does not tell its memory.
 	replayPart         = 4
@@ -66,7 +70,9 @@ func (n *Node) setLimits(context.Context) error {
 		n.tasks.run(func(ctx context.Context) { n.memory.follow(ctx, root, n.log) })
 	}
 	forClients := max(clientsMemoryMax, 2*n.config.Broker.UnconfirmedBytesNode)
+	n.limits.bucket = n.config.Bucket.MemoryBytes
 	if limit > 0 {
+		n.limits.bucket = min(n.limits.bucket, limit/bucketPart)
 		n.memory.setLimit(limit)
 		n.limits.cache = min(limit/cachePart, cacheBytesMax)
 		forClients = min(forClients, max(limit/clientsPart, clientsMemoryMin))

@@ -21,6 +21,8 @@ import (
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/node/bucket"
+	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -41,6 +43,7 @@ type Node struct {
 	memory       memoryAlarm
 	certificates *certificates    // nil without TLS
 	tokens       *tokens.Verifier // nil without OAuth
+	objects      *objects.Client  // nil without bucket.url
 	ports        portSet
 	http         httpServers
 	storage      *storage
@@ -72,7 +75,7 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
 	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.chooseDataDir, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
+		n.chooseDataDir, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.openBucket, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
 		n.openCluster, n.openBroker, n.serveOperators, n.importDefinitions, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
@@ -90,7 +93,21 @@ func CheckFiles(c config.Config) error {
 	_, users := firstUsers(&c)
 	_, imported := readDefinitions(&c)
 	_, issuer := newVerifier(&c)
-	return errors.Join(checkDataDir(c), checkKeys(c), issuer, users, imported)
+	_, store := bucket.Open(&c.Bucket)
+	return errors.Join(checkDataDir(c), checkKeys(c), issuer, users, imported, store)
+}
+
+// openBucket makes no request, so a node starts without its bucket.
+func (n *Node) openBucket(context.Context) (err error) {
+	n.objects, err = bucket.Open(&n.config.Bucket)
+	return err
+}
+
+// saveBeforeDeletion does nothing while the node starts.
+func (n *Node) saveBeforeDeletion(ctx context.Context, streams []*catalog.Stream) {
+	if b := n.startup.bucket.Load(); b != nil {
+		b.SaveFirst(ctx, streams)
+	}
 }
 
 func (n *Node) loadCertificates(context.Context) (err error) {
@@ -166,7 +183,8 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
 		Balancing: n.balancing(), Usage: s.usage,
-		Syncs: func() uint64 { return s.store.Stats().Syncs.Syncs },
+		Deleting: n.saveBeforeDeletion,
+		Syncs:    func() uint64 { return s.store.Stats().Syncs.Syncs },
 	}
 	if err := n.network.configure(&settings); err != nil {
 		return err

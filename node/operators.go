@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/bucket"
 	"github.com/millrace/millrace/node/mirror"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -59,6 +60,9 @@ func (n *Node) serveOperators(context.Context) error {
 	mirrors := mirror.New(server, n.AdminParts())
 	n.startup.mirrors.Store(mirrors)
 	n.tasks.run(mirrors.Run)
+	saver := bucket.New(server, n.AdminParts(), n.objects, n.limits.bucket)
+	n.startup.bucket.Store(saver)
+	n.tasks.run(saver.Run)
 	withFeeds := n.AdminParts()
 	withFeeds.SourceStreams = mirrors.SourceStreams
 	n.http.management.Open(management.New(server, withFeeds))

@@ -87,24 +87,10 @@ func (l local) cut(r *admin.Request) (any, error) {
 
 func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 	s := l.stream
-	batch := archive.Batch{Description: descriptionOf(s)}
+	batch := archive.Batch{Description: DescriptionOf(s)}
 	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
 	batch.Description.Skips = cut.Skips
-	// A cluster with an older node records no number, because that node would refuse the restore.
-	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
-		batch.Description.Replicas = wanted
-	}
-	for _, o := range cut.Offsets {
-		batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
-	}
-	if r.Query("starts") == "true" { // commands and mirrors of release 0.3 can't read them
-		for _, o := range cut.Starts {
-			batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
-		}
-	}
-	for _, q := range cut.Sequences {
-		batch.Sequences = append(batch.Sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
-	}
+	batch.Offsets, batch.Sequences = ReferencesOf(cut, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
 	body := batch.Encode()
 	if len(body) > forwardedCutBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
@@ -114,6 +100,21 @@ func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body)
+}
+
+// ReferencesOf returns a cut's stored offsets and sequences. withStarts includes the consumers that begin at offset 0.
+func ReferencesOf(cut *replication.Cut, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
+	stored := cut.Offsets
+	if withStarts {
+		stored = slices.Concat(stored, cut.Starts)
+	}
+	for _, o := range stored {
+		offsets = append(offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+	}
+	for _, q := range cut.Sequences {
+		sequences = append(sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
+	}
+	return offsets, sequences
 }
 
 // mirrorCuts lets the audit log name each user and stream once an hour. A mirror takes a cut every
@@ -199,12 +200,18 @@ func (l local) read(from, to chunk.Offset, last chunk.LSN, shared bool) (batch a
 	return batch, nil
 }
 
-// copyChunk checks the data even if it comes from memory, because the backup gets new
-// checksums that would hide damage.
 func copyChunk(view *segstore.View) (archive.Chunk, error) {
-	h := &view.Header
-	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.ContentOf(h, view.Head, bytes.Clone(view.Data))}
+	c, err := ChunkOf(view)
+	c.Data = bytes.Clone(c.Data)
 	c.Filter = bytes.Clone(c.Filter)
+	return c, err
+}
+
+// ChunkOf returns a chunk that shares the view's memory. It checks the data even if that comes from
+// memory, because the backup gets new checksums that would hide damage.
+func ChunkOf(view *segstore.View) (archive.Chunk, error) {
+	h := &view.Header
+	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.ContentOf(h, view.Head, view.Data)}
 	items := tracking.ItemsIn(h.TrailerOf(view.Head))
 	for items.Next() {
 		if item := items.Item(); item.Publisher && !item.Forget {

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// descriptionOf records a stream's name, arguments and limits.
-func descriptionOf(s *catalog.Stream) *archive.Description {
+// DescriptionOf records a stream's name, arguments and limits.
+func DescriptionOf(s *catalog.Stream) *archive.Description {
 	d := &archive.Description{
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
 	}
@@ -17,6 +17,10 @@ func descriptionOf(s *catalog.Stream) *archive.Description {
 	implied := catalog.Stream{Arguments: s.InForce(), Declared: new(s.AsDeclared())}
 	if set := s.Setting().Map(); !maps.Equal(set, implied.Setting().Map()) {
 		d.Set = set
+	}
+	// A cluster with an older node records no number, because that node would refuse the restore.
+	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
+		d.Replicas = wanted
 	}
 	return d
 }

@@ -99,11 +99,23 @@ type Config struct {
 	TLSCert, TLSKey, TLSClientCA, TLSVerify string
 	// OAuth says which tokens are accepted in place of passwords.
 	OAuth tokens.Config
+	// Bucket says where streams are saved.
+	Bucket Bucket
 	// DefaultDataDir is a package's default for DataDir, if the file or a variable overrides it. A
 	// node does not begin anew while that folder holds a node.
 	DefaultDataDir string
 	// Dev lets guest/guest in on loopback. By default it listens nowhere else.
 	Dev bool
+}
+
+// Bucket holds the settings of the continuous backup. It is off without a URL.
+type Bucket struct {
+	URL, Endpoint, Region, CA, Credentials string
+	// Streams is a regular expression for the names of the streams to save.
+	Streams               string
+	Interval, KeepDeleted time.Duration
+	UploadsPerSecond      int
+	MemoryBytes           int64
 }
 
 // Stop bounds the steps that a node takes before it stops. Zero skips a step.
@@ -203,6 +215,9 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 	}
 	if _, given := c.FirstAdministrator(); c.AdminUser != "" && !given {
 		bad("bootstrap.admin_user", "it needs bootstrap.admin_password_file or bootstrap.admin_password")
+	}
+	if c.Bucket.KeepDeleted < c.Bucket.Interval {
+		bad("bucket.keep_deleted", "%v is shorter than bucket.interval, so no deletion could be undone", c.Bucket.KeepDeleted)
 	}
 	if c.AdminPassword != "" && c.AdminPasswordFile != "" {
 		bad("bootstrap.admin_password", "set it or bootstrap.admin_password_file, not both")

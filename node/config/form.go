@@ -2,6 +2,7 @@ package config
 
 import (
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -206,6 +207,12 @@ func checkHost(host string, bad complain) {
 func checkNodeName(name string, bad complain) {
 	if strings.ContainsAny(name, "/\\\x00 ") || len(name) > 255 {
 		bad("%q: at most 255 bytes, without blanks and slashes", name)
+	}
+}
+
+func checkPattern(text string, bad complain) {
+	if _, err := regexp.Compile(text); err != nil {
+		bad("%q is not a regular expression: %v", text, err)
 	}
 }
 

@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// Package node/bucket saves the streams, and serves the calls. This file has its problems and metrics.
+
+// BucketHealth sums up one node's share of saving.
+type BucketHealth struct {
+	// UnsavedStreams counts the streams that the node leads, and that have changed since they were saved.
+	UnsavedStreams int   `json:"unsaved_streams"`
+	UnsavedMS      int64 `json:"unsaved_ms"` // the longest time of any of them
+	// LateStreams counts those that have waited for longer than the interval and the budget explain.
+	LateStreams int      `json:"late_streams,omitempty"`
+	Late        []string `json:"late,omitempty"`    // some of them
+	Failure     string   `json:"failure,omitempty"` // why
+	// Upkeep is why the claim, the definitions or the sweep fail.
+	Upkeep string `json:"upkeep,omitempty"`
+
+	// Only the metrics show these. The maps are by kind of request.
+	Requests, Failures map[string]uint64 `json:"-"`
+	Sent, Received     uint64            `json:"-"`
+	Saved              uint64            `json:"-"` // bytes of the streams that the node leads
+}
+
+// AddLate counts a stream that is late.
+func (b *BucketHealth) AddLate(name string, why error) {
+	b.LateStreams++
+	b.Failure = cmp.Or(b.Failure, ErrorText(why))
+	if len(b.Late) < namedMax {
+		b.Late = append(b.Late, name)
+	}
+}
+
+func (b *BucketHealth) lateText() string {
+	if b == nil || b.LateStreams == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the bucket lacks up to %d s of %s", b.UnsavedMS/1000, some(b.Late, b.LateStreams)) + when(b.Failure != "", ": "+b.Failure)
+}
+
+func (b *BucketHealth) upkeepText() string {
+	if b == nil {
+		return ""
+	}
+	return because("the bucket can't be kept up", b.Upkeep)
+}
+
+// bucketReport is what the catalog says is wrong with the bucket.
+type bucketReport struct {
+	url, halt                          string
+	halted, damaged, strays, differing tally
+}
+
+func bucketReportOf(view *catalog.State) (r bucketReport) {
+	b := view.Bucket()
+	if b == nil {
+		return r
+	}
+	r.url = b.URL
+	r.halt = b.Halt
+	for s := range view.Streams() {
+		if s.Stored.Halt != "" {
+			r.halted.note("%s (%s)", s.Name, s.Stored.Halt)
+		}
+	}
+	for _, f := range b.Findings {
+		if s, exists := view.Incarnation(f.Stream); exists {
+			r.damaged.note("%s (%s)", s.Name, f.Text)
+		} else if f.Stream == 0 {
+			r.strays.note("%s", f.Text)
+		}
+	}
+	for _, m := range b.Members {
+		if _, member := view.Node(m.Node); member && m.URL != b.URL {
+			r.differing.note("%s has %s", m.Node, cmp.Or(m.URL, "no bucket.url"))
+		}
+	}
+	return r
+}
+
+func (t *tally) note(format string, args ...any) {
+	t.count++
+	if t.count <= tallyNamesMax {
+		t.names = append(t.names, fmt.Sprintf(format, args...))
+	}
+}
+
+func (r *bucketReport) haltText() string {
+	return cmp.Or(because("nothing is saved to the bucket", r.halt), r.halted.text("streams are no longer saved to the bucket"))
+}
+
+var bucketMetrics = []metric[BucketHealth]{
+	family("bucket_requests_total", "Requests to the bucket, by kind: put, get, list, delete or copy.", func(b *BucketHealth, add addSeries) {
+		for kind, n := range b.Requests {
+			add(float64(n), kind)
+		}
+	}, "kind"),
+	family("bucket_failed_requests_total", "Requests to the bucket that have failed, by kind.", func(b *BucketHealth, add addSeries) {
+		for kind, n := range b.Failures {
+			add(float64(n), kind)
+		}
+	}, "kind"),
+	scalar("bucket_sent_bytes_total", "Bytes uploaded to the bucket.", func(b *BucketHealth) uint64 { return b.Sent }),
+	scalar("bucket_received_bytes_total", "Bytes downloaded from the bucket.", func(b *BucketHealth) uint64 { return b.Received }),
+	scalar("bucket_saved_bytes", "Bytes of messages that the bucket holds of the streams that this node leads.", func(b *BucketHealth) uint64 { return b.Saved }),
+	scalar("bucket_unsaved_streams", "Streams that this node leads, and that have changed since they were saved.", func(b *BucketHealth) int { return b.UnsavedStreams }),
+	scalar("bucket_unsaved_seconds_max", "The age of the oldest change that the bucket lacks, in the streams that this node leads.", func(b *BucketHealth) float64 { return float64(b.UnsavedMS) / 1000 }),
+}

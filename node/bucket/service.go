@@ -1,0 +1,153 @@
+// Package bucket connects a node with the bucket to which its cluster saves streams.
+//
+// It gives package saving the node's replicas and metadata, and serves the calls below /api/v1/bucket.
+// Package objects reaches the store, and package layout names the objects. FORMAT.md has the keys and the invariants.
+//
+// Without bucket.url, a node makes no request.
+package bucket
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/node/bucket/saving"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// uploadsPart is the share of bucket.memory that uploads may use.
+	uploadsPart = 4
+	// deletionPatience is how long a deletion waits for its streams to be saved. Clients give up after about 10 s.
+	deletionPatience = 3 * time.Second
+)
+
+// Open checks the settings. It makes no request, and returns nil without bucket.url.
+func Open(c *config.Bucket) (*objects.Client, error) {
+	if c.URL == "" {
+		return nil, nil
+	}
+	return objects.Open(objects.Config{URL: c.URL, Endpoint: c.Endpoint, Region: c.Region, CA: c.CA, Credentials: c.Credentials})
+}
+
+// Service is one node's share of saving, with its calls.
+type Service struct {
+	parts  admin.Parts
+	peers  *admin.Peers
+	store  *objects.Client // nil without bucket.url
+	saving *saving.Service
+}
+
+// New adds the calls to a server that is not serving yet. store comes from Open.
+func New(server *admin.Server, parts admin.Parts, store *objects.Client, memoryBytes int64) *Service {
+	settings, replicas := &parts.Config.Bucket, parts.Replicas.Running
+	parts.Log = parts.Log.ResetNamed("bucket")
+	c := saving.Config{
+		Streams: settings.Streams, Interval: settings.Interval, KeepDeleted: settings.KeepDeleted, UploadsPerSecond: float64(settings.UploadsPerSecond),
+		Buffers: int(memoryBytes / uploadsPart / saving.PartBytes), Metadata: parts.Cluster, Describe: backup.DescriptionOf, Manifest: manifestOf, Logger: parts.Log,
+		Now: func() chunk.Timestamp { return chunk.Timestamp(replicas.Time().UnixMilli()) },
+		Log: func(i chunk.Incarnation) saving.Log {
+			if replica, runs := replicas.Replica(i); runs {
+				return replicaLog{replica}
+			}
+			return nil
+		},
+	}
+	if store != nil {
+		c.Store = store
+		c.URL = store.Location.String()
+	}
+	s := &Service{parts, server.Peers, store, saving.New(c)}
+	s.extend(server)
+	return s
+}
+
+// Run saves streams until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	s.saving.Run(ctx)
+	if s.store != nil {
+		s.store.Close()
+	}
+}
+
+func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
+	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
+	for s := range view.Streams() {
+		switch {
+		case s.Restoring():
+			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "its restore had not finished"})
+		case !s.Saved():
+			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not saved to the bucket"})
+		default:
+			m.Streams = append(m.Streams, archive.Entry{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation})
+		}
+	}
+	m.Definitions, err = json.Marshal(definitions.Export(view))
+	return m, err
+}
+
+// SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails.
+func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream) {
+	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
+	defer cancel()
+	byLeader := map[string][]chunk.Incarnation{}
+	for _, stream := range streams {
+		if stream.Led() && s.parts.Cluster.Up(stream.Leader.Node) {
+			byLeader[string(stream.Leader.Node)] = append(byLeader[string(stream.Leader.Node)], stream.Incarnation)
+		}
+	}
+	var group sync.WaitGroup
+	defer group.Wait()
+	for node, led := range byLeader {
+		group.Go(func() {
+			if _, err := ask[struct{}](ctx, s.peers, node, flushPath, "", led); err != nil {
+				s.parts.Log.Warn("streams are deleted although the bucket lacks their last changes", "leader", node, "streams", len(led), "error", err)
+			}
+		})
+	}
+}
+
+func ask[T any](ctx context.Context, peers *admin.Peers, node, path, user string, body any) (T, error) {
+	text, _ := json.Marshal(body) // our requests always encode
+	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: http.MethodPost, Target: path, User: user, Body: text})
+}
+
+// Health never waits. It returns nil unless the node or its cluster has a bucket.
+func (s *Service) Health() *admin.BucketHealth {
+	view := s.parts.Cluster.View()
+	b := view.Bucket()
+	if b == nil && s.store == nil {
+		return nil
+	}
+	report := s.saving.Report()
+	h := &admin.BucketHealth{UnsavedStreams: len(report.Unsaved), Upkeep: admin.ErrorText(report.Upkeep), Saved: report.SavedBytes}
+	for _, u := range report.Unsaved {
+		h.UnsavedMS = max(h.UnsavedMS, u.For.Milliseconds())
+		if u.For <= report.Patience || b == nil || b.Halt != "" { // a halt has its own problem
+			continue
+		}
+		if stream, exists := view.Incarnation(u.Stream); exists && stream.Stored.Halt == "" {
+			h.AddLate(stream.Name, u.Err)
+		}
+	}
+	if s.store != nil {
+		h.Requests = map[string]uint64{}
+		h.Failures = map[string]uint64{}
+		for kind := range objects.Kinds {
+			h.Requests[kind.String()] = s.store.Requests[kind].Load()
+			h.Failures[kind.String()] = s.store.Failures[kind].Load()
+		}
+		h.Sent = s.store.Sent.Load()
+		h.Received = s.store.Received.Load()
+	}
+	return h
+}

@@ -1,0 +1,144 @@
+package bucket
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Status says what the bucket holds. Asking for it makes no request to the bucket.
+type Status struct {
+	// URL is empty if the cluster saves to no bucket. Folder is the cluster's own below it.
+	URL           string `json:"url"`
+	Folder        string `json:"folder,omitempty"`
+	Halt          string `json:"halt,omitempty"`
+	KeepDeletedMS int64  `json:"keep_deleted_ms,omitempty"`
+	// Configured are the nodes that have a bucket.url.
+	Configured []string       `json:"configured_nodes"`
+	Streams    []StreamStatus `json:"streams"`
+	Unknown    []string       `json:"unknown"` // the nodes that did not answer, with the reason
+}
+
+// State says how far a stream is saved.
+type State string
+
+// The states.
+const (
+	Saved    State = "saved"    // the bucket has everything
+	Saving   State = "saving"   // changes wait for their turn
+	Late     State = "late"     // they have waited for too long
+	Halted   State = "halted"   // until a resume
+	Damaged  State = "damaged"  // the last sweep has found objects missing or flawed
+	Excluded State = "excluded" // by bucket.streams
+	Unknown  State = "unknown"  // its leader does not answer
+)
+
+// Troubled reports whether an operator should look at the stream.
+func (s State) Troubled() bool { return s != Saved && s != Saving && s != Excluded }
+
+// StreamStatus says what the bucket holds of one stream.
+type StreamStatus struct {
+	VHost  string `json:"vhost"`
+	Stream string `json:"stream"`
+	State  State  `json:"state"`
+	Reason string `json:"reason,omitempty"`
+	// The bucket has the offsets from First up to Next.
+	First    uint64 `json:"first_offset"`
+	Next     uint64 `json:"next_offset"`
+	Messages uint64 `json:"messages"`
+	Bytes    uint64 `json:"bytes"`
+	// SavedAt is the time of the last cut. UnsavedMS is the age of the oldest change since.
+	SavedAt   time.Time `json:"saved_at,omitzero"`
+	UnsavedMS int64     `json:"unsaved_ms"`
+}
+
+// unsaved is what a leader knows of a stream. An entry without a stream only says that the node has answered.
+type unsaved struct {
+	Node   string            `json:"node"`
+	Stream chunk.Incarnation `json:"stream,omitzero"`
+	MS     int64             `json:"ms,omitempty"`
+	Late   bool              `json:"late,omitempty"`
+	Reason string            `json:"reason,omitempty"`
+}
+
+func (s *Service) unsaved() []unsaved {
+	node, report := s.parts.Config.NodeName, s.saving.Report()
+	list := []unsaved{{Node: node}}
+	for _, u := range report.Unsaved {
+		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err)})
+	}
+	return list
+}
+
+func (s *Service) status(r *admin.Request) (any, error) {
+	status := Status{Configured: []string{}, Streams: []StreamStatus{}, Unknown: []string{}}
+	if r.View.Bucket() == nil {
+		return status, nil
+	}
+	if err := r.Reserve(r.View.StreamCount() * admin.ExchangeBytes); err != nil {
+		return nil, err
+	}
+	all, err := admin.AskAll(s.peers, r, unsavedPath, s.unsaved())
+	view := s.parts.Cluster.View() // it must not be older than the leaders' answers
+	b := view.Bucket()
+	if err != nil || b == nil {
+		return status, err
+	}
+	status.URL = b.URL
+	status.Folder = b.Cluster
+	status.Halt = b.Halt
+	status.KeepDeletedMS = view.BucketKeepMillis()
+	status.Unknown = all.Unknown
+	for n := range view.Nodes() {
+		if m, _ := b.Member(n.ID); m.URL != "" {
+			status.Configured = append(status.Configured, string(n.ID))
+		}
+	}
+	answered, waiting := map[string]bool{}, map[chunk.Incarnation]unsaved{}
+	for _, u := range all.Items {
+		answered[u.Node] = true
+		waiting[u.Stream] = u
+	}
+	for vhost := range view.VHosts() {
+		for stream := range view.StreamsOf(vhost.Name) {
+			status.Streams = append(status.Streams, statusOf(b, stream, waiting[stream.Incarnation], answered[string(stream.Leader.Node)]))
+		}
+	}
+	return status, nil
+}
+
+func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) StreamStatus {
+	stored, held := &s.Stored, s.Stored.Held()
+	out := StreamStatus{
+		VHost: s.VHost, Stream: s.Name, State: Saved, Reason: u.Reason, UnsavedMS: u.MS,
+		First: uint64(stored.First), Next: uint64(max(stored.Next, stored.Cut.Next)), Messages: held.Messages, Bytes: held.Bytes,
+	}
+	if stored.Cut.Epoch != 0 {
+		out.SavedAt = time.UnixMilli(int64(stored.Cut.Time)).UTC()
+	}
+	finding := slices.IndexFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
+	switch halt := cmp.Or(b.Halt, stored.Halt); {
+	case !s.Saved() && b.Started() && !b.Selects(s.Name):
+		out.State = Excluded
+	case halt != "":
+		out.State = Halted
+		out.Reason = halt
+	case finding >= 0:
+		out.State = Damaged
+		out.Reason = b.Findings[finding].Text
+	case !b.Started():
+		out.State = Late
+		out.Reason = "the cluster has not reached the bucket yet"
+	case !answered:
+		out.State = Unknown
+	case u.Late:
+		out.State = Late
+	case u.Stream != 0 || stored.Cut.Sum == 0:
+		out.State = Saving
+	}
+	return out
+}
