@@ -30,6 +30,11 @@ mirrors() { # RabbitMQ's folder, pattern, variable=value…
   env RABBITMQ="$1" "${@:3}" go -C integration/goclient test -run "$2" -count 1 -timeout 60m -v
 }
 
+seaweedfs() {
+  [ -x build/seaweedfs/bin/weed ] || micromamba create -y -p "$PWD/build/seaweedfs" -c conda-forge seaweedfs || return
+  integration cases/bucket '^TestSaving_toSeaweedFS$' WEED="$PWD/build/seaweedfs/bin/weed"
+}
+
 debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
@@ -56,6 +61,8 @@ step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run 
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
+step bucket-seaweedfs seaweedfs # needs micromamba
+step bucket-sim go test ./node/bucket/saving -run '^Test(Simulation|Budget)$' -count 1 -timeout 0 -args -seeds 1000 -streams 10000
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
 step torture-fixed make torture OPERATOR=1 # CI's faults, on three nodes

@@ -72,7 +72,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), diagnoseCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
-		mirrorCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), exportCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
+		mirrorCommand(t), bucketCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), exportCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
 	root.AddCommand(connectingTopic(t))
 	addWatch(t, root)

@@ -277,6 +277,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		}
 		if deletion.Now {
 			q.noteRemains(cmd.Context(), s)
+			noteBucket(cmd.Context(), &q.API)
 			q.AwaitErasure(cmd)
 		}
 		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)

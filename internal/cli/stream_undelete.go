@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -168,6 +169,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		q.ID, q.DryRun = streams[0].ID, false // exactly the one that was shown
+		noteBucket(cmd.Context(), &o.API)
 		o.AwaitErasure(cmd)
 		if streams, err = o.send(cmd, "purge", q); err != nil {
 			return err
@@ -199,6 +201,14 @@ func (k deletedKind) Outlook(ctx context.Context, node *remote.API) (string, err
 		return command.Final, nil
 	}
 	return `"millrace ` + k.group + ` undelete" can bring the messages back for ` + keptPeriod(list.KeepMS) + ", unless their space is needed.", nil
+}
+
+// noteBucket says that a deletion for good does not reach the bucket at once.
+func noteBucket(ctx context.Context, node *remote.API) {
+	var list admin.DeletedList
+	if node.Call(ctx, "GET", admin.DeletedPath+"?name=", nil, &list) == nil && list.BucketKeepMS > 0 {
+		fmt.Fprintf(node.Terminal.Err, "note: the bucket keeps saved messages for at least %s after their deletion (bucket.keep_deleted)\n", keptPeriod(list.BucketKeepMS))
+	}
 }
 
 func keptPeriod(ms int64) string { return output.Period(time.Duration(ms) * time.Millisecond) }

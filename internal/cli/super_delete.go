@@ -35,6 +35,7 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 		}
 		if deletion.Now {
 			o.noteRemains(cmd.Context(), partitionsOf(&s)...)
+			noteBucket(cmd.Context(), &o.API)
 			o.AwaitErasure(cmd)
 		}
 		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)

@@ -106,6 +106,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 					streams += " and " + output.Plural(len(earlier), "deleted stream")
 				}
 				l.noteDown(cmd.Context(), func(admin.Member) bool { return true })
+				noteBucket(cmd.Context(), &l.API)
 				l.AwaitErasure(cmd)
 			} else if list[at].Streams > catalog.DeletedMax {
 				l.note("the cluster keeps at most %d deleted streams, so the others go for good", catalog.DeletedMax)

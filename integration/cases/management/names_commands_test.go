@@ -48,6 +48,7 @@ func commands(t *testing.T, w *rig.World) []string {
 // hosts or a benchmark's own streams.
 var nameless = strings.Fields(`
 	backup bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
+	bucket-check bucket-off bucket-resume bucket-status
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
 	check-advertised check-cluster check-disk check-ready check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
@@ -142,6 +143,7 @@ var namedCommands = []namedCommand{
 	{"publisher list --node=NAME", nil},
 	{"cluster remove --yes -- NAME", nil},
 	{"cluster transfer -- NAME", nil},
+	{"bucket verify -- NAME", nil},
 	{"mirror create --dry-run --from-http SELF -- NAME", nil},
 	{"mirror delete -- NAME", nil},
 	{"mirror promote -- NAME", nil},
