@@ -49,25 +49,34 @@ func (l replicaLog) Read(from chunk.Offset) iter.Seq2[*saving.Chunk, error] {
 			return
 		}
 		defer reader.Close()
-		reader.VerifyAll()      // damage that the reader finds starts a repair
-		reader.Wake = func() {} // it must not wait for the bucket
+		reader.VerifyAll() // damage that the reader finds starts a repair
 		commit, _ := l.replica.Committed()
-		var c saving.Chunk
-		for more := true; more; {
-			view, ok, err := reader.Next(commit)
-			if reader.InHistory() {
-				err = errNotLocal
-			}
-			if ok && err == nil {
-				c = saving.Chunk{Before: view.Header.DigestBefore, After: view.Header.DigestAfter()}
-				c.Chunk, err = backup.ChunkOf(&view)
-			}
-			more = (ok || err != nil) && yield(&c, err) && err == nil
-			if ok {
-				view.Release()
-			}
+		for yieldNext(reader, commit, yield) {
 		}
 	}
+}
+
+// yieldNext reports whether more chunks may follow. It yields none from the bucket, because those lack the log's digests.
+func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chunk, error) bool) bool {
+	if reader.InHistory() {
+		yield(nil, errNotLocal)
+		return false
+	}
+	view, ok, err := reader.Next(commit)
+	if !ok && err == nil {
+		return false
+	}
+	if ok {
+		defer view.Release()
+	}
+	if err == nil && reader.InHistory() {
+		err = errNotLocal
+	}
+	c := saving.Chunk{Before: view.Header.DigestBefore, After: view.Header.DigestAfter()}
+	if err == nil {
+		c.Chunk, err = backup.ChunkOf(&view)
+	}
+	return yield(&c, err) && err == nil
 }
 
 func (l replicaLog) Totals(from, to chunk.Offset) (t catalog.Totals) {

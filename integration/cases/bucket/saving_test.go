@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/node/bucket"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/node/bucket/objects/objectstest"
@@ -254,7 +255,7 @@ func unreliable(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		panic(http.ErrAbortHandler)
 	case 2:
 		_, _ = io.Copy(io.Discard, r.Body)
-		time.Sleep(time.Second)
+		time.Sleep(500 * time.Millisecond)
 		panic(http.ErrAbortHandler)
 	default:
 		store.ServeHTTP(w, r)
@@ -265,7 +266,7 @@ func unreliable(w http.ResponseWriter, r *http.Request, store http.Handler) {
 func TestSaving_leadersFail(t *testing.T) {
 	t.Parallel()
 	server := objectstest.NewServer(t)
-	c := harness.StartCluster(t, 3, saverFlags(server.Config, "--bucket-keep-deleted", "2s")...)
+	c := harness.StartCluster(t, 3, saverFlags(server.Config, "--bucket-interval", "1s", "--bucket-keep-deleted", "2s")...)
 	s, ledger := saverOf(t, c.Nodes[0], server.Config), harness.NewLedger()
 	orders := s.create("orders")
 	server.Intercept(unreliable)
@@ -278,13 +279,12 @@ func TestSaving_leadersFail(t *testing.T) {
 		harness.Must(t, traffic.AwaitConfirms(ctx))
 		s.Node = n
 		reached := s.Describe("orders").NextOffset
-		rig.Within(t, "a newer cut", 2*rig.UsableWithin, func() bool {
-			var status struct {
-				Streams []struct {
-					Next uint64 `json:"next_offset"`
-				}
+		rig.Retry(t, 2*rig.UsableWithin, func() error {
+			var status bucket.Status
+			if err := n.Call("GET", bucket.Path, nil, &status); err != nil || status.Streams[0].Next < reached {
+				return fmt.Errorf("the bucket has not reached offset %d: %+v, %v", reached, status, err)
 			}
-			return n.Call("GET", "/api/v1/bucket", nil, &status) == nil && status.Streams[0].Next >= reached
+			return nil
 		})
 	}
 	advance(c.Nodes[0])

@@ -136,6 +136,44 @@ func TestBudget(t *testing.T) {
 	})
 }
 
+// Streams with a long backlog fill all buffers. A small stream must still get its turn.
+func TestUploads_keepToTheirBuffers(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		var sending, most int
+		c.locked(func() {
+			c.latency = time.Second
+			c.issued = func(_ *site, _ objects.Kind, key string) {
+				if strings.HasPrefix(key, layout.PartsPrefix) {
+					sending++
+					most = max(most, sending)
+				}
+			}
+			c.changed = func(_ *site, _ objects.Kind, key string, _ time.Time) {
+				if strings.HasPrefix(key, layout.PartsPrefix) {
+					sending--
+				}
+			}
+		})
+		for i := range chunk.Incarnation(roundsMax) {
+			large := c.create(fmt.Sprint("large", i), 2+i, "n2")
+			for range 8 * roundPartsMax {
+				c.publish(large, c.settings.PartBytes)
+			}
+		}
+		c.pass(5 * time.Second)
+		c.publish(m, 10)
+		c.pass(time.Minute)
+		if small, large := c.stored(1), c.stored(2); small.Cut.Next != 42 || large.Cut.Next != 0 {
+			t.Errorf("the small stream has %+v, and a large one %+v", small, large)
+		}
+		c.locked(func() {
+			if most != c.settings.Buffers {
+				t.Errorf("%d parts were on their way at once", most)
+			}
+		})
+	})
+}
+
 func TestOutage_limitsStillApply(t *testing.T) {
 	scene(t, 4, func(t *testing.T, c *site, m *model) {
 		c.locked(func() { c.down = true })

@@ -332,12 +332,12 @@ var errFault = errors.New("a simulated fault")
 func (n *node) call(ctx context.Context, what string, late time.Duration, effect func() error) error {
 	luck := hash(fmt.Appendf(nil, "%d %s %s %s %d", n.seed, n.name, n.id, what, time.Now().UnixNano()))
 	n.mu.Lock()
-	faulty := int(luck%100) < n.faults
+	faulty, latency := int(luck%100) < n.faults, n.latency
 	n.mu.Unlock()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	delay := time.Duration(luck >> 8 % uint64(n.latency))
+	delay := time.Duration(luck >> 8 % uint64(latency))
 	switch fate := luck >> 48 % 5; {
 	case !faulty:
 	case fate == 0:
