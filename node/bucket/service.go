@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/node/config"
@@ -84,7 +85,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	for s := range view.Streams() {
 		switch {
 		case s.Restoring():
-			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "its restore had not finished"})
+			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: layout.ReasonRestoring})
 		case !s.Saved():
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not saved to the bucket"})
 		default:

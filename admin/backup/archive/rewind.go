@@ -11,18 +11,24 @@ import (
 // A sequence that is too high would make the stream drop new messages as duplicates. So where
 // the marks are incomplete, a publisher gets a lower sequence or none.
 type rewinder struct {
-	until     chunk.Timestamp
-	kept      *Digester
-	dropped   *Chunk // the first chunk after until
+	until   chunk.Timestamp
+	kept    *Digester
+	dropped *Chunk // the first chunk after until
+	marks   Marks
+}
+
+// Marks follows the marks of consecutive chunks. Its zero value knows none.
+type Marks struct {
+	// Sequences holds each publisher's last mark, and under "" one whose alias is unknown.
+	Sequences map[string]uint64
 	aliases   map[uint32]string
-	sequences map[string]uint64
 }
 
 // rememberedMax bounds the memory for a stream whose publishers keep changing their references.
 const rememberedMax = 1 << 20
 
 func newRewinder(first chunk.Offset, until chunk.Timestamp) *rewinder {
-	return &rewinder{until: until, kept: NewDigester(first), aliases: map[uint32]string{}, sequences: map[string]uint64{}}
+	return &rewinder{until: until, kept: NewDigester(first)}
 }
 
 // keeps takes the file's next chunk, and reports whether the stream had it at the time.
@@ -31,27 +37,32 @@ func (r *rewinder) keeps(c *Chunk) bool {
 	case r.until == Forever:
 	case c.Timestamp <= r.until:
 		_ = r.kept.Add(c) // the reader has checked the order
-		r.follow(c)
+		r.marks.Follow(c)
 	case r.dropped == nil:
 		r.dropped = c
 	}
 	return r.dropped == nil
 }
 
-func (r *rewinder) follow(c *Chunk) {
-	if c.MarksLost || len(r.aliases) > rememberedMax {
-		clear(r.aliases) // the lost marks may have redefined them
+// Follow takes the next chunk.
+func (s *Marks) Follow(c *Chunk) {
+	if s.aliases == nil {
+		s.aliases = map[uint32]string{}
+		s.Sequences = map[string]uint64{}
 	}
-	if len(r.sequences) > rememberedMax {
-		clear(r.sequences)
+	if c.MarksLost || len(s.aliases) > rememberedMax {
+		clear(s.aliases) // the lost marks may have redefined them
+	}
+	if len(s.Sequences) > rememberedMax {
+		clear(s.Sequences)
 	}
 	for _, m := range c.Marks {
 		if m.Reference == "" {
-			m.Reference = r.aliases[m.Alias]
+			m.Reference = s.aliases[m.Alias]
 		} else if m.Alias != 0 {
-			r.aliases[m.Alias] = m.Reference
+			s.aliases[m.Alias] = m.Reference
 		}
-		r.sequences[m.Reference] = m.Sequence
+		s.Sequences[m.Reference] = m.Sequence
 	}
 }
 
@@ -66,7 +77,7 @@ func (r *rewinder) rewind(c *Contents) {
 	for _, s := range c.Sequences {
 		known := s.LSN < r.dropped.LSN
 		if !known {
-			s.Sequence, known = r.sequences[s.Reference]
+			s.Sequence, known = r.marks.Sequences[s.Reference]
 		}
 		if known {
 			sequences = append(sequences, s)

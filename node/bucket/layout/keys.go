@@ -104,6 +104,9 @@ type Manifest struct {
 	Seal
 }
 
+// ReasonRestoring tells a stream that a manifest leaves out as incomplete from one that is not saved.
+const ReasonRestoring = "its restore had not finished"
+
 // Key returns the manifest's key.
 func (m Manifest) Key() string {
 	return fmt.Sprintf("%s%015d-%015d-%s", ManifestsPrefix, m.ClockMillis, m.Time, m.text())
