@@ -35,6 +35,11 @@ seaweedfs() {
   integration cases/bucket '^TestSaving_toSeaweedFS$' WEED="$PWD/build/seaweedfs/bin/weed"
 }
 
+duckdb() {
+  [ -x build/duckdb/bin/duckdb ] || micromamba create -y -p "$PWD/build/duckdb" -c conda-forge duckdb-cli || return
+  integration cases/bucket '^TestCat_intoDuckDB$' DUCKDB="$PWD/build/duckdb/bin/duckdb"
+}
+
 debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
@@ -62,6 +67,7 @@ step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 step bucket-seaweedfs seaweedfs # needs micromamba
+step bucket-duckdb duckdb # needs micromamba
 step bucket-sim go test ./node/bucket/saving -run '^Test(Simulation|Budget)$' -count 1 -timeout 0 -args -seeds 1000 -streams 10000
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes

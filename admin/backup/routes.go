@@ -52,6 +52,8 @@ type Stream struct {
 	// Readable is always true. Release 0.2 also asks administrators for the read permission.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
+	// SavedNext is where the stream's parts end in the cluster's bucket.
+	SavedNext chunk.Offset `json:"saved_next,omitempty"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -61,6 +63,8 @@ type Catalog struct {
 	// Site names the cluster for feeds. Follows is the Site that it follows as a whole, if any.
 	Site    string `json:"site,omitempty"`
 	Follows string `json:"follows,omitempty"`
+	// BucketFolder is the cluster's folder in its bucket, if it has one.
+	BucketFolder string `json:"bucket_folder,omitempty"`
 }
 
 // Begin asks for a stream to restore into.
@@ -143,7 +147,7 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s)}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.
@@ -165,6 +169,9 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 	all := Catalog{Definitions: definitions.Export(r.View), Site: r.View.Site(s.Cluster.ID())}
 	if f := r.View.WholeFeed(); f != nil {
 		all.Follows = f.Site
+	}
+	if b := r.View.Bucket(); b != nil {
+		all.BucketFolder = b.Cluster
 	}
 	for vhost := range r.View.VHosts() {
 		for stream := range r.View.StreamsOf(vhost.Name) {

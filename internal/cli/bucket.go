@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/messages"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
@@ -24,7 +25,7 @@ func bucketCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace bucket check", "every node tries each request",
 			"millrace bucket status", "what is saved of each stream",
 			"millrace bucket verify orders --read", "check every byte"),
-		bucketStatus(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t))
+		bucketStatus(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t), messages.BucketCatCommand(t))
 }
 
 // fetchBucket fails unless the cluster saves to a bucket.

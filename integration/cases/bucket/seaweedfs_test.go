@@ -30,6 +30,11 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 	plain, secure := startSeaweedFS(t)
 	t.Run("plain", func(t *testing.T) { savesEverything(t, plain) })
 	t.Run("TLS", func(t *testing.T) { savesEverything(t, secure) })
+	disasters, mistakes := secure, plain
+	disasters.URL += "-disasters"
+	mistakes.URL += "-mistakes"
+	t.Run("disasters", func(t *testing.T) { restoresAfterDisasters(t, disasters, 3) })
+	t.Run("until", func(t *testing.T) { restoresAnEarlierTime(t, mistakes) })
 
 	wrong, untrusted := plain, secure
 	wrong.Credentials = rig.WriteFile(t, "wrong", "aws_access_key_id=tester\naws_secret_access_key=wrong")

@@ -144,6 +144,7 @@ var namedCommands = []namedCommand{
 	{"cluster remove --yes -- NAME", nil},
 	{"cluster transfer -- NAME", nil},
 	{"bucket verify -- NAME", nil},
+	{"bucket cat -- file:///nowhere/unused NAME", nil},
 	{"mirror create --dry-run --from-http SELF -- NAME", nil},
 	{"mirror delete -- NAME", nil},
 	{"mirror promote -- NAME", nil},

@@ -60,13 +60,17 @@ func TestOutputs_clients(t *testing.T) {
 
 func TestOutputs_bucket(t *testing.T) {
 	t.Parallel()
-	n := harness.Start(t, "--bucket-url", "file://"+t.TempDir(), "--bucket-interval", "500ms")
+	url := "file://" + t.TempDir()
+	n := harness.Start(t, "--bucket-url", url, "--bucket-interval", "500ms")
 	prints(t, n, "millrace stream create s", "^created s")
 	rig.Eventually(t, "the stream is saved", func() bool { return strings.Contains(n.Run(t, "bucket", "status").Out, " saved ") })
 	prints(t, n, "millrace bucket status", `STREAM .* UNSAVED.*\ns +/ +saved +0 `)
 	prints(t, n, "millrace bucket check", `dev +file://\S+ +\d+ ms +ok`)
 	prints(t, n, "millrace bucket verify s --read", `checked the keys of 1 stream, and read 1 object `)
 	prints(t, n, "millrace bucket resume --dry-run", "nothing is halted, and the bucket fits the streams")
+	n.Publish(t, "s", []byte("saved"))
+	rig.Eventually(t, "the message is saved", func() bool { return n.Run(t, "bucket", "cat", url, "s").Out != "" })
+	prints(t, n, "millrace bucket cat "+url+" s", "^saved\n$")
 	prints(t, n, "millrace bucket off --yes", "forgot file://.* saving begins again in a new folder")
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -32,6 +33,14 @@ func withPath(count, at int) cobra.PositionalArgs {
 		}
 		return nil
 	})
+}
+
+// withPathOrURL checks for one argument, which is a local path or the URL of a bucket.
+func withPathOrURL(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 && objects.IsURL(args[0]) {
+		return nil
+	}
+	return withPath(1, 0)(cmd, args)
 }
 
 // checkDestination refuses a folder that can't be written, or has no room for so many bytes.

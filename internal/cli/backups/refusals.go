@@ -38,8 +38,18 @@ func (r *restore) refuse(entries ...definitions.Entry) {
 // newQueues returns the definitions of the streams that the restore creates.
 func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue {
 	jobs := indexBy(unfinished(r.jobs), (*importJob).key)
-	return slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
+	filled := slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
 		return jobs[key{q.VHost, q.Name}] == nil || existing[key{q.VHost, q.Name}] != nil
+	})
+	return append(filled, r.emptyQueues()...)
+}
+
+// emptyQueues returns those of them that get no messages.
+func (r *restore) emptyQueues() []definitions.Queue {
+	unsaved := indexBy(r.unsaved, (*streamReport).key)
+	return slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
+		stream := unsaved[key{q.VHost, q.Name}]
+		return stream == nil || stream.Outcome != empty
 	})
 }
 
@@ -48,10 +58,13 @@ func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue
 func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Stream) error {
 	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: r.newQueues(existing)}, true)
 	r.refuse(refused...)
-	jobs := indexBy(r.jobs, (*importJob).key)
+	jobs, unsaved := indexBy(r.jobs, (*importJob).key), indexBy(r.unsaved, (*streamReport).key)
 	for _, e := range refused {
 		if job := jobs[key{e.VHost, e.Name}]; job != nil && e.Kind == "stream" {
 			job.skip()
+		}
+		if stream := unsaved[key{e.VHost, e.Name}]; stream != nil && e.Kind == "stream" {
+			stream.Outcome = skipped
 		}
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // The outcomes for a stream. Scripts read them from the JSON output.
@@ -22,6 +23,7 @@ const (
 	imported       = "imported"
 	importedBefore = "already imported"
 	skipped        = "skipped"
+	empty          = "empty" // a bucket has only its definition
 )
 
 // streamReport is the result for one stream.
@@ -37,10 +39,15 @@ type streamReport struct {
 	// ReadFrom names the node whose copy this run has read in place of a leader's.
 	ReadFrom string `json:"read_from,omitempty"`
 	MayLack  string `json:"may_lack,omitempty"`
+	// Incarnation names the stream in a bucket, and SavedMillis is the time of its cut.
+	Incarnation chunk.Incarnation `json:"incarnation,omitzero"`
+	SavedMillis int64             `json:"saved_ms,omitempty"`
 
 	checksum uint32          // of the file
 	version  archive.Version // that the file needs
 }
+
+func (r *streamReport) key() key { return key{r.VHost, r.Name} }
 
 func reportOf(outcome string, c *archive.Contents) *streamReport {
 	return &streamReport{
@@ -95,14 +102,17 @@ type clusterReport struct {
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
 	Stale       bool                `json:"stale_metadata,omitempty"`      // as in archive.Manifest
 
-	verb string
-	// incomplete means that this run has made a backup that lacks, or may lack, more than it was told to leave out.
+	verb       string
+	fromBucket bool
+	// incomplete means that this run has made a backup, or a restore from a bucket, that lacks, or may lack, more than it was told to leave out.
 	incomplete bool
 }
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 	switch err := r.printResult(s, elapsed); {
-	case err == nil && r.incomplete:
+	case err == nil && r.incomplete && r.fromBucket && len(r.Refused) == 0:
+		return terminal.Fail(terminal.Degraded, "the bucket does not have everything; the notes name what is or may be missing")
+	case err == nil && r.incomplete && !r.fromBucket:
 		return terminal.Fail(terminal.Degraded, "the backup is incomplete; the notes name what is or may be missing").
 			Suggest("millrace status", "--skip-stream NAME    leaves a stream out on purpose")
 	case err != nil || len(r.Refused) == 0:
@@ -116,9 +126,18 @@ func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 	list := output.Listing{Columns: []output.Column{
 		output.Left("STREAM"), output.Left("VHOST"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
 	}}
+	if r.fromBucket {
+		list.Columns = slices.Insert(list.Columns, 4, output.Left("INCARNATION"), output.Left("SAVED"))
+	}
 	var streams, messages, bytes, earlier uint64
 	for _, stream := range r.Streams {
-		list.Add(stream, stream.Name, stream.VHost, stream.Outcome, output.CountCell(stream.Messages), stream.Digest)
+		cells := []any{stream.Name, stream.VHost, stream.Outcome, output.CountCell(stream.Messages)}
+		if r.fromBucket && stream.Incarnation == 0 {
+			cells = append(cells, output.None, output.None)
+		} else if r.fromBucket {
+			cells = append(cells, stream.Incarnation.String(), output.TimeCell(stream.SavedMillis))
+		}
+		list.Add(stream, append(cells, stream.Digest)...)
 		if stream.Outcome == importedBefore {
 			earlier++
 		} else if stream.Outcome != skipped {

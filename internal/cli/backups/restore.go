@@ -17,37 +17,45 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/node/bucket/restoring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // RestoreCommand returns "millrace restore".
 func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FOLDER", Short: "bring back the streams and definitions of a backup", Args: withPath(1, 0),
+		Use: "restore FOLDER|URL", Short: "bring back the streams and definitions of a backup or a bucket", Args: withPathOrURL,
 		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
-Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.`,
+Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.
+
+URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
+Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
+The command only reads the bucket. It exits with 8 if a stream is incomplete, or was not saved.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",
 			"millrace restore backups --only orders --as orders-old", "one stream, under another name",
-			"millrace restore backups --until @2026-03-01T12:00:00Z", "without later messages"),
+			"millrace restore backups --until @2026-03-01T12:00:00Z", "without later messages",
+			"millrace restore s3://backups/prod --until @2026-03-01T12:00:00Z", "from a bucket, as it was then"),
 	}
 	var chosen selection
 	chosen.addFlags(cmd.Flags())
-	until := addUntil(cmd)
+	until := command.AddUntil(cmd)
 	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
 	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
 	skipUsers := cmd.Flags().Bool("skip-users", false, "leave out users and permissions")
 	guard := addRetentionGuard(cmd)
+	bucket := addBucketFlags(cmd.Flags(), t)
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		for _, name := range []string{"only-vhost", "into-vhost", "as"} {
 			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
 				return nil, terminal.Usage("--%s is empty", name)
 			}
 		}
-		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.at, retention: guard}
-		if err := r.prepare(ctx, args[0]); err != nil || s.dryRun {
+		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.At, retention: guard}
+		if err := r.prepare(ctx, args[0], bucket); err != nil || s.dryRun {
 			return &r.report, err
 		}
 		return &r.report, r.run(ctx)
@@ -67,12 +75,19 @@ type restore struct {
 	// load sets these.
 	definitions *definitions.File
 	jobs        []*importJob
-	entries     []archive.Entry // one for each job
+	entries     []archive.Entry // one for each job, unless they read a bucket
+	unsaved     []*streamReport // of the streams that a bucket only defines
 	report      clusterReport
 }
 
 // prepare chooses the backup and checks it. It changes nothing.
-func (r *restore) prepare(ctx context.Context, folder string) error {
+func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlags) error {
+	if objects.IsURL(folder) {
+		return r.prepareBucket(ctx, folder, bucket)
+	}
+	if err := bucket.refuse(); err != nil {
+		return err
+	}
 	paths, err := r.backupsIn(folder)
 	if err != nil {
 		return err
@@ -81,10 +96,7 @@ func (r *restore) prepare(ctx context.Context, folder string) error {
 	if err != nil {
 		return err
 	}
-	existing := map[key]*backup.Stream{}
-	for _, stream := range cluster.Streams {
-		existing[key{stream.VHost, stream.Name}] = &stream
-	}
+	existing := streamsByName(&cluster)
 	if !slices.ContainsFunc(cluster.Streams, func(s backup.Stream) bool { return s.Restoring }) {
 		paths = paths[:1]
 	}
@@ -104,6 +116,14 @@ func (r *restore) prepare(ctx context.Context, folder string) error {
 		return err
 	}
 	return r.check(ctx, &cluster, existing)
+}
+
+func streamsByName(cluster *backup.Catalog) map[key]*backup.Stream {
+	existing := map[key]*backup.Stream{}
+	for _, stream := range cluster.Streams {
+		existing[key{stream.VHost, stream.Name}] = &stream
+	}
+	return existing
 }
 
 // load reads the manifest of a backup and selects from it.
@@ -156,6 +176,12 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	for _, job := range r.jobs {
 		available[job.key()] = job.report.Outcome != skipped || existing[job.key()] != nil
 		r.report.Streams = append(r.report.Streams, job.report)
+		r.report.incomplete = r.report.incomplete || job.bucket != nil && job.report.MayLack != ""
+	}
+	for _, stream := range r.unsaved {
+		name := key{stream.VHost, stream.Name}
+		available[name] = stream.Outcome != skipped || existing[name] != nil
+		r.report.Streams = append(r.report.Streams, stream)
 	}
 	r.jobs = slices.DeleteFunc(r.jobs, func(j *importJob) bool { return j.report.Outcome == skipped })
 	r.noteUnfinished(cluster.Streams)
@@ -213,13 +239,16 @@ func (r *restore) tryAccess(ctx context.Context, cluster *definitions.File) ([]d
 func (r *restore) checkStream(ctx context.Context, s *session, i int, existing *backup.Stream) error {
 	job := r.jobs[i]
 	err := job.check(ctx, s, existing)
-	if job.report != nil && job.report.checksum != r.entries[i].Checksum {
+	if job.report != nil && job.bucket == nil && job.report.checksum != r.entries[i].Checksum {
 		err = terminal.Fail(terminal.Failed, "%s %w", job.path, errForeign)
 	}
 	switch {
 	case isDamage(err) && r.skipDamaged:
 		r.note("%q in %q is left out: %v", job.name, job.vhost, err)
 		job.skip()
+		if job.bucket != nil {
+			job.report.MayLack = err.Error()
+		}
 		return nil
 	case isDamage(err):
 		return terminal.Explain(err).Suggest("--skip-damaged    restores everything else")
@@ -237,7 +266,8 @@ var errForeign = errors.New("does not belong to this backup: its checksum differ
 // isDamage reports whether an error means that a stream's file is lost.
 func isDamage(err error) bool {
 	_, malformed := errors.AsType[*archive.FormatError](err)
-	return malformed || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
+	_, inBucket := errors.AsType[*restoring.Damage](err)
+	return malformed || inBucket || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
 }
 
 // run restores users last. Their applications might otherwise log in and create empty streams
@@ -248,6 +278,11 @@ func (r *restore) run(ctx context.Context) error {
 	}
 	if err := r.retention.restore(ctx, r.session); err != nil {
 		return err
+	}
+	if queues := r.emptyQueues(); len(queues) > 0 {
+		if err := r.apply(ctx, &definitions.File{Queues: queues}); err != nil {
+			return err
+		}
 	}
 	r.report.verb = "restored"
 	return r.importAll(ctx, r.jobs, func() error {

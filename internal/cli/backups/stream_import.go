@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +17,6 @@ import (
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
-	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -39,11 +36,11 @@ settings, so flags such as --max-age give them.`,
 			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space",
 			"millrace stream import mnesia/rabbit@a/stream/__orders_1764496800000000000 orders --max-age 7d", "from RabbitMQ"),
 	}
-	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), addUntil(cmd)
+	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), command.AddUntil(cmd)
 	guard, arguments := addRetentionGuard(cmd), command.AddStreamArguments(cmd.Flags())
 	_ = cmd.Flags().MarkHidden("initial-offset") // the flag exists
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
-		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.at}
+		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.At}
 		if err := job.chooseSource(s, arguments); err != nil {
 			return nil, err
 		}
@@ -67,41 +64,13 @@ settings, so flags such as --max-age give them.`,
 	})
 }
 
-// moment is the value of --until.
-type moment struct {
-	at   chunk.Timestamp
-	text string
-}
-
-func addUntil(cmd *cobra.Command) *moment {
-	m := &moment{at: archive.Forever}
-	cmd.Flags().Var(m, "until", "leave out messages stored after this time: @2026-03-01T12:00:00Z, or @ and milliseconds since 1970")
-	return m
-}
-
-func (m *moment) String() string { return m.text }
-func (m *moment) Type() string   { return "@TIME" }
-
-func (m *moment) Set(text string) error {
-	if strings.Contains(text, "T") { // a bare number could be meant as an offset
-		text = "@" + strings.TrimPrefix(text, "@")
-	}
-	ms, ok := command.ParseMoment(text)
-	if !ok {
-		return errors.New("give a time such as @2026-03-01T12:00:00Z")
-	}
-	if err := usertext.CheckPast(ms, time.Now()); err != nil {
-		return err
-	}
-	m.at, m.text = chunk.Timestamp(ms), text
-	return nil
-}
-
-// importJob brings one file, or one folder of RabbitMQ, into one stream.
+// importJob brings one file, one folder of RabbitMQ or one stream of a bucket into one stream.
 type importJob struct {
 	path, vhost, name string
 	until             chunk.Timestamp
-	rabbit            *rabbitFolder // nil for a file
+	// A file has neither of these.
+	rabbit *rabbitFolder
+	bucket *bucketStream
 
 	// check sets these.
 	begin  backup.Begin
@@ -110,6 +79,8 @@ type importJob struct {
 	need   need
 
 	stream *backup.Stream // set by create
+	// unsavedMax bounds the sent bytes that the cluster's own bucket lacks, or is 0. checkSpace sets it.
+	unsavedMax uint64
 }
 
 // chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
@@ -136,6 +107,9 @@ func (j *importJob) chooseSource(s *session, flags func() (map[string]string, er
 func (j *importJob) scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	if j.rabbit != nil {
 		return j.rabbit.scan(ctx, j.until, visit)
+	}
+	if j.bucket != nil {
+		return j.bucket.scan(ctx, visit)
 	}
 	return scanFile(ctx, j.path, j.until, visit)
 }
@@ -166,7 +140,9 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil && j.bucket != nil {
+		return about(j.vhost, j.name, err)
+	} else if err != nil {
 		return err
 	}
 	if j.rabbit != nil {
@@ -175,7 +151,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 		}
 	}
 	j.need.complete(contents)
-	if j.until != archive.Forever && contents.Next == contents.First {
+	if j.until != archive.Forever && contents.Next == contents.First && j.bucket == nil {
 		s.note("%q in %q gets no messages, because none in its file is as old as --until", j.name, j.vhost)
 	}
 	if contents.MayLack != "" {
@@ -189,6 +165,15 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
 	}
 	j.report = reportOf(wouldImport, contents)
+	if j.bucket != nil {
+		j.begin.Origin = j.bucket.originOf(contents, existing)
+		j.report.Incarnation = j.bucket.Stream
+		j.report.SavedMillis = int64(j.bucket.Saved)
+		j.report.MayLack = j.bucket.mayLack(contents)
+		if j.report.MayLack != "" {
+			s.note("%q in %q is incomplete: %s", j.name, j.vhost, j.report.MayLack)
+		}
+	}
 	if existing == nil {
 		return nil
 	}
@@ -336,16 +321,22 @@ func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup
 	}
 	j.report.Resumed = cut.Description.Messages()
 	batch, size := &archive.Batch{}, 0
+	var sent steps
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset < cut.Description.Next {
+			sent.add(c)
 			return nil
 		}
 		if size > 0 && size+c.Size() > backup.BatchBytes {
 			if err := s.send(ctx, stream, batch); err != nil {
 				return err
 			}
+			if err := j.awaitSaved(ctx, s, &sent); err != nil {
+				return err
+			}
 			batch, size = &archive.Batch{}, 0
 		}
+		sent.add(c)
 		batch.Chunks, size = append(batch.Chunks, *c), size+c.Size()
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/client"
@@ -78,24 +79,14 @@ name.`,
 	}
 	o.access.AddFlags(cmd.Flags(), t, "read")
 	o.access.UseReconnectTimeout(cmd)
+	o.addPrintFlags(cmd.Flags())
 	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
-	cmd.Flags().Uint64Var(&o.last, "last", 0, "start so many messages before the end")
-	cmd.Flags().StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
-	cmd.Flags().StringVar(&o.match, "match", "", "show only messages whose body contains this text")
 	cmd.Flags().StringVar(&o.until, "until", "", "stop before this offset or @TIME, or before the time this long ago, such as 10m")
-	cmd.Flags().StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
-	cmd.Flags().StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
-	cmd.Flags().Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
-	cmd.Flags().BoolVar(&o.raw, "raw", false, "show messages as they are, not the AMQP 1.0 body")
 	cmd.Flags().StringArrayVar(&o.filters, "filter", nil, "only chunks that may hold this filter value")
-	cmd.Flags().StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !slices.Contains(consumeFormats, o.format) {
-			return terminal.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
-		}
-		spec, err := o.spec(cmd.Flags().Changed("last"))
+		spec, err := o.check(cmd.Flags())
 		if err != nil {
 			return err
 		}
@@ -103,13 +94,34 @@ name.`,
 		if err != nil {
 			return err
 		}
-		o.conditions, err = console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
-		if err != nil {
-			return terminal.Usage("%w", err)
-		}
 		return o.run(cmd.Context(), t, args[0], spec)
 	}
 	return cmd
+}
+
+// addPrintFlags declares the flags that consume shares with bucket cat.
+func (o *consumeOptions) addPrintFlags(flags *pflag.FlagSet) {
+	flags.Uint64Var(&o.last, "last", 0, "start so many messages before the end")
+	flags.StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
+	flags.StringVar(&o.match, "match", "", "show only messages whose body contains this text")
+	flags.StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
+	flags.StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
+	flags.Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
+	flags.BoolVar(&o.raw, "raw", false, "show messages as they are, not the AMQP 1.0 body")
+	flags.StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
+}
+
+// check checks the flags, and returns where to start.
+func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
+	if !slices.Contains(consumeFormats, o.format) {
+		return wire.OffsetSpec{}, terminal.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
+	}
+	conditions, err := console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
+	if err != nil {
+		return wire.OffsetSpec{}, terminal.Usage("%w", err)
+	}
+	o.conditions = conditions
+	return o.spec(flags.Changed("last"))
 }
 
 // run reads a stream, or else all partitions of the super stream with that name.

@@ -21,7 +21,8 @@ type printer struct {
 	o           *consumeOptions
 	t           *terminal.Terminal
 	match       []byte
-	nameStreams bool          // JSON names each message's partition
+	nameStreams bool // JSON names each message's partition
+	fromBucket  bool
 	full        chan struct{} // closed when --count messages are printed
 
 	mu   sync.Mutex // guards what follows
@@ -40,20 +41,22 @@ func (p *printer) note(format string, args ...any) {
 	fmt.Fprintln(p.t.Err, "note:", terminal.Sprintf(format, args...))
 }
 
-// printChunk prints the records before end, or all if end is 0. It returns the offset after the
-// last record that it has printed or hidden, or 0 if there is none.
-func (p *printer) printChunk(stream string, d *client.Delivery, end uint64) (next uint64, err error) {
+// printChunk prints the records of a span, which has no end if its to is 0. It returns the offset after
+// the last record that it has printed or hidden, or 0 if there is none.
+func (p *printer) printChunk(stream string, d *client.Delivery, wanted span) (next uint64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for record, unreadable := range d.Records() {
-		if p.left == 0 || end > 0 && uint64(record.Offset) >= end {
+		if p.left == 0 || wanted.to > 0 && uint64(record.Offset) >= wanted.to {
 			break
 		}
 		if unreadable != nil {
 			err = p.cannotUnpack(stream, d, unreadable)
 			break
 		}
-		p.print(stream, record)
+		if uint64(record.Offset) >= wanted.from {
+			p.print(stream, record)
+		}
 		next = uint64(record.Offset) + 1
 	}
 	if failed := p.out.Flush(); failed != nil {
@@ -65,7 +68,9 @@ func (p *printer) printChunk(stream string, d *client.Delivery, end uint64) (nex
 func (p *printer) cannotUnpack(stream string, d *client.Delivery, err error) error {
 	name, after := command.InVHost(stream, p.o.access.VHost), uint64(d.Header.Next())
 	skip := fmt.Sprintf("millrace consume %s --offset %d", name, after)
-	if p.o.name != "" {
+	if p.fromBucket {
+		skip = fmt.Sprintf("--offset %d", after)
+	} else if p.o.name != "" {
 		skip = fmt.Sprintf("millrace tracking set %s %s %d", name, terminal.ShellWord(p.o.name), after-1)
 	}
 	return terminal.Fail(terminal.Failed, "stream %q has messages that can't be unpacked: %w", stream, err).

@@ -172,7 +172,7 @@ func (r *reader) deliver(d *client.Delivery) {
 		r.stop(nil)
 		return
 	}
-	last, err := r.out.printChunk(r.name, d, r.end)
+	last, err := r.out.printChunk(r.name, d, span{to: r.end})
 	r.last = max(r.last, last)
 	if err != nil || r.end > 0 && uint64(d.Header.Next()) >= r.end {
 		r.stop(err)
