@@ -197,6 +197,9 @@ func (s *simulation) loseEnd(stream *catalog.Stream) {
 		now, _ := s.owner.state.Incarnation(stream.Incarnation)
 		s.diverged[stream.Incarnation] = now.Epoch
 	})
+	for range 8 * s.random.IntN(2) { // the log is then as long as before, and only its digests differ
+		s.owner.publish(s.owner.logs[stream.Incarnation], 600)
+	}
 }
 
 // calm ends all faults, and resumes if that is needed.
