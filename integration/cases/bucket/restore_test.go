@@ -13,10 +13,12 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -100,26 +102,33 @@ func (s *saver) folderName() string {
 	return "/" + rig.GetJSON[bucket.Status](s.T, s.Node, bucket.Path).Folder
 }
 
-// killAt runs a command, and kills it when it makes a call of the backup API.
-func (s *saver) killAt(call string, words []string) {
+// proxy returns an address of the node at which the test answers one call of the backup API.
+func (s *saver) proxy(call string, answer func(http.ResponseWriter)) string {
 	s.T.Helper()
 	target, err := url.Parse(s.Node.HTTP)
 	harness.Must(s.T, err)
 	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
-	reached := make(chan struct{}, 1)
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasSuffix(r.URL.Path, "/"+call) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == backup.Path+call {
+			answer(w)
+		} else {
 			relay.ServeHTTP(w, r)
-			return
 		}
-		select {
-		case reached <- struct{}{}:
-		default:
-		}
-		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	defer proxy.Close()
-	c := harness.StartCommand(s.T, nil, append(words, "--addr", proxy.URL)...)
+	s.T.Cleanup(server.Close)
+	return server.URL
+}
+
+// killAt runs a command, and kills it when it makes a call.
+func (s *saver) killAt(call string, words []string) {
+	s.T.Helper()
+	reached := make(chan struct{})
+	reach := sync.OnceFunc(func() { close(reached) })
+	addr := s.proxy(call, func(w http.ResponseWriter) {
+		reach()
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})
+	c := harness.StartCommand(s.T, nil, append(words, "--addr", addr)...)
 	select {
 	case <-reached:
 	case <-c.Exited():
@@ -364,6 +373,40 @@ func TestRestore_whatAResumeGaveUp(t *testing.T) {
 	back.want("newer-lost", 0, 5, 2)
 	back.restore(config, back.folderName()+"/aside", "--skip-existing").Want(0, "restored 1 stream, 5 messages")
 	back.want("newer", 0, 5, 2)
+}
+
+// The target has a local limit, and its store refuses parts. The restore must not fill its disk meanwhile.
+func TestRestore_waitsForTheUploads(t *testing.T) {
+	harness.LongCase(t)
+	t.Parallel()
+	const messages, messageBytes = 96, 512 << 10
+	config, server := folderStore(t), objectstest.NewServer(t)
+	s := startSaver(t, config)
+	s.create("orders", "stream-max-segment-size-bytes", "4000000")
+	s.Node.Publish(t, "orders", harness.Messages(messages, func(int) []byte { return make([]byte, messageBytes) })...)
+	s.Next["orders"] = messages
+	s.awaitSaved("orders")
+	s.Node.Kill()
+
+	target := startSaver(t, server.Config)
+	target.awaitManifest(0)
+	server.Intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, layout.PartsPrefix) {
+			store = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { objectstest.Down(w, r, nil) })
+		}
+		store.ServeHTTP(w, r)
+	})
+	// The stream has 48 MiB, and the node says that it has room for 44.
+	addr := target.proxy("room", func(w http.ResponseWriter) {
+		room := backup.Room{Node: target.Node.Name, Known: true, Bytes: 44 << 20, Local: &backup.LocalLimits{MaxBytes: 1 << 20}}
+		_ = json.NewEncoder(w).Encode([]backup.Room{room})
+	})
+	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not save it to its own bucket")
+	if sent := target.Describe("orders").NextOffset * messageBytes; sent < 32<<20 || sent > 36<<20 {
+		t.Errorf("the restore has sent %d bytes that are not saved", sent)
+	}
+	server.Intercept(nil)
+	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
 }
 
 // catSample saves a stream with plain messages, properties and sub-batches.
