@@ -196,6 +196,7 @@ func (s *simulation) loseEnd(stream *catalog.Stream) {
 		s.owner.electLocked(stream.Incarnation, "n1")
 		now, _ := s.owner.state.Incarnation(stream.Incarnation)
 		s.diverged[stream.Incarnation] = now.Epoch
+		m.recovered = now.Epoch
 	})
 	for range 8 * s.random.IntN(2) { // the log is then as long as before, and only its digests differ
 		s.owner.publish(s.owner.logs[stream.Incarnation], 600)

@@ -235,8 +235,9 @@ func (c *site) folder() objects.Store { return objects.Within(&c.bucket, c.state
 
 // model is the committed log of a stream. It remembers the chunks that retention has deleted.
 type model struct {
-	chunks []Chunk
-	start  int // the index of the first local chunk
+	chunks    []Chunk
+	start     int         // the index of the first local chunk
+	recovered chunk.Epoch // as catalog.Stream.Recovered
 	// keep and local are the stream's limit and its local limit, in chunks. 0 is none.
 	keep, local int
 	offset      chunk.Offset // of the one consumer
@@ -267,9 +268,11 @@ func (m *model) boundary(kept int) int {
 	return max(0, len(m.chunks)-kept) / unitChunks * unitChunks
 }
 
+// retain applies the local limit only if the log is known to agree with the parts.
 func (m *model) retain(s *catalog.Stored) {
+	agrees := s.Halt == "" && max(s.Cut.Epoch, s.Since) >= m.recovered
 	for end := m.start + unitChunks; end <= len(m.chunks); end += unitChunks {
-		if at := m.offsetAt(end); at <= s.First || at <= s.Next && s.Halt == "" && end <= m.boundary(m.local) {
+		if at := m.offsetAt(end); at <= s.First || at <= s.Next && agrees && end <= m.boundary(m.local) {
 			m.start = end
 		}
 	}
