@@ -61,6 +61,8 @@ type Description struct {
 	// Replicas is the wanted number of replicas if it differs from the declared one.
 	Replicas int       `json:"replicas,omitempty"`
 	Time     time.Time `json:"time"` // of the cut
+	// Created is when clients could first use the stream. Only the objects of a bucket have it.
+	Created chunk.Timestamp `json:"created_ms,omitempty"`
 	// MayLack is set if the stream was not read from its leader. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
 	// Skips are the holes that the stream leaves on purpose. They may also lie before First, or from Next on.

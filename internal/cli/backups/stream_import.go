@@ -160,6 +160,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	contents.VHost, contents.Name = j.vhost, j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
+	j.begin.Created = 0  // and this one
 	j.end.Skips = contents.Skips.Reached(contents.Next)
 	if !contents.EndsBeforeHole() {
 		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole

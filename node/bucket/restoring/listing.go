@@ -173,6 +173,16 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 	return created, deleted
 }
 
+// savedLater returns the streams that a manifest does not name, and whose cuts all follow it and a time.
+// Some may have existed by then, because an outage delays both the manifest and the first cut.
+func (l *Listing) savedLater(m layout.Manifest, named map[chunk.Incarnation]bool, until chunk.Timestamp) []chunk.Incarnation {
+	return slices.DeleteFunc(l.streams(), func(i chunk.Incarnation) bool {
+		cuts := l.cuts(i)
+		return named[i] || l.aside || len(cuts) == 0 || cuts[0].cut.ClockMillis < m.ClockMillis ||
+			slices.ContainsFunc(cuts, func(c piece) bool { return c.time <= until })
+	})
+}
+
 // Damage is a gap, or an object that can't be read.
 type Damage struct {
 	// Range holds the offsets that are lost with it. A manifest has none, and a cut may have none.

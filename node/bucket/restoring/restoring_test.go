@@ -2,6 +2,7 @@ package restoring
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -29,6 +30,7 @@ import (
 //	cut TIME FIRST FROM NEXT    "reader" has stored NEXT-1
 //	manifest TIME NAME=STREAM…
 //	stream STREAM NAME          for the following lines; at first 1 and orders
+//	created TIME                of the stream; by default that of its first cut
 //	aside, main                 where the following objects lie
 //	skips FROM TO               of the following cuts
 //	late MILLIS                 is added to the timestamps of the following messages
@@ -44,6 +46,8 @@ type folder struct {
 	skips  chunk.Holes
 	late   int
 	clock  int64
+
+	created chunk.Timestamp
 }
 
 func write(t *testing.T, script string) *folder {
@@ -65,6 +69,7 @@ func (f *folder) add(script string) {
 			data, seal := f.file(offset(0), offset(1), false)
 			f.put(layout.Part{Stream: f.stream, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Seal: seal}.Key(), data)
 		case "cut":
+			f.created = cmp.Or(f.created, chunk.Timestamp(n[0]))
 			f.clock = max(f.clock+1, int64(n[0]))
 			data, seal := f.file(offset(2), offset(3), true)
 			f.put(layout.Cut{Stream: f.stream, Epoch: 1, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
@@ -73,6 +78,9 @@ func (f *folder) add(script string) {
 		case "stream":
 			f.stream = chunk.Incarnation(n[0])
 			f.name = words[2]
+			f.created = 0
+		case "created":
+			f.created = chunk.Timestamp(n[0])
 		case "aside":
 			f.prefix = layout.AsidePrefix
 		case "main":
@@ -114,7 +122,7 @@ func (f *folder) file(first, next chunk.Offset, isCut bool) ([]byte, layout.Seal
 		}
 		f.must(w.Add(c))
 	}
-	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock)}}
+	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock), Created: f.created}}
 	if isCut && next > 0 {
 		end.Description.Skips = f.skips
 		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
@@ -150,6 +158,9 @@ func restored(ctx context.Context, s *Source, q Query) string {
 	state, err := s.State(ctx, q)
 	if err != nil {
 		return err.Error()
+	}
+	if len(state.Streams) == 0 {
+		return "no stream"
 	}
 	p, err := state.Plan(ctx, state.Streams[0])
 	if p == nil {
@@ -215,6 +226,8 @@ func TestScan(t *testing.T) {
 		{"a cut keeps messages from the future", named + "late 900; cut 25 0 0 3", until(55), "0-3 reader@2 idle=77 writer=3"},
 		{"earlier cuts are swept", named + "part 0 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"a sequence is never ahead", named + "part 2 8; cut 100 2 8 10", until(55), "2-6 reader@5 idle=77 inexact"},
+		{"an outage has delayed its manifest too", "manifest 0; created 1; cut 100 0 0 10; manifest 101 orders=1", until(55), "0-6 idle=77 writer=6"},
+		{"it has replaced a namesake meanwhile", named + "cut 1 0 0 1; stream 2 orders; created 2; cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
 		{"a new stream had no cut yet", fresh + "cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
 	} {
 		if got := restored(t.Context(), &Source{folder: write(t, row.folder)}, Query{Bounds: row.bounds}); got != row.want {
@@ -353,6 +366,9 @@ func TestState(t *testing.T) {
 	}{
 		{"a stream is newer than the manifest", "manifest 0; cut 5 0 0 1", archive.Forever, "orders=1"},
 		{"it is newer than the time too", "manifest 0; cut 5 0 0 1", 4, ""},
+		{"only its cuts are", "manifest 0; created 3; cut 5 0 0 1; manifest 6 orders=1", 4, "orders=1"},
+		{"a later restore has brought old messages", "manifest 0; part 0 4; cut 90 0 4 4", 50, ""},
+		{"a namesake came during an outage", "manifest 0 orders=1; cut 5 0 0 1; stream 2 orders; created 10; cut 60 0 0 1", 50, "orders=2 deleted orders=1"},
 		{"it replaces its namesake", replaced, archive.Forever, "orders=2 deleted orders=1"},
 		{"a manifest says so", replaced + "; manifest 60 orders=2", archive.Forever, "orders=2 deleted orders=1"},
 		{"before that", replaced + "; manifest 60 orders=2", 40, "orders=1"},

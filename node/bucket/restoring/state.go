@@ -30,6 +30,8 @@ type Stream struct {
 	Incarnation chunk.Incarnation
 	// Saved is the time of its last object within the bounds. It is set unless the manifest names the stream.
 	Saved chunk.Timestamp
+
+	created chunk.Timestamp // set with Saved
 }
 
 // State is a cluster at one time.
@@ -55,8 +57,8 @@ type State struct {
 	source  *Source
 	listing *Listing
 	query   Query
-	// existed has the names in the oldest manifest. It is nil if that can't be read.
-	existed map[[2]string]bool
+	// existed has the streams of the oldest manifest by name, with 0 for an unsaved one. It is nil if that can't be read.
+	existed map[[2]string]chunk.Incarnation
 }
 
 // ErrNoStream means that a folder has no object of Query.Stream.
@@ -88,9 +90,13 @@ func (s *Source) State(ctx context.Context, q Query) (*State, error) {
 	if st.Deleted, err = st.describe(ctx, deleted); err != nil {
 		return nil, err
 	}
-	newcomers, err := st.describe(ctx, created)
+	later := st.listing.savedLater(key, named, q.Until)
+	newcomers, err := st.describe(ctx, slices.Concat(created, later))
 	for _, stream := range newcomers {
-		st.add(stream)
+		// The messages' timestamps can't decide this, because a restored stream or a mirror is younger than they are.
+		if stream.created <= q.Until || !slices.Contains(later, stream.Incarnation) {
+			st.add(stream)
+		}
 	}
 	return st, err
 }
@@ -128,7 +134,7 @@ func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
 	for _, o := range slices.Backward(pieces) {
 		c := s.read(ctx, &o)
 		if err = c.err; err == nil {
-			st.add(Stream{c.VHost, c.Name, q.Stream, o.time})
+			st.add(Stream{VHost: c.VHost, Name: c.Name, Incarnation: q.Stream, Saved: o.time})
 		}
 		if _, damaged := errors.AsType[*Damage](err); !damaged {
 			break
@@ -209,9 +215,12 @@ func (st *State) loadOldest(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the definitions in %s: %w", all[0].Key(), err)
 	}
-	st.existed = map[[2]string]bool{}
+	st.existed = map[[2]string]chunk.Incarnation{}
 	for _, q := range f.Queues {
-		st.existed[[2]string{q.VHost, q.Name}] = true
+		st.existed[[2]string{q.VHost, q.Name}] = 0
+	}
+	for _, e := range m.Streams {
+		st.existed[[2]string{e.VHost, e.Name}] = e.Incarnation
 	}
 	return nil
 }
@@ -237,7 +246,7 @@ func (st *State) describe(ctx context.Context, streams []chunk.Incarnation) (fou
 		} else if c.err != nil {
 			return nil, c.err
 		} else {
-			found = append(found, Stream{c.VHost, c.Name, streams[at], o.time})
+			found = append(found, Stream{VHost: c.VHost, Name: c.Name, Incarnation: streams[at], Saved: o.time, created: c.Created})
 		}
 		at++
 	}
@@ -282,7 +291,8 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 			return nil, err
 		}
 	}
-	isNew := st.existed != nil && !st.existed[[2]string{stream.VHost, stream.Name}]
+	oldest, existed := st.existed[[2]string{stream.VHost, stream.Name}]
+	isNew := st.existed != nil && (!existed || oldest != 0 && oldest != i)
 	p := l.plan(i, st.query.Bounds, isNew, st.begun(i))
 	switch {
 	case p == nil:

@@ -266,6 +266,7 @@ func (r *round) put(ctx context.Context, key string, data []byte) error {
 func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
 	d.Time = time.UnixMilli(int64(r.cut.Time)).UTC()
+	d.Created = max(r.stream.Created, r.stream.Origin.Finished)
 	return d
 }
 
