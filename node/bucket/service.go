@@ -89,7 +89,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 		case !s.Saved():
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not saved to the bucket"})
 		default:
-			m.Streams = append(m.Streams, archive.Entry{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation})
+			m.Streams = append(m.Streams, archive.Entry{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, MayLack: s.Stored.Halt})
 		}
 	}
 	m.Definitions, err = json.Marshal(definitions.Export(view))

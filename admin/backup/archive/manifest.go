@@ -40,6 +40,8 @@ type Entry struct {
 	Name        string            `json:"name"`
 	Incarnation chunk.Incarnation `json:"incarnation"`
 	Checksum    uint32            `json:"checksum"`
+	// MayLack is set in a bucket's manifest if the stream is no longer saved. It says why.
+	MayLack string `json:"may_lack,omitempty"`
 }
 
 // StreamSuffix ends the name of each stream file in a backup.

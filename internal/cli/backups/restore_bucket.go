@@ -110,6 +110,9 @@ func (b *bucketStream) mayLack(c *archive.Contents) string {
 	if b.Basis == restoring.NoCut {
 		texts = append(texts, "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages")
 	}
+	if b.Halt != "" {
+		texts = append(texts, fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", timeText(b.Saved), b.Halt))
+	}
 	if b.Lost != nil {
 		texts = append(texts, fmt.Sprintf("it ends before offset %d, because the bucket lacks %s", c.Next, b.Lost))
 	}

@@ -41,6 +41,8 @@ type Plan struct {
 	Inexact bool
 	// Saved is the time of the cut, or with NoCut that of the last part.
 	Saved chunk.Timestamp
+	// Halt is Stream.Halt.
+	Halt string
 	// Lost is set by Scan. It is a gap after the cut that no later cut needs, and the stream ends
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range

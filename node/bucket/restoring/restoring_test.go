@@ -28,7 +28,7 @@ import (
 //
 //	part FIRST NEXT
 //	cut TIME FIRST FROM NEXT    "reader" has stored NEXT-1
-//	manifest TIME NAME=STREAM…
+//	manifest TIME NAME=STREAM…  "!why" after a stream halts it
 //	stream STREAM NAME          for the following lines; at first 1 and orders
 //	created TIME                of the stream; by default that of its first cut
 //	aside, main                 where the following objects lie
@@ -137,9 +137,10 @@ func (f *folder) manifest(at int, streams []string) {
 	m := archive.Manifest{Version: archive.Version3, Time: time.UnixMilli(int64(at))}
 	var queues []string
 	for _, text := range streams {
-		name, number, _ := strings.Cut(text, "=")
+		entry, halt, _ := strings.Cut(text, "!")
+		name, number, _ := strings.Cut(entry, "=")
 		i, _ := strconv.Atoi(number)
-		m.Streams = append(m.Streams, archive.Entry{VHost: "/", Name: name, Incarnation: chunk.Incarnation(i)})
+		m.Streams = append(m.Streams, archive.Entry{VHost: "/", Name: name, Incarnation: chunk.Incarnation(i), MayLack: halt})
 		queues = append(queues, fmt.Sprintf(`{"vhost":"/","name":%q}`, name))
 	}
 	m.Definitions = []byte(`{"vhosts":[{"name":"/"}],"queues":[` + strings.Join(queues, ",") + `]}`)
@@ -188,6 +189,9 @@ func restored(ctx context.Context, s *Source, q Query) string {
 	if p.Lost != nil {
 		text += fmt.Sprint(" lost ", p.Lost)
 	}
+	if p.Halt != "" {
+		text += " halted: " + p.Halt
+	}
 	if p.Inexact {
 		text += " inexact"
 	}
@@ -232,6 +236,19 @@ func TestScan(t *testing.T) {
 	} {
 		if got := restored(t.Context(), &Source{folder: write(t, row.folder)}, Query{Bounds: row.bounds}); got != row.want {
 			t.Errorf("%s:\n got %s\nwant %s", row.name, got, row.want)
+		}
+	}
+}
+
+func TestScan_haltedStream(t *testing.T) {
+	t.Parallel()
+	const saved = "0-3 reader@2 idle=77 writer=3"
+	source := &Source{folder: write(t, "manifest 0 orders=1; cut 25 0 0 3; manifest 50 orders=1!differs; manifest 90 orders=1")}
+	for at, want := range map[chunk.Timestamp]string{40: saved, 60: saved + " halted: differs", archive.Forever: saved} {
+		for _, stream := range []chunk.Incarnation{0, 1} {
+			if got := restored(t.Context(), source, Query{Bounds: until(at), Stream: stream}); got != want {
+				t.Errorf("until %d:\n got %s\nwant %s", at, got, want)
+			}
 		}
 	}
 }

@@ -30,6 +30,8 @@ type Stream struct {
 	Incarnation chunk.Incarnation
 	// Saved is the time of its last object within the bounds. It is set unless the manifest names the stream.
 	Saved chunk.Timestamp
+	// Halt says why the cluster had stopped saving it, or is empty.
+	Halt string
 
 	created chunk.Timestamp // set with Saved
 }
@@ -129,12 +131,20 @@ func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
 	if len(st.listing.streams()) == 0 {
 		return nil, ErrNoStream
 	}
+	outline, err := s.Outline(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	var halt string
+	if at := slices.IndexFunc(outline.Streams, func(s Stream) bool { return s.Incarnation == q.Stream }); at >= 0 {
+		halt = outline.Streams[at].Halt
+	}
 	// The plan may not need the object that describe would read, so any other may give the name.
 	pieces := slices.Concat(st.listing.parts(q.Stream), st.listing.cuts(q.Stream))
 	for _, o := range slices.Backward(pieces) {
 		c := s.read(ctx, &o)
 		if err = c.err; err == nil {
-			st.add(Stream{VHost: c.VHost, Name: c.Name, Incarnation: q.Stream, Saved: o.time})
+			st.add(Stream{VHost: c.VHost, Name: c.Name, Incarnation: q.Stream, Saved: o.time, Halt: halt})
 		}
 		if _, damaged := errors.AsType[*Damage](err); !damaged {
 			break
@@ -193,7 +203,7 @@ func (st *State) take(key layout.Manifest, m *archive.Manifest) (err error) {
 	st.Inexact = key.Time > st.query.Until
 	st.Skipped = m.Skipped
 	for _, e := range m.Streams {
-		st.Streams = append(st.Streams, Stream{VHost: e.VHost, Name: e.Name, Incarnation: e.Incarnation})
+		st.Streams = append(st.Streams, Stream{VHost: e.VHost, Name: e.Name, Incarnation: e.Incarnation, Halt: e.MayLack})
 	}
 	return nil
 }
@@ -301,5 +311,6 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 		return nil, nil
 	}
 	p.source = st.source
+	p.Halt = stream.Halt
 	return p, nil
 }
