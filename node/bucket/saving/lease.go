@@ -21,8 +21,9 @@ import (
 type lease struct {
 	config *Config
 
-	mu       sync.Mutex // guards the four fields below
+	mu       sync.Mutex // guards the five fields below
 	watching bool       // the view has been current, so later changes are news
+	began    time.Time  // when the process started, and then when watching did
 	cluster  string
 	held     catalog.Claim
 	renewed  time.Time // when held changed; zero if that was before watching
@@ -43,7 +44,9 @@ var (
 	errNoClaim = errors.New("the cluster has no fresh claim in the bucket")
 )
 
-func newLease(c *Config) *lease { return &lease{config: c, finding: make(chan struct{}, 1)} }
+func newLease(c *Config) *lease {
+	return &lease{config: c, began: time.Now(), finding: make(chan struct{}, 1)}
+}
 
 // watch must be called once the view has been current.
 func (l *lease) watch() {
@@ -51,6 +54,18 @@ func (l *lease) watch() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.watching = true
+	l.began = time.Now()
+}
+
+// firstClaimWaitMax covers the first claim at the default interval. A trim that must free a disk waits no longer.
+const firstClaimWaitMax = 2 * time.Minute
+
+// starting reports whether the process still expects its first claim, which takes up to one and a half intervals.
+func (l *lease) starting() bool {
+	b, renewed := l.look()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return b != nil && renewed.IsZero() && time.Since(l.began) < min(2*millis(b.IntervalMillis), firstClaimWaitMax)
 }
 
 // look returns the catalog's record, and when this process saw its claim renewed.

@@ -1,6 +1,7 @@
 package saving
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -56,6 +58,7 @@ type job struct {
 	backlog  bool      // the last round has left full parts
 	paid     bool      // a full part has gone since the last cut
 	doomed   time.Time // since when a new limit waits for a round
+	warned   uint64    // the terms under which a loss was logged since the last cut, or 0
 	waiters  []chan<- error
 	running  bool
 	failures int
@@ -92,7 +95,7 @@ func newQueue(c *Config, l *lease) *queue {
 	}
 }
 
-// Flush saves some streams now, as far as this node leads them. It fails at once for a stream that can't be saved at present.
+// Flush saves some streams now, as far as this node leads them. It fails at once after a halt, or without a fresh claim.
 func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err error) {
 	done := make(chan error, len(streams))
 	for _, i := range streams {
@@ -140,6 +143,7 @@ func (q *queue) scan(ctx context.Context) {
 		return
 	}
 	_, barred := q.lease.fresh()
+	starting := q.lease.starting()
 	q.due = q.due[:0]
 	var expiries []catalog.StoreStep
 	report := new(Report)
@@ -150,7 +154,8 @@ func (q *queue) scan(ctx context.Context) {
 		}
 		j.seen = true
 		report.SavedBytes += s.Stored.Held().Bytes
-		if j.expires(now, barred == nil) && len(expiries) < expiriesMax {
+		if j.expires(now, barred, starting) && len(expiries) < expiriesMax {
+			q.warnOfLoss(j, barred)
 			dropped := s.Stored.Dropped.Plus(j.log.Totals(s.Stored.First, j.progress.Expired))
 			expiries = append(expiries, catalog.StoreStep{Stream: s.Incarnation, Epoch: j.epoch, First: j.progress.Expired, Dropped: dropped})
 		}
@@ -235,19 +240,39 @@ func (j *job) obstacle(barred error) error {
 }
 
 // expires reports whether Stored.First should rise now. A trim or a new limit may be a mistake, so it
-// first lets a round save what it deletes.
-func (j *job) expires(now time.Time, permitted bool) bool {
+// first lets a round save what it deletes. Its patience begins when the process is no longer starting.
+func (j *job) expires(now time.Time, barred error, starting bool) bool {
 	stored := &j.stream.Stored
 	unsaved := j.progress.Expired > max(stored.First, stored.Cut.Next) && j.terms != stored.Cut.Terms
-	if !unsaved || !permitted || stored.Halt != "" {
+	if !unsaved || barred != nil && !errors.Is(barred, errNoClaim) || stored.Halt != "" {
 		j.doomed = time.Time{}
 		return j.progress.Expired > stored.First
 	}
-	if j.doomed.IsZero() {
+	if j.doomed.IsZero() || starting {
 		j.doomed = now
+		j.hurry()
 	}
 	return now.Sub(j.doomed) >= SavePatience
 }
+
+// hurry ends the pause after failed rounds, because the bucket may answer again.
+func (j *job) hurry() {
+	j.retryAt = time.Time{}
+	j.failures = 0
+}
+
+// warnOfLoss logs that an expiry takes unsaved messages. A limit that outruns the uploads is logged once between two cuts.
+func (q *queue) warnOfLoss(j *job, barred error) {
+	stored := &j.stream.Stored
+	lost := layout.Range{First: max(stored.Next, stored.Cut.Next), Next: j.progress.Expired}
+	if lost.First < lost.Next && j.warned != j.terms {
+		j.warned = j.terms
+		q.config.Logger.Warn("a limit or a trim deletes messages that the bucket lacks",
+			"stream", j.stream.Name, "vhost", j.stream.VHost, "range", lost.String(), "error", cmp.Or(j.obstacle(barred), errBehind))
+	}
+}
+
+var errBehind = errors.New("the uploads have not reached them")
 
 func (j *job) answer(err error) {
 	for _, w := range j.waiters {
@@ -286,9 +311,10 @@ func (q *queue) flush(f flush) {
 	switch {
 	case j == nil || !j.dirty():
 		f.done <- nil
-	case j.obstacle(barred) != nil:
+	case barred != nil || j.stream.Stored.Halt != "":
 		f.done <- j.obstacle(barred)
 	default:
+		j.hurry()
 		j.waiters = append(j.waiters, f.done)
 		q.due = slices.Insert(q.due, 0, j)
 	}
@@ -335,7 +361,6 @@ func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 func (q *queue) finish(ctx context.Context, e *ended) {
 	j, r, now := e.job, e.round, time.Now()
 	j.running = false
-	j.waiters = append(j.waiters, e.waiters...)
 	q.running--
 	if errors.Is(r.err, errAgain) {
 		r.err = nil
@@ -354,10 +379,14 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		j.saved = e.mark
 		j.unsaved = e.began
 		j.paid = false
-		j.waiters = j.waiters[:len(j.waiters)-len(e.waiters)]
+		j.warned = 0
+	}
+	if r.saved || r.err != nil { // later waiters get a round of their own
 		for _, w := range e.waiters {
-			w <- nil
+			w <- r.err
 		}
+	} else {
+		j.waiters = append(j.waiters, e.waiters...)
 	}
 	if r.saved && r.small > 0 {
 		j.cutAt = e.began
@@ -366,10 +395,9 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		q.failure.set(ctx, q.config.Logger, "saving streams", r.err)
 	}
 	j.err = r.err
-	if r.err != nil {
+	if r.err != nil && len(j.waiters) == 0 {
 		j.retryAt = now.Add(min(q.config.tick()<<min(j.failures, 8), q.config.Interval))
 		j.failures++
-		j.answer(r.err)
 		return
 	}
 	j.failures = 0

@@ -215,6 +215,96 @@ func TestNewLimit_savesFirst(t *testing.T) {
 	})
 }
 
+// slowScene runs a test at the default interval, on a stream with 20 saved messages and 20 unsaved ones.
+func slowScene(t *testing.T, test func(*testing.T, *site, *model)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.settings.Interval = time.Minute
+		w.settings.KeepDeleted = time.Hour
+		c := w.newSite()
+		c.start()
+		c.pass(5 * time.Second)
+		m := c.create("orders", 1, "n2")
+		for range 2 {
+			c.pass(5 * time.Second)
+			for range 10 {
+				c.publish(m, 10)
+			}
+			if c.stored(1).Cut.Next == 0 {
+				_ = c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1})
+			}
+		}
+		if s := c.stored(1); s.Cut.Next != 20 {
+			t.Fatalf("the stream has %+v", s)
+		}
+		test(t, c, m)
+	})
+}
+
+// lowerLimit lets the stream of a slowScene begin at offset 32.
+func (c *site) lowerLimit(m *model) {
+	c.must(&catalog.SetRetention{VHost: "/", Name: "orders", Incarnation: 1, Change: catalog.RetentionChange{MaxLengthBytes: new(int64(1))}})
+	c.locked(func() { m.keep = 4 })
+}
+
+// wantLimited checks that lowerLimit has applied, and that a cut has what it deleted or else the log names that once.
+func (c *site) wantLimited(saved bool) {
+	c.t.Helper()
+	v, _ := List(c.t.Context(), c.folder())
+	var log string
+	c.locked(func() { log = strings.Join(c.logged, "\n") })
+	whole := slices.ContainsFunc(v.Of(1).Cuts, func(c layout.Cut) bool { return c.First == 0 && c.Next == 40 })
+	if warnings := strings.Count(log, "range offsets 20 to 31"); c.stored(1).First != 32 || whole != saved || saved != (warnings == 0) || warnings > 1 {
+		c.t.Errorf("%+v\n%s\n%s", c.stored(1), strings.Join(c.data(), "\n"), log)
+	}
+}
+
+// failRounds returns when the store works again, and the next round is half a minute away.
+func (c *site) failRounds() {
+	c.locked(func() { c.noCuts = true })
+	for before := c.counts()["put cuts/"]; c.counts()["put cuts/"] < before+6; {
+		c.pass(time.Second)
+	}
+	c.pass(2 * time.Second)
+	c.locked(func() { c.noCuts = false })
+}
+
+func TestNewLimit_savesAfterFailedRounds(t *testing.T) {
+	slowScene(t, func(t *testing.T, c *site, m *model) {
+		c.failRounds()
+		c.lowerLimit(m)
+		c.pass(SavePatience + 3*time.Second)
+		c.wantLimited(true)
+	})
+}
+
+func TestNewLimit_waitsForFirstClaim(t *testing.T) {
+	for _, down := range []bool{false, true} {
+		t.Run(fmt.Sprint("down=", down), func(t *testing.T) {
+			slowScene(t, func(t *testing.T, c *site, m *model) {
+				c.stop()
+				c.locked(func() { c.down = down })
+				c.start()
+				c.lowerLimit(m)
+				c.pass(firstClaimWaitMax + SavePatience + 3*time.Second)
+				c.wantLimited(!down)
+			})
+		})
+	}
+}
+
+func TestFlush_afterFailedRounds(t *testing.T) {
+	slowScene(t, func(t *testing.T, c *site, _ *model) {
+		c.failRounds()
+		began := time.Now()
+		err := c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1})
+		if err != nil || c.stored(1).Cut.Next != 40 || time.Since(began) > time.Second {
+			t.Errorf("after %v: %v, %+v", time.Since(began), err, c.stored(1))
+		}
+	})
+}
+
 func TestFlush(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, m *model) {
 		for next := chunk.Offset(42); next < 48; next += 2 {

@@ -42,7 +42,9 @@ type world struct {
 	faults      int        // percent of all calls
 	down        bool       // the store
 	noManifests bool       // their uploads fail
+	noCuts      bool       // the same
 	requests    map[string]int
+	logged      []string
 	// changed is called after a node's request has changed the bucket, and issued when it sends one.
 	changed func(c *site, kind objects.Kind, key string, issued time.Time)
 	issued  func(c *site, kind objects.Kind, key string)
@@ -309,6 +311,9 @@ func (n *node) now() chunk.Timestamp { return chunk.Timestamp(time.Now().UnixMil
 func (n *node) Info(message string, args ...any) { n.Warn(message, args...) }
 
 func (n *node) Warn(message string, args ...any) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.logged = append(n.logged, fmt.Sprint(n.id, " ", message, args))
 	if *verbose {
 		n.t.Log(time.Now().Format(time.TimeOnly), n.name, n.id, message, args)
 	}
@@ -476,7 +481,7 @@ func (s nodeStore) request(ctx context.Context, kind objects.Kind, key string, e
 	return s.call(ctx, what, 2*s.settings.KeepDeleted, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.down || s.noManifests && what == "put "+layout.ManifestsPrefix {
+		if s.down || s.noManifests && what == "put "+layout.ManifestsPrefix || s.noCuts && what == "put "+layout.CutsPrefix {
 			return errFault
 		}
 		err := effect()
