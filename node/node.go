@@ -327,6 +327,9 @@ func (n *Node) stop(ctx context.Context) error {
 	if n.broker != nil {
 		problems = append(problems, n.broker.Close(ctx))
 	}
+	if b := n.startup.bucket.Load(); b != nil && n.Err() == nil {
+		b.SaveLast(ctx)
+	}
 	problems = append(problems, n.http.shutdown(ctx))
 	n.ports.Close()
 	n.tasks.cancel()

@@ -80,6 +80,9 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
+// SaveLast saves what has changed before the node stops. The stop goes on if that fails.
+func (s *Service) SaveLast(ctx context.Context) { s.saving.SaveLast(ctx) }
+
 func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
 	for s := range view.Streams() {

@@ -83,10 +83,11 @@ func savesEverything(t *testing.T, config objects.Config) {
 	}
 }
 
-// With a long interval, only the trim and the deletion themselves can cause a cut.
+// With a long interval, only the trim, the deletion and the stop themselves can cause a cut.
 func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	t.Parallel()
-	s := startSaver(t, folderStore(t), "--bucket-interval", "1h")
+	config := folderStore(t)
+	s := startSaver(t, config, "--bucket-interval", "1h")
 	trimmed, purged := s.create("trimmed"), s.create("purged")
 	s.awaitSaved("trimmed")
 	s.awaitSaved("purged")
@@ -101,6 +102,12 @@ func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	s.run(0, "stream delete purged --now --yes")
 	o = s.objectsOf(purged)
 	s.wantNumbered(o, o.Cuts[len(o.Cuts)-1], 0, 10)
+
+	s.Publish("trimmed", 1)
+	s.Node.Stop()
+	if got := cat(t, config, "trimmed --last 1").Want(0); got != string(rig.NumberedMessage(s.Next["trimmed"]-1))+"\n" {
+		t.Errorf("after a stop, the last saved message is %.20q", got)
+	}
 }
 
 // The bucket stops for ten intervals. Clients and limits go on, and all is saved afterwards.

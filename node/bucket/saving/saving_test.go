@@ -305,6 +305,29 @@ func TestFlush_afterFailedRounds(t *testing.T) {
 	})
 }
 
+func TestSaveLast(t *testing.T) {
+	slowScene(t, func(t *testing.T, c *site, m *model) {
+		for _, n := range c.nodes {
+			n.service.SaveLast(t.Context())
+		}
+		v, _ := List(t.Context(), c.folder())
+		named, err := namedBy(t.Context(), c.folder(), v.Manifests...)
+		if c.stored(1).Cut.Next != 40 || !named[1] {
+			t.Errorf("%+v, and the manifests name %v: %v", c.stored(1), named, err)
+		}
+
+		c.locked(func() { c.latency = time.Hour })
+		c.publish(m, 10)
+		began := time.Now()
+		c.nodes[1].service.SaveLast(t.Context())
+		c.locked(func() {
+			if log := strings.Join(c.logged, "\n"); time.Since(began) != StopPatience || strings.Count(log, "may lack its last changes") != 1 {
+				t.Errorf("after %v with a store that hangs:\n%s", time.Since(began), log)
+			}
+		})
+	})
+}
+
 func TestFlush(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, m *model) {
 		for next := chunk.Offset(42); next < 48; next += 2 {

@@ -186,6 +186,29 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
+// StopPatience is how long a stop waits for the bucket. Streams that the node still leads take no messages meanwhile.
+const StopPatience = 5 * time.Second
+
+// SaveLast saves the streams that this node leads, and the definitions if it holds the claim. Call it before Run ends.
+func (s *Service) SaveLast(ctx context.Context) {
+	if s.config.Store == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, StopPatience)
+	defer cancel()
+	var led []chunk.Incarnation
+	for stream := range s.config.Metadata.View().Streams() {
+		if stream.Saved() && stream.Leader.Node == s.config.Metadata.Node() {
+			led = append(led, stream.Incarnation)
+		}
+	}
+	manifest := make(chan error, 1)
+	go func() { manifest <- s.upkeep.flush(ctx) }()
+	if err := cmp.Or(s.Flush(ctx, led), <-manifest); err != nil {
+		s.config.Logger.Warn("the node stops although the bucket may lack its last changes", "error", err)
+	}
+}
+
 // report keeps this node's settings in the catalog.
 func (s *Service) report(ctx context.Context) {
 	c := s.config

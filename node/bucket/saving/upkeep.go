@@ -22,6 +22,7 @@ type upkeep struct {
 	config                        *Config
 	lease                         *lease
 	manifestDue, sweepDue         chan struct{}
+	manifestWanted                chan chan<- error
 	manifestFailure, sweepFailure failure
 
 	mu        sync.Mutex // guards the fields below
@@ -47,7 +48,7 @@ const (
 )
 
 func newUpkeep(c *Config, l *lease) *upkeep {
-	return &upkeep{config: c, lease: l, manifestDue: make(chan struct{}, 1), sweepDue: make(chan struct{}, 1)}
+	return &upkeep{config: c, lease: l, manifestDue: make(chan struct{}, 1), sweepDue: make(chan struct{}, 1), manifestWanted: make(chan chan<- error)}
 }
 
 func (u *upkeep) claimed(claim catalog.Claim) {
@@ -86,9 +87,30 @@ func (u *upkeep) writeManifests(ctx context.Context) {
 		select {
 		case <-u.manifestDue:
 			u.manifestFailure.set(ctx, u.config.Logger, "saving the definitions", errors.Join(u.selectStreams(ctx), u.writeManifest(ctx)))
+		case done := <-u.manifestWanted:
+			done <- u.writeManifest(ctx)
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// flush writes a manifest now, if this node holds the claim and the definitions have changed.
+func (u *upkeep) flush(ctx context.Context) error {
+	if claim, _ := u.last(); claim.Random == 0 {
+		return nil
+	}
+	done := make(chan error, 1)
+	select {
+	case u.manifestWanted <- done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
