@@ -131,10 +131,19 @@ func TestTemplates_bucket(t *testing.T) {
 	pods := func(values string) string {
 		return string(installation{values: values}.objects(t)["StatefulSet/millrace"])
 	}
-	contains(t, pods("{bucket: {url: 's3://backups/prod'}, serviceAccountName: saver}"), `"serviceAccountName":"saver"`,
+	contains(t, pods("{bucket: {url: 's3://backups/prod', useRole: true}, serviceAccountName: saver}"), `"serviceAccountName":"saver"`,
 		`{"name":"MILLRACE_BUCKET__URL","value":"s3://backups/prod"}`, `{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"role"}`)
 	contains(t, pods("bucket: {url: 's3://backups/prod', credentialsSecret: keys}"), `"secretName":"keys"`, `"mountPath":"/etc/millrace/bucket"`,
 		`{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"/etc/millrace/bucket/credentials"}`)
+	contains(t, pods("{bucket: {url: 's3://backups/prod'}, settings: {bucket.credentials: env}}"), `{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"env"}`)
+	if folder := pods("bucket: {url: 'file:///saved'}"); strings.Contains(folder, "BUCKET__CREDENTIALS") {
+		t.Errorf("the pods have credentials for a folder:\n%s", folder)
+	}
+	for _, values := range []string{"bucket: {url: 's3://backups/prod'}", "bucket: {url: 's3://backups/prod', credentialsSecret: keys, useRole: true}"} {
+		if _, err := (installation{values: values}).run(t, "*.yaml"); err == nil || !strings.Contains(err.Error(), "bucket.useRole") {
+			t.Errorf("with %s: %v", values, err)
+		}
+	}
 	if plain := pods("replicas: 3"); strings.Contains(strings.ToLower(plain), "bucket") {
 		t.Errorf("the pods have a bucket by default:\n%s", plain)
 	}

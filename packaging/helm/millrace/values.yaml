@@ -25,8 +25,10 @@ definitionsSecret: ""
 bucket:
   # s3://BUCKET/PREFIX, or file:///PATH in one of extraVolumes that all pods share.
   url: ""
-  # A Secret whose key "credentials" has the form of ~/.aws/credentials. Without it, the pods use a role.
+  # A Secret whose key "credentials" has the form of ~/.aws/credentials.
   credentialsSecret: ""
+  # In place of that Secret, the pods ask the metadata service of EC2 or EKS. An s3:// URL needs one of the two.
+  useRole: false
 
 # The pods' ServiceAccount, which may give them a role. The chart does not create it.
 serviceAccountName: ""

@@ -101,10 +101,16 @@ labels:
 {{- end }}
 {{- with .Values.bucket }}
   {{- if .url }}
-    {{- $_ := merge $settings (dict "bucket.url" .url "bucket.credentials" "role") }}
+    {{- $_ := set $settings "bucket.url" .url }}
   {{- end }}
-  {{- if .credentialsSecret }}
+  {{- if and .credentialsSecret .useRole }}
+    {{- fail "set bucket.credentialsSecret or bucket.useRole, not both" }}
+  {{- else if .credentialsSecret }}
     {{- $_ := set $settings "bucket.credentials" "/etc/millrace/bucket/credentials" }}
+  {{- else if .useRole }}
+    {{- $_ := set $settings "bucket.credentials" "role" }}
+  {{- else if and (hasPrefix "s3://" (print .url)) (not (hasKey ($.Values.settings | default dict) "bucket.credentials")) }}
+    {{- fail "bucket.url needs credentials: set bucket.credentialsSecret, or bucket.useRole to ask the metadata service of EC2 or EKS" }}
   {{- end }}
 {{- end }}
 {{- if include "millrace.amqp" . }}
