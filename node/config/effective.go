@@ -60,6 +60,9 @@ func (s setting) shown() any {
 		if s.secret && *v != "" {
 			return hidden
 		}
+		if s.url {
+			return withoutUser(*v)
+		}
 		return *v
 	case *int:
 		return *v
@@ -73,6 +76,18 @@ func (s setting) shown() any {
 		return v.String()
 	}
 	panic("no form for setting " + s.key)
+}
+
+// withoutUser hides all between a URL's scheme and its last @. A parser would end too early, because a secret key may hold slashes.
+func withoutUser(url string) string {
+	at := strings.LastIndexByte(url, '@')
+	if at < 0 || strings.HasPrefix(url, "file:///") {
+		return url
+	}
+	if scheme, _, found := strings.Cut(url[:at], "://"); found {
+		return scheme + "://" + hidden + url[at:]
+	}
+	return hidden + url[at:]
 }
 
 // written is like shown, but gives a size its unit.

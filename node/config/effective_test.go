@@ -68,3 +68,21 @@ func TestAddFlags_oneDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestShown_hidesUserOfURL(t *testing.T) {
+	t.Parallel()
+	for given, want := range map[string]string{
+		"s3://backups/prod":             "s3://backups/prod",
+		"s3://key:se/cr@t@backups/prod": "s3://(hidden)@backups/prod",
+		"https://key:secret@store:9000": "https://(hidden)@store:9000",
+		"key:secret@store":              "(hidden)@store",
+		"file:///mnt/a@b":               "file:///mnt/a@b",
+	} {
+		c := Server()
+		c.Bucket.URL = given
+		c.Bucket.Endpoint = given
+		if shown := c.Shown(); shown["bucket.url"] != want || shown["bucket.endpoint"] != want {
+			t.Errorf("%s is shown as %v and %v", given, shown["bucket.url"], shown["bucket.endpoint"])
+		}
+	}
+}

@@ -19,6 +19,7 @@ type form struct {
 	size    bool // it counts bytes, and may have a unit
 	perNode bool // it may contain {{.NodeName}}
 	secret  bool // it has no flag, is never shown, and is taken as it is written
+	url     bool // a user part in it is never shown
 	// respell, if set, turns other spellings of a value into the usual one.
 	respell func(text string) string
 	// check, if set, reports the problems of the value that field points to.
@@ -31,6 +32,7 @@ type complain func(format string, args ...any)
 var (
 	anyValue     = form{}
 	filePath     = form{path: true}
+	anyURL       = form{url: true}
 	folderPath   = form{path: true, check: checked(checkFolder).check}
 	address      = checked(checkAddress)
 	addressOrOff = form{respell: spelled(synonyms{"none": ""}).respell, check: orEmpty(address).check}
