@@ -144,6 +144,7 @@ func TestRestore_fromS3(t *testing.T) {
 }
 
 func TestRestore_fromFolder(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	restoresAfterDisasters(t, folderStore(t), 3)
 }
@@ -218,6 +219,7 @@ func TestRestore_untilFromS3(t *testing.T) {
 }
 
 func TestRestore_untilFromFolder(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	restoresAnEarlierTime(t, folderStore(t))
 }
@@ -296,6 +298,7 @@ func suggested(t *testing.T, text, flag, name string) []string {
 
 // An object vanishes, and a stream is not saved. The commands name both, and their suggestions bring back the rest.
 func TestRestore_namesWhatIsMissing(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	config := folderStore(t)
 	s := startSaver(t, config, "--bucket-streams", "^orders|^intact")
@@ -341,6 +344,7 @@ func TestRestore_namesWhatIsMissing(t *testing.T) {
 
 // A node returns with an old copy of its data directory. The resume gives up what came after that copy, and its commands restore it.
 func TestRestore_whatAResumeGaveUp(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	config, copied := folderStore(t), t.TempDir()
 	s := startSaver(t, config)

@@ -32,6 +32,7 @@ func TestSaving_toS3(t *testing.T) {
 }
 
 func TestSaving_toFolder(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	savesEverything(t, folderStore(t))
 }
@@ -215,6 +216,7 @@ func TestSaving_copyAndRecovery(t *testing.T) {
 
 // Saving is turned on for a stream that has lost messages to its limit, and later turned off.
 func TestSaving_onAndOff(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	server := objectstest.NewServer(t)
 	var requests atomic.Int64
