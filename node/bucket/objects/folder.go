@@ -224,7 +224,7 @@ func (r *fileReader) fill() (err error) {
 		defer file.Close()
 		b := make([]byte, wanted)
 		n, err := file.ReadAt(b, at)
-		if err != nil && err != io.EOF {
+		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
 		return b[:n], nil

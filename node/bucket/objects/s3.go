@@ -153,7 +153,7 @@ func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	b.timer.Stop()
 	if err != nil && err != io.EOF && b.ctx.Err() != nil {
-		err = context.Cause(b.ctx)
+		return n, context.Cause(b.ctx)
 	}
 	return n, err
 }

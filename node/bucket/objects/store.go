@@ -178,7 +178,7 @@ func (b checkedBody) Read(p []byte) (int, error) {
 	case err == io.EOF:
 		return n, err
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF): // readers would take it for a short object
-		err = errors.New("the connection broke before the object's end")
+		return n, b.counts.fail(Get, b.key, errors.New("the connection broke before the object's end"))
 	}
 	return n, b.counts.fail(Get, b.key, err)
 }
