@@ -116,7 +116,12 @@ func (c *cat) find(ctx context.Context, url string, sources []*restoring.Source,
 	}
 	missing := terminal.Fail(terminal.NotFound, "%s has no stream %q in %q", url, name, c.access.VHost)
 	// The manifest answers quickly. Only a list of all keys shows newer and deleted streams.
-	for _, whole := range []bool{false, true} {
+	// At an earlier time, such a stream may have replaced the manifest's.
+	attempts := []bool{false, true}
+	if c.bounds.Until != archive.Forever {
+		attempts = []bool{true}
+	}
+	for _, whole := range attempts {
 		var having []*restoring.Source
 		var found *restoring.State
 		for _, s := range sources {
@@ -221,6 +226,8 @@ func (c *cat) print(ctx context.Context, state *restoring.State, name string) (e
 		return c.damaged(name, err)
 	case plan.Lost != nil:
 		return terminal.Fail(terminal.Degraded, "the bucket lacks %s of %q", plan.Lost, name).Suggest(goOnAt(plan.Lost.Next))
+	case plan.Halt != "":
+		return terminal.Fail(terminal.Degraded, "the bucket may lack newer messages of %q: %s", name, plan.Halt)
 	case plan.Basis == restoring.NoCut:
 		return terminal.Fail(terminal.Degraded, "the bucket has parts of %q but no cut, so it may lack newer messages", name)
 	}
