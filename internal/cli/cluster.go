@@ -251,7 +251,7 @@ once.`,
 		if !yes {
 			warning := fmt.Sprintf("This moves %s of %s to other nodes, then ends its membership.", output.Plural(replicas, "replica"), strings.Join(described, ", "))
 			if len(nodes) > 1 {
-				warning = strings.TrimSuffix(warning, "its membership.") + "their membership. The first node's name confirms all."
+				warning = strings.TrimSuffix(warning, "its membership.") + "their membership. " + nodes[0] + " stands for all of them."
 			}
 			if err := terminal.Confirm(t, warning, nodes[0]); err != nil {
 				return err
@@ -276,7 +276,10 @@ func (l *apiCall) removeNodes(ctx context.Context, t *terminal.Terminal, nodes [
 		if _, err := poll(ctx, t, l.cluster, func(c admin.Cluster) (bool, string) {
 			var left []string
 			for _, node := range nodes {
-				if m, still := member(c, node); still {
+				switch m, still := member(c, node); {
+				case still && m.Replicas == 0:
+					left = append(left, node+" is empty, and its membership is ending")
+				case still:
 					left = append(left, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica")))
 				}
 			}
