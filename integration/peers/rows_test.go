@@ -118,7 +118,7 @@ var extraRows = []row{
 type headline struct{ id, text string }
 
 var headlines = []headline{
-	{"K1", "messages of 100 B confirmed, one node"},
+	{"K1", "messages of 100 B confirmed in batches of 100, one node"},
 	{"K2", "the same on three nodes"},
 	{"N3", "messages of 100 B read"},
 	{"N4", "median time from publisher to consumer"},
