@@ -4,7 +4,6 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -71,12 +70,17 @@ func TestPlacement_racks(t *testing.T) {
 	c.Restart(c.Nodes...)
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	rig.WantCommand(t, n1, "cluster members", 0, "west")
+	east := map[string]int{}
 	for i := range 6 {
 		var s admin.Stream
 		err := n1.Call("POST", "/api/v1/streams", admin.CreateStream{Name: fmt.Sprint("s", i), Arguments: map[string]string{"initial-cluster-size": "2"}}, &s)
-		if err != nil || !slices.Equal(s.Replicas, []string{"n1", "n3"}) {
+		if err != nil || len(s.Replicas) != 2 || s.Replicas[1] != "n3" {
 			t.Fatalf("the replicas are on %v: %v", s.Replicas, err)
 		}
+		east[s.Replicas[0]]++
+	}
+	if east["n1"] == 0 || east["n2"] == 0 {
+		t.Errorf("the nodes of one rack don't share its replicas: %v", east)
 	}
 	n2.Stop()
 	n2.AddArgs("--node-rack", "north")
