@@ -205,7 +205,7 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 		m.get("queues/%2F/orders", fmt.Sprintf(`"messages":%d,`, id), `"consumers":1,`, `"leader":"`+leader.Name+"@")
 	}
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), "true")
-	m.get("overview", `"messages":21,`, `"publish":20,`, `"object_totals":{"channels":0,"connections":1,"consumers":1,"exchanges":3,"queues":1}`)
+	m.get("overview", `"messages":21,`, `"publish":21,`, `"object_totals":{"channels":0,"connections":1,"consumers":1,"exchanges":3,"queues":1}`)
 	m.get("overview", `"rabbitmq_version":"`+conn.Server.Properties["version"]+`"`)
 	m.get("vhosts/%2F", `"messages":21,`)
 	m.get("stream/publishers/%2F/orders", `"reference":"till"`, `"publisher_id":`, `"confirmed":20`)
