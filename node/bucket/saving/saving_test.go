@@ -451,9 +451,9 @@ func TestHalt(t *testing.T) {
 		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			scene(t, 0, func(t *testing.T, c *site, m *model) {
+			scene(t, 0, func(t *testing.T, c *site, _ *model) {
 				c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "orders", Incarnation: 1}}})
-				m = c.create("later", 2, "n1")
+				m := c.create("later", 2, "n1")
 				c.pass(2*c.settings.Interval + time.Second)
 				row.cause(c)
 				c.pass(2 * c.settings.Interval)
