@@ -269,7 +269,7 @@ func (s *simulation) copyInPlaceOfOriginal() {
 // The checks below run under the lock.
 
 func (s *simulation) inventory() *layout.Inventory {
-	v, _ := List(s.t.Context(), s.owner.folder())
+	v, _ := List(s.t.Context(), s.owner.folderLocked())
 	return v
 }
 
@@ -289,7 +289,7 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	switch {
 	case kind == objects.Put && isCut:
 		s.sent[key] = issued
-		if contents, err := ReadCut(s.t.Context(), c.folder(), cut, nil); err != nil || contents.Sequences[0].Sequence != uint64(cut.Next) {
+		if contents, err := ReadCut(s.t.Context(), c.folderLocked(), cut, nil); err != nil || contents.Sequences[0].Sequence != uint64(cut.Next) {
 			s.t.Errorf("invariant 5: %s has the sequences %v: %v", key, contents, err)
 		}
 	case kind != objects.Delete || aside:
@@ -311,7 +311,7 @@ func (s *simulation) checkGone(i chunk.Incarnation, key string) {
 
 // checkDeletedCut uses true time, which no node knows.
 func (s *simulation) checkDeletedCut(cut layout.Cut) {
-	v, _ := ListStream(s.t.Context(), s.owner.folder(), cut.Stream)
+	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), cut.Stream)
 	replaced := func(c layout.Cut) bool {
 		return c.Key() > cut.Key() && time.Since(s.sent[c.Key()]) >= s.settings.KeepDeleted
 	}
@@ -321,7 +321,7 @@ func (s *simulation) checkDeletedCut(cut layout.Cut) {
 }
 
 func (s *simulation) checkDeletedPart(part layout.Part) {
-	v, _ := ListStream(s.t.Context(), s.owner.folder(), part.Stream)
+	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), part.Stream)
 	o := v.Of(part.Stream)
 	stream, live := s.owner.state.Incarnation(part.Stream)
 	needed := !live || part.Next > stream.Stored.First
@@ -347,7 +347,7 @@ func (s *simulation) checkReading(stream *catalog.Stream) {
 }
 
 func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Offset, cut *layout.Cut) {
-	ctx, folder, m := s.t.Context(), s.owner.folder(), s.owner.logs[stream.Incarnation]
+	ctx, folder, m := s.t.Context(), s.owner.folderLocked(), s.owner.logs[stream.Incarnation]
 	v, _ := ListStream(ctx, folder, stream.Incarnation)
 	parts, gaps := layout.Cover(v.Of(stream.Incarnation).Parts, first, next)
 	if len(gaps) > 0 {

@@ -233,7 +233,12 @@ func (c *site) resume(r Resume) (changes []Change, err error) {
 	return append(changes, rest...), err
 }
 
-func (c *site) folder() objects.Store { return objects.Within(&c.bucket, c.state.Bucket().Cluster) }
+func (c *site) folder() objects.Store { return objects.Within(&c.bucket, c.view().Bucket().Cluster) }
+
+// folderLocked is folder for a caller that has the lock.
+func (c *site) folderLocked() objects.Store {
+	return objects.Within(&c.bucket, c.state.Bucket().Cluster)
+}
 
 // model is the committed log of a stream. It remembers the chunks that retention has deleted.
 type model struct {
