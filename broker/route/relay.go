@@ -147,7 +147,7 @@ func (r *Relay) Count(from, to chunk.Offset) uint64 {
 	return uint64(to-from) - stream.Holes.Between(from, to)
 }
 
-// Watch calls wake whenever a Reader at the end may get more. wake must not block. Whoever gives a
+// Watch calls wake whenever a Reader at the end may get more. wake must not block. A caller that gives a
 // Reader a Wake must watch, because the Relay wakes a crowd of Readers this way, in place of Reader.Wake.
 func (r *Relay) Watch(wake func()) (cancel func()) {
 	change := func(edit func([]*func()) []*func()) {

@@ -48,7 +48,7 @@ func bucketResume(t *terminal.Terminal) *cobra.Command {
 	var read bool
 	cmd := &cobra.Command{
 		Use: "resume", Short: "go on saving after a halt, or after objects were lost", Args: command.Arguments(0, 0),
-		Long: `Compares the bucket with the streams. What the bucket lacks and the nodes still have is uploaded again.
+		Long: `Compares the bucket with the streams. The nodes upload again what they still have and the bucket lacks.
 Objects that don't fit the streams move to aside/ in the cluster's folder, where nothing deletes them.
 So do those before a gap that can't be filled. The command lists this, and asks.
 

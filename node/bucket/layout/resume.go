@@ -68,8 +68,8 @@ type Resumption struct {
 	Needed bool
 }
 
-// PlanResume fits the catalog and a stream's objects to the leader's log. What the log still has is
-// uploaded again. Objects that contradict the log, and the history before a gap, are given up.
+// PlanResume fits the catalog and a stream's objects to the leader's log. The leader uploads again
+// what its log still has. Objects that contradict the log, and the history before a gap, are given up.
 func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
 	var parts, rejected []Part
 	var foreignEnd chunk.Offset
