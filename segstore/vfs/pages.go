@@ -13,7 +13,7 @@ type Paged interface {
 	Evict(off, n int64)
 }
 
-// Cached takes about 8 µs, so a page counts as cached for a while. The kernel evicts the oldest pages
+// Cached takes up to 8 µs, so a page counts as cached for a while. The kernel evicts the oldest pages
 // first, and a wrong guess costs one wait for the disk.
 const (
 	// SeenFor applies after a page was seen in the cache.
