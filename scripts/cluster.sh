@@ -78,8 +78,10 @@ pid() {
   local number birth
   [ -e "$dir/n$1.pid" ] || return 0
   read -r number birth <"$dir/n$1.pid" || return 0
+  # A zombie may vanish at any moment, so its birth is checked last.
+  case $(ps -o stat= -p "$number") in Z*) return 0 ;; esac
   [ -n "$birth" ] && [ "$(born "$number")" = "$birth" ] || return 0
-  case $(ps -o stat= -p "$number") in Z*) ;; *) echo "$number" ;; esac
+  echo "$number"
 }
 
 paused() { case $(ps -o stat= -p "$1" 2>/dev/null) in T*) return 0 ;; *) return 1 ;; esac; }
