@@ -41,6 +41,7 @@ type Change struct {
 type edit struct {
 	State
 	at      chunk.Timestamp
+	by      Actor
 	changes []Change
 }
 
@@ -61,7 +62,15 @@ func (s *State) Do(c Command) (*State, Result, []Change) {
 		return s, result, nil
 	}
 	e := &edit{State: *s, at: c.At}
+	if s.KeepsEvents() {
+		e.by = c.By.bounded()
+	}
 	result := Result{Outcomes: c.Body.apply(e)}
+	if e.by != (Actor{}) {
+		for _, event := range c.events(s, &e.State) {
+			e.record.add(event)
+		}
+	}
 	e.version++
 	e.requests = e.requests.remember(c.Request, result)
 	next := e.State

@@ -19,6 +19,8 @@ type Command struct {
 	Request string
 	// At is the proposer's time. The catalog reads no clock.
 	At chunk.Timestamp
+	// By is the user who asks for it. Set it only if State.KeepsEvents.
+	By Actor
 	// Body is what to do.
 	Body Body
 }
@@ -72,6 +74,7 @@ type envelope struct {
 	Kind    string          `json:"type"`
 	Request string          `json:"id,omitempty"`
 	At      chunk.Timestamp `json:"at"`
+	By      Actor           `json:"by,omitzero"`
 	Body    json.RawMessage `json:"body"`
 }
 
@@ -182,6 +185,7 @@ func init() { // the registration table
 	enterSince[ResumeStream](Release04)
 	enterSince[OrderBalance](Release04)
 	enterSince[EndBalance](Release04)
+	enterSince[RecordDeed](Release04)
 }
 
 // Encode writes the command as JSON.
@@ -190,7 +194,7 @@ func (c Command) Encode() []byte {
 	if err != nil {
 		panic(fmt.Sprintf("catalog: encode %s: %v", c.Body.kind(), err))
 	}
-	b, err := json.Marshal(envelope{Version: c.version(), Kind: c.Body.kind(), Request: c.Request, At: c.At, Body: body})
+	b, err := json.Marshal(envelope{Version: c.version(), Kind: c.Body.kind(), Request: c.Request, At: c.At, By: c.By, Body: body})
 	if err != nil {
 		panic(fmt.Sprintf("catalog: encode %s: %v", c.Body.kind(), err))
 	}
@@ -219,7 +223,7 @@ func Decode(b []byte) (Command, error) {
 	if err := strict(e.Body, body); err != nil {
 		return Command{}, fmt.Errorf("%w: command %q: %v", ErrMalformed, e.Kind, err)
 	}
-	return Command{Request: e.Request, At: e.At, Body: body}, nil
+	return Command{Request: e.Request, At: e.At, By: e.By, Body: body}, nil
 }
 
 // strict decodes JSON and rejects unknown fields and trailing data. An unknown field could

@@ -159,6 +159,7 @@ func story() []Body {
 		&NoteSweep{"c1", []SweepFinding{{0xbac, "what"}}, []chunk.Incarnation{0xbac}},
 		&OrderBalance{},
 		&EndBalance{1},
+		&RecordDeed{Deed{SettingEvent, "set a stored offset of stream", "/", "full", "reference “app”, to 7"}},
 	}
 }
 
@@ -172,6 +173,9 @@ func TestGolden(t *testing.T) {
 	for i, b := range story() {
 		kinds[b.kind()] = true
 		c := Command{Request: fmt.Sprintf("request-%d", i), At: 1_700_000_000_000, Body: b}
+		if _, named := b.(*RecordDeed); named {
+			c.By = ada
+		}
 		lines.Write(c.Encode())
 		lines.WriteByte('\n')
 		next, result, _, err := w.state.Apply(c.Encode())
@@ -250,6 +254,9 @@ func TestRestore_refuses(t *testing.T) {
 		{"newer format", `"format":1`, `"format":99`, ErrNewerVersion},
 		{"unknown field", `"format":1`, `"format":1,"color":"red"`, ErrMalformed},
 		{"stream without replicas", `"replicas":[{"node":"n1","voter":true}]`, `"replicas":[]`, ErrMalformed},
+		{"null event", `"format":1`, `"format":1,"events":[null]`, ErrMalformed},
+		{"event of no class", `"format":1`, `"format":1,"events":[{"serial":1}]`, ErrMalformed},
+		{"events out of order", `"format":1`, `"format":1,"events":[{"serial":1,"class":"access"},{"serial":1,"class":"access"}]`, ErrMalformed},
 		{"cut short", `]}`, ``, ErrMalformed},
 		{"more behind it", `]}`, `]}{}`, ErrMalformed},
 	} {

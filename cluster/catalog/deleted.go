@@ -16,6 +16,8 @@ import (
 type Deleted struct {
 	Stream *Stream         `json:"stream"` // as it was at the deletion
 	At     chunk.Timestamp `json:"at"`     // only for display
+	// By is the user who has deleted it, if that is known.
+	By string `json:"by,omitempty" since:"5"`
 	// Serial is the State.Version at the deletion. It orders deletions without a clock.
 	Serial uint64 `json:"serial"`
 	// LeftMillis is how much longer the stream is kept. ExpireDeleted counts it down.
@@ -105,7 +107,7 @@ func (e *edit) keepDropped(before *State, millis int64) {
 			if dropped[s.VHost] == nil {
 				vhosts, dropped[s.VHost] = append(vhosts, s.VHost), map[string]*Deleted{}
 			}
-			d := &Deleted{Stream: s, At: e.at, Serial: e.version, LeftMillis: millis}
+			d := &Deleted{Stream: s, At: e.at, By: e.by.User, Serial: e.version, LeftMillis: millis}
 			dropped[s.VHost][s.Name] = d
 			e.putDeleted(d)
 		}

@@ -20,7 +20,8 @@
 // until then State.Agreed stays at the older version (version.go), and a command
 // that needs a newer one is refused with ErrOldMember. If you add
 //
-//   - a new command: register it by enterSince in command.go.
+//   - a new command: register it by enterSince in command.go, and say in
+//     events_tell.go what it records.
 //   - a new field, of a command or of what the state keeps: give it the tags
 //     `json:"color,omitempty" since:"5"`.
 //   - a new value of an old field: give the command a method needs.
@@ -54,5 +55,6 @@
 //     apply the log from there on (RaiseVersion).
 //   - Stream.Retention alone decides a stream's limits. Stream.Policy and
 //     Stream.OperatorPolicy are what Policies.Govern gives for its name.
+//   - A user's change and its Event are one step, so neither exists alone.
 //   - No message and no stored offset is here: those are in the streams.
 package catalog

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // snapshot is a State in JSON, all lists in the order of their keys: equal
@@ -30,6 +32,9 @@ type snapshot struct {
 	Bucket *Bucket            `json:"bucket,omitempty" since:"5"`
 
 	Balancing Balancing `json:"balancing,omitzero" since:"5"`
+
+	Events      []*Event                           `json:"events,omitempty" since:"5"`
+	EventsSince [len(EventClasses)]chunk.Timestamp `json:"events-since,omitzero" since:"5"`
 }
 
 type request struct {
@@ -65,6 +70,8 @@ func (s *State) snapshot() *snapshot {
 		Copied:      slices.Collect(s.CopiedItems()),
 		Topics:      slices.Collect(s.TopicPermissions()),
 		Bucket:      s.bucket,
+		Events:      slices.Collect(s.Events()),
+		EventsSince: s.record.since,
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -166,6 +173,13 @@ func (shot *snapshot) state() (*State, error) {
 	}
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
+	}
+	e.record.since = shot.EventsSince
+	for _, event := range shot.Events {
+		if event == nil || event.Class.index() < 0 || event.Serial <= e.record.last {
+			return nil, fmt.Errorf("%w: snapshot: an event is null, of no class or out of order", ErrMalformed)
+		}
+		e.record.put(event)
 	}
 	for _, r := range shot.Requests {
 		e.requests = e.requests.remember(r.ID, r.Result)

@@ -38,6 +38,7 @@ type State struct {
 	gossipKey   []byte
 	bucket      *Bucket
 	balancing   Balancing
+	record      record
 
 	// loads is derived from streams, so that placing one needs no walk.
 	loads tree[protocol.NodeID, Load]

@@ -178,6 +178,9 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	if common, _ := e.common(); c.To > common { // an older node came meanwhile
 		return one(refuse(ErrOldMember, "not every node has version %s", ReleaseOf(c.To)))
 	}
+	if !e.KeepsEvents() && c.To >= Release04 {
+		e.record.begin(e.at)
+	}
 	e.agreed = max(e.agreed, c.To)
 	if e.nodes.len() == 0 && c.To >= Release04 { // a founder raises the version before it enters
 		e.balancing.ByDefault = true
@@ -195,6 +198,9 @@ func (c Command) version() int {
 	version := max(bodies[c.Body.kind()].since, newest(reflect.ValueOf(c.Body)))
 	if d, ok := c.Body.(demanding); ok {
 		version = max(version, d.needs())
+	}
+	if c.By != (Actor{}) {
+		version = max(version, Release04)
 	}
 	return version
 }

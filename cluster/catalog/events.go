@@ -1,0 +1,226 @@
+package catalog
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file keeps the record of who changed what. A user's command names its Actor, and Do adds
+// the events in the same step as the change. events_tell.go says what each command records.
+
+// Actor says who makes a change. It is zero for the cluster's own commands.
+type Actor struct {
+	User    string `json:"user"`
+	Address string `json:"address,omitempty"` // of the client
+	// Port is the kind of port that took the request: stream, amqp, http or management.
+	Port string `json:"port,omitempty"`
+	Node string `json:"node,omitempty"` // that has this port
+}
+
+// Event is one change that a user has made. It holds no secret and no control character.
+type Event struct {
+	Serial uint64          `json:"serial"` // orders events without a clock
+	At     chunk.Timestamp `json:"at"`
+	By     Actor           `json:"by"`
+	Deed
+	// Created tells the virtual host from a later one of its name, which may have another tenant.
+	Created chunk.Timestamp `json:"created,omitempty"`
+}
+
+// Deed says what was done. Action and Name read as the rest of a sentence: deleted stream, orders.
+type Deed struct {
+	Class   EventClass `json:"class"`
+	Action  string     `json:"action"`
+	VHost   string     `json:"vhost,omitempty"` // empty for a change of the whole cluster
+	Name    string     `json:"name,omitempty"`
+	Details string     `json:"details,omitempty"`
+}
+
+// EventClass groups the events that share a bound, so that frequent changes push out no rare ones.
+type EventClass string
+
+// The classes.
+const (
+	DeletionEvent EventClass = "deletion" // messages were deleted or given up
+	AccessEvent   EventClass = "access"   // users and permissions
+	SettingEvent  EventClass = "setting"  // limits, policies, stored offsets, mirrors and nodes
+	RoutineEvent  EventClass = "routine"  // declarations, bindings, leaders and replicas
+)
+
+// EventClasses lists the classes. A snapshot depends on their order.
+var EventClasses = [...]EventClass{DeletionEvent, AccessEvent, SettingEvent, RoutineEvent}
+
+func (c EventClass) index() int { return slices.Index(EventClasses[:], c) }
+
+// Bounds of the record. Only counts decide what is dropped, so the wording may differ between releases.
+const (
+	// EventsMax bounds the events of one class.
+	EventsMax = 1_000
+	// eventsShare is how many events of a class a user can have without being the first to lose some.
+	eventsShare     = 100
+	detailsBytesMax = 512
+	labelBytesMax   = 64 // of an action, an address and a port
+)
+
+// record holds the events.
+type record struct {
+	events tree[uint64, *Event] // by Serial
+	// since says for each class from when on no event is missing.
+	since [len(EventClasses)]chunk.Timestamp
+
+	// These are derived from events. The newest event is never dropped.
+	last   uint64
+	counts [len(EventClasses)]int
+	byUser tree[string, int] // by key(class, user)
+}
+
+// KeepsEvents reports whether commands may name their Actor.
+func (s *State) KeepsEvents() bool { return s.Agreed() >= Release04 }
+
+// Events yields the recorded changes, oldest first.
+func (s *State) Events() iter.Seq[*Event] { return values(s.record.events.all()) }
+
+// EventsAfter yields the events that an earlier state lacks.
+func (s *State) EventsAfter(earlier *State) iter.Seq[*Event] {
+	return values(s.record.events.from(earlier.record.last + 1))
+}
+
+// CompleteSince returns the time from which no event of the classes is missing.
+func (s *State) CompleteSince(classes ...EventClass) (since chunk.Timestamp) {
+	for _, class := range classes {
+		since = max(since, s.record.since[class.index()])
+	}
+	return since
+}
+
+// Foresee returns the events that a command would cause, even if the cluster keeps none yet.
+func (s *State) Foresee(c Command) []Event {
+	after, _, _ := s.Do(Command{At: c.At, Body: c.Body})
+	return c.events(s, after)
+}
+
+// events returns what a command has done between two states. They have no Serial yet.
+func (c Command) events(before, after *State) (list []Event) {
+	t := telling{before: before, after: after}
+	t.tell(c.Body)
+	for _, d := range joined(t.deeds) {
+		e := Event{At: c.At, By: c.By.bounded(), Deed: d.Bounded()}
+		for _, s := range []*State{before, after} {
+			if v, ok := s.VHost(d.VHost); ok {
+				e.Created = v.Created
+			}
+		}
+		list = append(list, e)
+	}
+	return list
+}
+
+// begin starts the record, when the version rises.
+func (r *record) begin(at chunk.Timestamp) {
+	for i := range r.since {
+		r.since[i] = at
+	}
+}
+
+func (r *record) add(e Event) {
+	e.Serial = r.last + 1
+	r.put(&e)
+	if class := e.Class.index(); r.counts[class] > EventsMax {
+		old := r.expendable(e.Class)
+		r.events = r.events.remove(old.Serial)
+		r.count(old, -1)
+		r.since[class] = max(r.since[class], old.At+1)
+	}
+}
+
+func (r *record) put(e *Event) {
+	r.events = r.events.put(e.Serial, e)
+	r.last = e.Serial
+	r.count(e, +1)
+}
+
+func (r *record) count(e *Event, more int) {
+	r.counts[e.Class.index()] += more
+	k := key(string(e.Class), e.By.User)
+	if n, _ := r.byUser.get(k); n+more > 0 {
+		r.byUser = r.byUser.put(k, n+more)
+	} else {
+		r.byUser = r.byUser.remove(k)
+	}
+}
+
+// expendable returns the oldest event of the user who has the most, so that a busy user can't push
+// out the events of others. If no user has more than eventsShare, it returns the oldest of all.
+// Otherwise a crowd of former users would leave no room for a present one.
+func (r *record) expendable(class EventClass) *Event {
+	busiest, most := "", eventsShare
+	for k, n := range within(r.byUser, string(class)) {
+		if n > most {
+			busiest = k[len(class)+len(keySeparator):]
+			most = n
+		}
+	}
+	for _, e := range r.events.all() {
+		if e.Class == class && (most == eventsShare || e.By.User == busiest) {
+			return e
+		}
+	}
+	panic("catalog: the counts of events are wrong")
+}
+
+// RecordDeed records a change that a user has made outside the catalog, such as to a stored offset.
+type RecordDeed struct {
+	Deed Deed `json:"deed"`
+}
+
+func (*RecordDeed) kind() string { return "deed.record" }
+
+func (c *RecordDeed) apply(*edit) []Outcome {
+	if c.Deed.Class.index() < 0 {
+		return one(refuse(ErrBadArgument, "%q is no class of events", c.Deed.Class))
+	}
+	return one(nil)
+}
+
+// Bounded returns the deed as an event holds it.
+func (d Deed) Bounded() Deed {
+	return Deed{d.Class, plainText(d.Action, labelBytesMax), plainText(d.VHost, maxNameBytes), plainText(d.Name, maxNameBytes), plainText(d.Details, detailsBytesMax)}
+}
+
+func (a Actor) bounded() Actor {
+	return Actor{plainText(a.User, maxNameBytes), plainText(a.Address, labelBytesMax), plainText(a.Port, labelBytesMax), plainText(a.Node, maxNameBytes)}
+}
+
+// plainText escapes control characters and bytes that are not UTF-8, and shortens the result.
+func plainText(text string, bytesMax int) string {
+	var b strings.Builder
+	for text != "" && b.Len() <= bytesMax {
+		r, size := utf8.DecodeRuneInString(text)
+		if unicode.IsControl(r) || r == utf8.RuneError && size == 1 {
+			for _, c := range []byte(text[:size]) {
+				fmt.Fprintf(&b, `\x%02x`, c)
+			}
+		} else {
+			b.WriteString(text[:size])
+		}
+		text = text[size:]
+	}
+	if b.Len() <= bytesMax {
+		return b.String()
+	}
+	return strings.ToValidUTF8(b.String()[:bytesMax-len("…")], "") + "…"
+}
+
+// Quoted marks a name in the details of a deed, so that Concerns finds it.
+func Quoted(name string) string { return "“" + name + "”" }
+
+// Concerns reports whether the deed is about a name, or mentions it.
+func (d Deed) Concerns(name string) bool {
+	return d.Name == name || strings.Contains(d.Details, Quoted(name))
+}

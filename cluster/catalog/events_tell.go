@@ -1,0 +1,424 @@
+package catalog
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// telling finds what one command has done. It compares the states before and after, so a command
+// that was refused or has changed nothing yields no deed. Details name single fields and never a
+// whole command, which may hold a secret.
+type telling struct {
+	before, after *State
+	deeds         []Deed
+}
+
+// tell returns false for a kind of command about which nobody has decided.
+func (t *telling) tell(body Body) bool {
+	switch c := body.(type) {
+	case *RecordDeed:
+		t.add(c.Deed.Class.index() >= 0, c.Deed)
+	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
+		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
+		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource,
+		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams:
+		// These are the cluster's own, even if a user's request leads to one.
+	case *ResumeBucket, *ResumeStream:
+		// These are steps of a resume, which records itself as a whole.
+	default:
+		return t.tellLives(body) || t.tellStreams(body) || t.tellExchanges(body) || t.tellAccess(body) || t.tellCluster(body)
+	}
+	return true
+}
+
+// tellLives covers the commands that create and delete streams.
+func (t *telling) tellLives(body Body) bool {
+	switch c := body.(type) {
+	case *CreateStreams:
+		for _, n := range c.Streams {
+			action := either(n.Mirror, "created mirror", either(n.Origin.ID != "", "began to restore stream", "created stream"))
+			t.stream(n.Incarnation, RoutineEvent, action, pairsText(n.Arguments.Map()))
+		}
+	case *DeleteStreams:
+		for _, o := range c.Streams {
+			if c.Unled {
+				t.stream(o.Incarnation, RoutineEvent, "gave up creating stream", "")
+			} else {
+				t.stream(o.Incarnation, DeletionEvent, "deleted stream", finality(c.KeepMillis))
+			}
+		}
+	case *CreateSuperStream:
+		if x, created := appeared(t.before.SuperStream, t.after.SuperStream, c.VHost, c.Name); created {
+			t.add(true, Deed{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
+		}
+	case *DeleteSuperStream:
+		switch x, deleted := appeared(t.after.SuperStream, t.before.SuperStream, c.VHost, c.Name); {
+		case !deleted:
+		case c.Unled:
+			t.add(true, Deed{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
+		case c.KeepStreams:
+			t.add(true, Deed{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
+		default:
+			t.add(true, Deed{DeletionEvent, "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
+		}
+	case *CreateVHost:
+		t.vhost(c.Name, SettingEvent, "created virtual host", "")
+	case *DeleteVHost:
+		var names []string
+		for s := range t.before.StreamsOf(c.Name) {
+			names = append(names, s.Name)
+		}
+		t.vhost(c.Name, DeletionEvent, "deleted virtual host", listed(finality(c.KeepMillis), streamsText(names)))
+	case *UndeleteStreams:
+		for _, x := range c.Streams {
+			if d, ok := t.before.Deleted(x.Stream); ok {
+				t.stream(x.Stream, SettingEvent, "undeleted stream", listed(
+					when(c.As != "", "deleted as "+Quoted(d.Stream.Name)), when(c.Super != "", "of super stream "+Quoted(c.Super)), when(c.LiftMaxAge, "without its max-age")))
+			}
+		}
+	case *ExpireDeleted:
+		for _, x := range c.Streams {
+			if d, ok := t.before.Deleted(x.Deletion.Stream); ok {
+				_, kept := t.after.Deleted(x.Deletion.Stream)
+				// The name of a deleted virtual host may belong to another tenant now.
+				t.add(!kept, Deed{DeletionEvent, "purged deleted stream", when(!d.Orphan, d.Stream.VHost), d.Stream.Name, when(d.Orphan, "of the deleted virtual host "+Quoted(d.Stream.VHost))})
+			}
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// tellStreams covers the commands that change streams.
+func (t *telling) tellStreams(body Body) bool {
+	switch c := body.(type) {
+	case *SetRetention:
+		limits := c.Change.Map()
+		if c.Change.Unset.MaxLengthBytes {
+			limits[keyMaxLengthBytes] = Default
+		}
+		if c.Change.Unset.MaxAge {
+			limits[keyMaxAge] = Default
+		}
+		t.stream(c.Incarnation, SettingEvent, "changed the limits of stream", pairsText(limits))
+	case *TrimStream:
+		t.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
+	case *RecoverStreams:
+		for _, x := range c.Streams {
+			t.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), holesText(x.Holes)))
+		}
+	case *FinishRestore:
+		t.stream(c.Stream, RoutineEvent, "restored stream", "")
+	case *RenameStream:
+		t.stream(c.Stream, SettingEvent, "renamed stream", "from "+Quoted(c.From))
+	case *ChangeMirror:
+		if action := mirrorActions[c.Step]; action != "" {
+			t.stream(c.Stream, SettingEvent, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
+		}
+	case *TransferLeaders:
+		for _, x := range c.Transfers {
+			t.stream(x.Stream, RoutineEvent, either(x.To != "", "began to move", "gave up moving")+" the leader of stream", when(x.To != "", "to "+string(x.To)))
+		}
+	case *PinLeader:
+		t.stream(c.Stream, RoutineEvent, either(c.Node != "", "pinned", "unpinned")+" the leader of stream", when(c.Node != "", "on "+string(c.Node)))
+	case *AddReplicas:
+		for _, x := range c.Replicas {
+			t.stream(x.Stream, RoutineEvent, "added a replica of stream", listed("on "+string(x.Node), when(x.Instead != "", "instead of "+string(x.Instead))))
+		}
+	case *RetireReplicas:
+		for _, x := range c.Replicas {
+			t.stream(x.Stream, RoutineEvent, either(x.Stay, "kept", "removed")+" a replica of stream", "on "+string(x.Node))
+		}
+	case *WantCopies:
+		for _, x := range c.Streams {
+			t.stream(x.Stream, SettingEvent, "set the number of replicas of stream", fmt.Sprint("to ", x.Wanted))
+		}
+	case *ActivateGroup:
+		g := c.Group
+		changed := differs(func(s *State) (*Group, bool) { return s.Group(g.VHost, g.Stream, g.Name) }, t)
+		t.add(changed, Deed{RoutineEvent, "unblocked a group of stream", g.VHost, g.Stream, "group " + Quoted(g.Name)})
+	default:
+		return false
+	}
+	return true
+}
+
+// mirrorActions has the steps that operators take. Feeds take the others.
+var mirrorActions = map[MirrorStep]string{
+	MirrorResume: "resumed mirror", MirrorAcceptGap: "accepted a gap in mirror", MirrorPromote: "promoted mirror", MirrorDemote: "demoted stream",
+}
+
+func (t *telling) tellExchanges(body Body) bool {
+	switch c := body.(type) {
+	case *DeclareExchange:
+		_, created := appeared(t.before.Exchange, t.after.Exchange, c.VHost, c.Name)
+		t.add(created, Deed{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
+	case *DeleteExchange:
+		_, deleted := appeared(t.after.Exchange, t.before.Exchange, c.VHost, c.Name)
+		t.add(deleted, Deed{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
+	case *Bind:
+		t.binding(c.VHost, c.Source, c.Binding)
+	case *Unbind:
+		t.binding(c.VHost, c.Source, c.Binding)
+	case *UnbindPartition:
+		t.binding(c.VHost, c.Name, Binding{Key: c.Key, To: c.Stream})
+	case *BindPartition:
+		p := c.Partition
+		t.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
+		if old, ok := t.before.SuperStream(c.VHost, c.Name); ok && old.Index(p.Stream, p.Key) >= 0 {
+			now, _ := t.after.SuperStream(c.VHost, c.Name)
+			order := now.Order(now.Index(p.Stream, p.Key))
+			t.add(order != old.Order(old.Index(p.Stream, p.Key)),
+				Deed{RoutineEvent, "moved a partition of super stream", c.VHost, c.Name, fmt.Sprint(Quoted(p.Stream), " to ", order)})
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (t *telling) tellAccess(body Body) bool {
+	switch c := body.(type) {
+	case *PutUser:
+		t.user(c.Name)
+	case *ChangeUser:
+		t.user(c.Name)
+	case *DeleteUser:
+		t.user(c.Name)
+	case *LimitUser:
+		changed := differs(func(s *State) (*User, bool) { return s.User(c.Name) }, t)
+		t.add(changed, Deed{AccessEvent, "changed the limits of user", "", c.Name, limitsText(c.Limits)})
+	case *SetPermission:
+		t.permission(c.VHost, c.User)
+	case *ClearPermission:
+		t.permission(c.VHost, c.User)
+	case *SetTopicPermission:
+		p := c.Permission
+		changed := differs(func(s *State) (*TopicPermission, bool) { return s.TopicPermission(p.VHost, p.User, p.Exchange) }, t)
+		t.add(changed, Deed{AccessEvent, "set a topic permission of user", p.VHost, p.User,
+			listed("exchange "+Quoted(p.Exchange), "write "+Quoted(p.Keys.Write), "read "+Quoted(p.Keys.Read))})
+	case *ClearTopicPermissions:
+		for p := range t.before.TopicPermissionsOf(c.VHost, c.User) {
+			_, stays := t.after.TopicPermission(p.VHost, p.User, p.Exchange)
+			t.add(!stays, Deed{AccessEvent, "cleared a topic permission of user", p.VHost, p.User, "exchange " + Quoted(p.Exchange)})
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// tellCluster covers virtual hosts, feeds, nodes and the bucket.
+func (t *telling) tellCluster(body Body) bool {
+	switch c := body.(type) {
+	case *LimitVHost:
+		t.vhost(c.Name, SettingEvent, "changed the limits of virtual host", limitsText(c.Limits))
+	case *DescribeVHost:
+		old, _ := t.before.VHost(c.Name)
+		if now, ok := t.after.VHost(c.Name); ok && now.Metadata.Protected != old.Metadata.Protected {
+			t.vhost(c.Name, SettingEvent, either(now.Metadata.Protected, "protected", "unprotected")+" virtual host", "")
+		} else {
+			t.vhost(c.Name, SettingEvent, "described virtual host", "")
+		}
+	case *ChangePolicies:
+		before, after := t.before.PoliciesOf(c.VHost), t.after.PoliciesOf(c.VHost)
+		for _, p := range before {
+			t.add(after.Find(p.PolicyName) == nil, Deed{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
+		}
+		for _, p := range after {
+			if old := before.Find(p.PolicyName); old == nil || !old.Same(p) {
+				t.add(true, Deed{SettingEvent, "set " + p.Kind(), c.VHost, p.Name, listed("pattern "+Quoted(p.Pattern), fmt.Sprint("priority ", p.Priority), p.Definition)})
+			}
+		}
+	case *CreateFeed: // the URLs of its source stay out, because one may hold a login
+		t.feed(c.Feed.Name, "created feed", either(c.Feed.All, "for the whole cluster", "for virtual host "+Quoted(c.Feed.VHost)))
+	case *DeleteFeed:
+		t.feed(c.Name, "deleted feed", "")
+	case *StepSwitch:
+		t.feed(c.Feed, switchActions[c.To.Step], "")
+	case *MarkNode:
+		old, _ := t.before.Node(c.ID)
+		if now, ok := t.after.Node(c.ID); ok && *now != *old {
+			action := either(now.Leaving, "began to remove node", either(now.Draining, "drained node", "undrained node"))
+			t.add(true, Deed{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
+		}
+	case *OrderBalance:
+		t.add(true, Deed{Class: SettingEvent, Action: "began to balance the replicas"})
+	case *EndBalance:
+		t.add(t.before.balancing != t.after.balancing, Deed{Class: SettingEvent, Action: "stopped balancing the replicas"})
+	case *StopBucket:
+		t.add(t.before.bucket != nil && t.after.bucket == nil, Deed{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
+	default:
+		return false
+	}
+	return true
+}
+
+var switchActions = map[SwitchStep]string{
+	SwitchDemoting: "began the switch of feed", SwitchPromoting: "decided the switch of feed",
+	SwitchUndoing: "gave up the switch of feed", SwitchNone: "undid the switch of feed",
+}
+
+func (t *telling) add(done bool, d Deed) {
+	if done {
+		t.deeds = append(t.deeds, d)
+	}
+}
+
+// stream adds a deed if the stream is new, gone or different.
+func (t *telling) stream(i chunk.Incarnation, class EventClass, action, details string) {
+	if !differs(func(s *State) (*Stream, bool) { return s.Incarnation(i) }, t) {
+		return
+	}
+	s, ok := t.after.Incarnation(i)
+	if !ok {
+		s, _ = t.before.Incarnation(i)
+	}
+	t.add(true, Deed{class, action, s.VHost, s.Name, details})
+}
+
+func (t *telling) vhost(name string, class EventClass, action, details string) {
+	t.add(differs(func(s *State) (*VHost, bool) { return s.VHost(name) }, t), Deed{class, action, name, name, details})
+}
+
+func (t *telling) feed(name, action, details string) {
+	t.add(differs(func(s *State) (*Feed, bool) { return s.Feed(name) }, t), Deed{SettingEvent, action, "", name, details})
+}
+
+func (t *telling) binding(vhost, source string, b Binding) {
+	binds := func(s *State) bool {
+		x, ok := s.Exchange(vhost, source)
+		return ok && x.Binds(b)
+	}
+	action := either(binds(t.after), "added a binding to exchange", "removed a binding from exchange")
+	details := listed(either(b.ToExchange, "to exchange ", "to stream ")+Quoted(b.To), "key "+Quoted(b.Key))
+	t.add(binds(t.before) != binds(t.after), Deed{RoutineEvent, action, vhost, source, details})
+}
+
+func (t *telling) user(name string) {
+	old, was := t.before.User(name)
+	now, is := t.after.User(name)
+	if !is {
+		t.add(was, Deed{AccessEvent, "deleted user", "", name, ""})
+		return
+	}
+	tags := either(len(now.Tags) > 0, "tags "+strings.Join(now.Tags, ", "), "no tags")
+	t.add(!was, Deed{AccessEvent, "created user", "", name, tags})
+	t.add(was && old.Hash != now.Hash, Deed{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
+	t.add(was && !slices.Equal(old.Tags, now.Tags), Deed{AccessEvent, "changed the tags of user", "", name, tags})
+}
+
+func (t *telling) permission(vhost, user string) {
+	if !differs(func(s *State) (*Permission, bool) { return s.Permission(vhost, user) }, t) {
+		return
+	}
+	now, ok := t.after.Permission(vhost, user)
+	if !ok {
+		t.add(true, Deed{AccessEvent, "cleared the permission of user", vhost, user, ""})
+		return
+	}
+	p := now.AsWritten()
+	t.add(true, Deed{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
+}
+
+// differs reports whether something is new, gone or different. It compares what a snapshot would
+// hold, so a node that has started from one decides like the others.
+func differs[T any](find func(*State) (*T, bool), t *telling) bool {
+	old, _ := find(t.before)
+	now, _ := find(t.after)
+	if old == now || old == nil || now == nil {
+		return old != now
+	}
+	a, _ := json.Marshal(old) // every part of a snapshot encodes
+	b, _ := json.Marshal(now)
+	return !bytes.Equal(a, b)
+}
+
+// appeared returns the exchange that the second look-up finds, and whether the first finds none.
+func appeared(first, second func(vhost, name string) (*Exchange, bool), vhost, name string) (*Exchange, bool) {
+	_, was := first(vhost, name)
+	x, is := second(vhost, name)
+	return x, is && !was
+}
+
+// separateMax is how many deeds of one command get an event each.
+const separateMax = 20
+
+// joined keeps one command for thousands of streams from flooding the record. It leaves one deed for
+// each virtual host and action, which names the others as far as they fit.
+func joined(deeds []Deed) (list []Deed) {
+	if len(deeds) <= separateMax {
+		return deeds
+	}
+	others := map[string][]string{}
+	for _, d := range deeds {
+		k := key(d.VHost, d.Action)
+		if names, seen := others[k]; seen {
+			others[k] = append(names, d.Name)
+		} else {
+			others[k] = nil
+			list = append(list, d)
+		}
+	}
+	for i, d := range list {
+		if names := others[key(d.VHost, d.Action)]; len(names) > 0 {
+			list[i].Details = listed(d.Details, fmt.Sprintf("and %d more: %s", len(names), namesText(names)))
+		}
+	}
+	return list
+}
+
+func streamsText(names []string) string {
+	return when(len(names) > 0, fmt.Sprintf("with %d %s: %s", len(names), either(len(names) == 1, "stream", "streams"), namesText(names)))
+}
+
+// namesText leaves out the names that can't fit into the details.
+func namesText(names []string) string {
+	return Quoted(strings.Join(names[:min(len(names), detailsBytesMax)], "”, “"))
+}
+
+func pairsText(values map[string]string) string {
+	var parts []string
+	for _, k := range slices.Sorted(maps.Keys(values)) {
+		parts = append(parts, k+" "+either(values[k] != "", values[k], "none"))
+	}
+	return listed(parts...)
+}
+
+func limitsText(limits []Limit) string {
+	values := map[string]string{}
+	for _, l := range limits {
+		values[l.Name] = when(l.Most >= 0, fmt.Sprint(l.Most))
+	}
+	return pairsText(values)
+}
+
+func holesText(holes *chunk.Holes) string {
+	if holes == nil || len(*holes) == 0 {
+		return ""
+	}
+	return fmt.Sprint("with a hole up to offset ", holes.End())
+}
+
+func finality(keepMillis int64) string { return when(keepMillis <= 0, "for good") }
+
+// listed joins the parts that are not empty.
+func listed(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), ", ")
+}
+
+func when(condition bool, text string) string { return either(condition, text, "") }
+
+func either(condition bool, yes, no string) string {
+	if condition {
+		return yes
+	}
+	return no
+}

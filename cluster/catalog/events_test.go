@@ -1,0 +1,170 @@
+package catalog
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+)
+
+var ada = Actor{User: "ada", Address: "10.0.0.7:4100", Port: "amqp", Node: "n1"}
+
+// recordingWorld has one node, and keeps events.
+func recordingWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.ok(&RaiseVersion{To: Release04})
+	w.ok(&PutNode{ID: "n1", Disk: "d1", Version: "0.4.0"})
+	return w
+}
+
+// as carries a body out for a user, and returns the new events.
+func (w *world) as(user string, b Body) []*Event {
+	w.now++
+	by, before := ada, w.state
+	by.User = user
+	w.state, _, _ = apply(w.t, before, Command{At: w.now, By: by, Body: b}.Encode())
+	return slices.Collect(w.state.EventsAfter(before))
+}
+
+func TestEvents_everyCommandHasADecision(t *testing.T) {
+	for kind, entry := range bodies {
+		if !(&telling{before: New(), after: New()}).tell(entry.empty()) {
+			t.Errorf("nobody has decided what %s records: see events_tell.go", kind)
+		}
+	}
+}
+
+// The golden file shows what each command records. A second run of a command changes nothing or
+// is refused, and so records nothing.
+func TestEvents_ofTheStory(t *testing.T) {
+	w := &world{t: t, state: New(), now: 1_700_000_000_000 - 1}
+	var lines bytes.Buffer
+	for _, b := range story() {
+		for _, e := range w.as("ada", b) {
+			if e.By != ada || e.At != w.now {
+				t.Errorf("%s has %+v", b.kind(), e)
+			}
+			fmt.Fprintf(&lines, "%s|%s|%s|%s|%s\n", e.Class, e.VHost, e.Action, e.Name, e.Details)
+		}
+		w.now-- // the story has one time
+		switch b.(type) {
+		case *RecordDeed, *OrderBalance:
+		default:
+			if again := w.state.Foresee(Command{At: w.now + 1, By: ada, Body: b}); len(again) > 0 {
+				t.Errorf("%s is recorded again: %+v", b.kind(), again)
+			}
+		}
+	}
+	golden(t, "events.txt", lines.Bytes())
+}
+
+func TestEvents_holdNoSecret(t *testing.T) {
+	w := recordingWorld(t)
+	source := FeedSource{[]string{"https://u:secret@a/?secret"}, []string{"rabbitmq-stream://u:secret@a"}, "/", "u", "secret", "secret", "secret", "secret"}
+	stream := newStream("s", "n1")
+	stream.Arguments.Others = `{"x-token":"secret"}`
+	for _, b := range []Body{
+		&PutUser{Name: "bob", Hash: "secret-1"}, &PutUser{Name: "bob", Hash: "secret-2"}, &ChangeUser{Name: "bob", Hash: new("secret-3")},
+		&CreateFeed{Feed: Feed{Name: "dr", VHost: "/", Source: source}}, &DeleteFeed{Name: "dr"},
+		&CreateStreams{[]NewStream{stream}}, &DeclareExchange{"/", "x", Traits{Others: stream.Arguments.Others}},
+	} {
+		if events := w.as("ada", b); len(events) != 1 || strings.Contains(fmt.Sprint(*events[0]), "secret") {
+			t.Errorf("%s records %+v", b.kind(), events)
+		}
+	}
+}
+
+func TestEvents_waitForTheVersion(t *testing.T) {
+	w := newWorld(t, "n1")
+	c := Command{By: ada, Body: &CreateVHost{Name: "shop"}}
+	if w.state.Permits(c) == nil || len(w.as("ada", c.Body)) > 0 {
+		t.Error("a cluster with older nodes takes an actor")
+	}
+	if events := New().Foresee(c); len(events) != 1 || events[0].By != ada {
+		t.Errorf("the log would get %+v", events)
+	}
+}
+
+// A retry after a leader's death has the same request id.
+func TestEvents_ofARetry(t *testing.T) {
+	s := recordingWorld(t).state
+	c := Command{Request: "r", By: ada, Body: &RecordDeed{Deed{Class: SettingEvent}}}
+	s, _, _ = s.Do(c)
+	s, _, _ = s.Do(c)
+	if events := slices.Collect(s.Events()); len(events) != 1 {
+		t.Errorf("%d events", len(events))
+	}
+}
+
+// A flood pushes out only the events of its own user and class, and snapshots change nothing in that.
+func TestEvents_areBounded(t *testing.T) {
+	w := recordingWorld(t)
+	began := w.state.CompleteSince(EventClasses[:]...)
+	note := func(user string, class EventClass, name string) {
+		w.as(user, &RecordDeed{Deed{Class: class, Name: name}})
+	}
+	note("flood", DeletionEvent, "own deletion")
+	note("ada", RoutineEvent, "quiet")
+	for i := range EventsMax + 10 {
+		note("flood", RoutineEvent, fmt.Sprint(i))
+	}
+	events := slices.Collect(w.state.Events())
+	if len(events) != EventsMax+1 || events[0].Name != "own deletion" || events[1].Name != "quiet" || events[2].Name != "11" {
+		t.Fatalf("%d events, from %+v", len(events), events[:3])
+	}
+	if all, deletions := w.state.CompleteSince(EventClasses[:]...), w.state.CompleteSince(DeletionEvent); all != events[2].At || deletions != began || began == 0 {
+		t.Errorf("complete since %d, and for deletions since %d", all, deletions)
+	}
+
+	restored, err := Restore(w.state.Encode())
+	if err != nil {
+		t.Fatal(err)
+	}
+	twin := &world{t: t, state: restored, now: w.now}
+	for i := range 2 * EventsMax { // a crowd of users, who then push out the oldest events
+		for _, w := range []*world{w, twin} {
+			w.as(fmt.Sprint("pod-", i), &RecordDeed{Deed{Class: RoutineEvent}})
+		}
+	}
+	if !bytes.Equal(w.state.Encode(), twin.state.Encode()) {
+		t.Error("a node that has started from a snapshot differs")
+	}
+	for range 5 {
+		note("ada", RoutineEvent, "late")
+	}
+	events = slices.Collect(w.state.Events())
+	if len(events) != EventsMax+1 || events[EventsMax-4].Name != "late" || w.state.record.byUser.len() > EventsMax {
+		t.Errorf("%d events of %d users, with %+v", len(events), w.state.record.byUser.len(), events[EventsMax-4])
+	}
+}
+
+// One command for many streams is one event, and each deleted stream names its user.
+func TestEvents_ofManyStreams(t *testing.T) {
+	w := recordingWorld(t)
+	deletion := &DeleteStreams{KeepMillis: 1000}
+	for i := range 10 * separateMax {
+		s := w.stream(fmt.Sprint("s", i), "n1")
+		deletion.Streams = append(deletion.Streams, OldStream{"/", s.Name, s.Incarnation})
+	}
+	events := w.as("ada", deletion)
+	if len(events) != 1 || !events[0].Concerns("s0") || !events[0].Concerns("s7") || !strings.HasPrefix(events[0].Details, "and 199 more") {
+		t.Errorf("%d events, from %+v", len(events), events[0])
+	}
+	if slices.ContainsFunc(w.state.DeletedStreams(), func(d *Deleted) bool { return d.By != "ada" }) {
+		t.Error("a deleted stream lacks its user")
+	}
+}
+
+func TestEvents_keepTextPlain(t *testing.T) {
+	for _, text := range []string{"a\x1b[2J\nb\u009b", "\xff\xfe", strings.Repeat("ä", 1000), strings.Repeat("\x00", 1000)} {
+		events := New().Foresee(Command{By: Actor{text, text, text, text}, Body: &RecordDeed{Deed{SettingEvent, text, text, text, text}}})
+		e := events[0]
+		all := e.By.User + e.By.Address + e.By.Port + e.By.Node + e.Action + e.VHost + e.Name + e.Details
+		if !utf8.ValidString(all) || strings.ContainsFunc(all, unicode.IsControl) || len(all) > 1750 || e.Deed != e.Bounded() {
+			t.Errorf("%.20q is kept in %d bytes as %q", text, len(all), all)
+		}
+	}
+}
