@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // Connection is one client of the stream port.
@@ -185,7 +186,7 @@ func (c *Clients) Close(r *Request) (any, error) {
 	case !c.broker.CloseConnection(name, "closed by "+r.User):
 		return nil, fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
-	r.Audit("connection closed", "connection", name)
+	r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connection", Name: name})
 	return nil, nil
 }
 

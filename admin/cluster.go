@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"net/http"
@@ -128,7 +129,7 @@ func (a clusterAPI) transfer(r *Request) (any, error) {
 	if err := a.cluster.Members().Transfer(r.Context(), protocol.NodeID(r.Query("to"))); err != nil {
 		return nil, err
 	}
-	r.Audit("leadership of the metadata moved", "to", r.Query("to"))
+	r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "moved the leadership of the metadata", Details: "to " + cmp.Or(r.Query("to"), "another node")})
 	return a.show(r)
 }
 
@@ -139,16 +140,13 @@ func (a clusterAPI) join(r *Request, body Joining) (any, error) {
 
 // remove starts the removal of a node, and of those in ?with=NODE. Each leaves once its replicas have moved.
 func (a clusterAPI) remove(r *Request) (any, error) {
-	nodes, pairs := []protocol.NodeID{r.node()}, []any{"node", r.node()}
+	nodes := []protocol.NodeID{r.node()}
 	for _, name := range r.URL.Query()["with"] {
 		if !slices.Contains(nodes, protocol.NodeID(name)) {
 			nodes = append(nodes, protocol.NodeID(name))
 		}
 	}
-	if len(nodes) > 1 {
-		pairs = append(pairs, "with", nodes[1:])
-	}
-	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.RemoveNodes(r.Context(), nodes...), "node removal started", pairs...)
+	return Reply{Status: http.StatusAccepted}, a.cluster.RemoveNodes(r.Context(), nodes...)
 }
 
 // drain moves leaders away from a node (PUT) or lets them return (DELETE).
@@ -157,7 +155,6 @@ func (a clusterAPI) drain(r *Request) (any, error) {
 	if err := a.cluster.Members().Drain(r.Context(), r.node(), on); err != nil {
 		return nil, err
 	}
-	r.Audit("drain", "node", r.node(), "on", on)
 	return a.show(r)
 }
 

@@ -69,7 +69,7 @@ func TestContract_fields(t *testing.T) {
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
 		"super_stream": SuperStream{}, "create_super_stream": CreateSuperStream{}, "routed": Routed{},
-		"peer_request": PeerRequest{}, "recount": Recount{}, "recounted": Recounted{},
+		"peer_request": PeerRequest{}, "recount": Recount{}, "recounted": Recounted{}, "events": EventList{},
 		"policy": ListedPolicy{}, "policy_request": PolicyRequest{}, "policy_effect": PolicyEffect{},
 	} {
 		lines = append(lines, jsonFields(name, reflect.TypeOf(value))...)

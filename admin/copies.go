@@ -52,12 +52,7 @@ func (a replicasAPI) recount(r *Request, body Recount) (any, error) {
 		out.Streams = append(out.Streams, Count{s.VHost, s.Name, len(s.Replicas), s.WantedCopies(), wanted})
 		counts = append(counts, catalog.Count{Stream: s.Incarnation, Wanted: wanted})
 	}
-	err = a.cluster.WantCopies(r.Context(), counts, body.DryRun)
-	if body.DryRun {
-		return out, err
-	}
-	return out, r.audited(err, "number of replicas set",
-		"vhost", body.VHost, "stream", body.Stream, "streams", len(counts), "wanted", body.Wanted, "declared", body.Declared)
+	return out, a.cluster.WantCopies(r.Context(), counts, body.DryRun)
 }
 
 func (c *Recount) check() error {

@@ -45,6 +45,7 @@ type DeletedStream struct {
 	ID          string    `json:"id"` // its incarnation
 	SuperStream string    `json:"super_stream,omitempty"`
 	Deleted     time.Time `json:"deleted"`
+	DeletedBy   string    `json:"deleted_by,omitempty"` // the user, if known
 	LeftMS      int64     `json:"left_ms"`
 	DiskBytes   uint64    `json:"disk_bytes"` // of the largest copy
 	// Copies names the nodes with a copy that counts, and Silent those that did not answer.
@@ -94,7 +95,7 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 		s := DeletedStream{
 			VHost: d.Stream.VHost, Name: d.Stream.Name, ID: d.Stream.Incarnation.String(), Deleted: time.UnixMilli(int64(d.At)).UTC(),
 			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
-			SurvivesRemoval: d.SurvivesRemoval(),
+			SurvivesRemoval: d.SurvivesRemoval(), DeletedBy: d.By,
 		}
 		if len(d.Partitions) > 0 {
 			s.SuperStream = d.Partitions[0].Super

@@ -131,9 +131,6 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 	if err := a.propose(r, body); err != nil {
 		return nil, err
 	}
-	for _, s := range streams {
-		r.Audit("stream undeleted", "stream", cmp.Or(q.As, s.Name), "vhost", s.VHost, "deleted_as", s.Name)
-	}
 	return streams, a.awaitLeaders(r.Context(), body.Streams)
 }
 
@@ -199,9 +196,6 @@ func (a *deletedAPI) purge(r *Request) (any, error) {
 	}
 	if err := a.propose(r, body); err != nil {
 		return nil, err
-	}
-	for _, s := range streams {
-		r.Audit("deleted stream purged", "stream", s.Name, "vhost", s.VHost)
 	}
 	return streams, a.erase(r)
 }

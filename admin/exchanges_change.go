@@ -39,19 +39,19 @@ func (a exchangesAPI) create(r *Request, x Exchange) (any, error) {
 			return nil, fmt.Errorf("%w: POST /api/v1/super-streams creates a super stream", catalog.ErrBadArgument)
 		}
 		return rules.DeclareExchange(declared)
-	}, "exchange created", "exchange", x.Name)
+	})
 }
 
 func (a exchangesAPI) delete(r *Request, x Exchange) (any, error) {
 	return a.change(r, x.VHost, func(rules declare.Rules) (catalog.Body, error) {
 		return rules.DeleteExchange(x.Name, false)
-	}, "exchange deleted", "exchange", x.Name)
+	})
 }
 
 func (a exchangesAPI) bind(r *Request, b Binding) (any, error) {
 	return a.change(r, b.VHost, func(rules declare.Rules) (catalog.Body, error) {
 		return rules.Bind(b.declaration())
-	}, b.kind()+" bound", b.pairs()...)
+	})
 }
 
 func (a exchangesAPI) unbind(r *Request, b Binding) (any, error) {
@@ -61,11 +61,11 @@ func (a exchangesAPI) unbind(r *Request, b Binding) (any, error) {
 			err = fmt.Errorf("%w: from %q to %q with the key %q", errNoBinding, b.Exchange, b.Destination, b.Key)
 		}
 		return command, err
-	}, b.kind()+" unbound", b.pairs()...)
+	})
 }
 
-// change proposes the command that decide returns, if there is one, and logs it.
-func (a exchangesAPI) change(r *Request, vhost string, decide func(declare.Rules) (catalog.Body, error), message string, pairs ...any) (any, error) {
+// change proposes the command that decide returns, if there is one.
+func (a exchangesAPI) change(r *Request, vhost string, decide func(declare.Rules) (catalog.Body, error)) (any, error) {
 	// An old view could call a binding present that another node has just removed.
 	if err := a.cluster.Current(r.Context()); err != nil {
 		return nil, err
@@ -83,16 +83,9 @@ func (a exchangesAPI) change(r *Request, vhost string, decide func(declare.Rules
 		return Declared{}, err
 	}
 	result, err := a.cluster.Propose(r.Context(), command)
-	return Declared{true}, r.audited(cmp.Or(err, result.Err()), message, append(pairs, "vhost", v.Name)...)
+	return Declared{true}, cmp.Or(err, result.Err())
 }
 
 func (b Binding) declaration() declare.Binding {
 	return declare.Binding{Source: b.Exchange, Destination: b.Destination, ToExchange: b.ToExchange, Key: b.Key}
-}
-
-// kind is the log's word for the destination, which the management API uses too.
-func (b Binding) kind() string { return cmp.Or(when(b.ToExchange, "exchange"), "queue") }
-
-func (b Binding) pairs() []any {
-	return []any{"exchange", b.Exchange, "destination", b.Destination, "key", b.Key}
 }

@@ -84,7 +84,6 @@ func (a groupsAPI) activate(r *Request, stream *catalog.Stream, body ActivateGro
 	if !ok {
 		return nil, fmt.Errorf("%w: %q of stream %q", catalog.ErrGroupMissing, body.Group, stream.Name)
 	}
-	r.Audit("consumer group activated", "group", body.Group)
 	return groupOf(g, nil), nil
 }
 

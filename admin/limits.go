@@ -67,8 +67,7 @@ func (a limitsAPI) set(r *Request, limits Limits) (any, error) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		list = append(list, catalog.Limit{Name: name, Most: limits[name]})
 	}
-	name := r.PathValue(a.owner)
-	return nil, r.audited(a.change(r.Context(), name, list), "limits changed", a.owner, name, "limits", limits)
+	return nil, a.change(r.Context(), r.PathValue(a.owner), list)
 }
 
 // clear removes the limits that ?limit= names, or all.

@@ -298,6 +298,26 @@ paths:
       responses:
         '204': {description: It is gone.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/events:
+    get:
+      summary: Lists the changes that users have made, oldest first.
+      description: >-
+        Only an administrator sees the changes of users, permissions and the whole cluster.
+        Other users see those in the virtual hosts that they can see.
+      x-tag: management
+      parameters:
+        - {name: name, in: query, schema: {type: string}, description: 'Only the changes of a stream or anything else of this name, and those whose details mention it.'}
+        - {name: vhost, in: query, schema: {type: string}}
+        - {name: user, in: query, schema: {type: string}, description: Only the changes that this user has made.}
+        - {name: since_ms, in: query, schema: {type: integer}, description: 'Only the changes from this time on, in milliseconds since 1970.'}
+        - {name: limit, in: query, schema: {type: integer}, description: Only the newest so many.}
+      responses:
+        '200':
+          description: The list.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/EventList'}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/deleted-streams:
     get:
       summary: Lists the deleted streams that are still kept, oldest first.
@@ -325,6 +345,7 @@ paths:
                         id: {type: string, description: Its incarnation.}
                         super_stream: {type: string}
                         deleted: {type: string, format: date-time}
+                        deleted_by: {type: string, description: 'The user, if known.'}
                         left_ms: {type: integer}
                         disk_bytes: {type: integer, description: Of the largest copy.}
                         copies: {type: array, items: {type: string}, description: The nodes that have a copy.}
@@ -1448,6 +1469,26 @@ components:
       description: Why it did not work, and what to try.
       content: {application/json: {schema: {$ref: '#/components/schemas/Failure'}}}
   schemas:
+    EventList:
+      type: object
+      properties:
+        events: {type: array, items: {$ref: '#/components/schemas/Event'}}
+        earlier: {type: integer, description: The number of matching events that the limit leaves out.}
+        complete_since: {type: string, format: date-time, description: No later change is missing. Absent until all nodes run 0.4.}
+        deletions_complete_since: {type: string, format: date-time, description: No later change of the class deletion is missing.}
+    Event:
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        user: {type: string}
+        address: {type: string, description: Of the client.}
+        port: {type: string, enum: [stream, amqp, http, management, file]}
+        node: {type: string, description: The node that has this port.}
+        class: {type: string, enum: [deletion, access, setting, routine]}
+        action: {type: string, example: deleted stream}
+        vhost: {type: string, description: Absent for a change of the whole cluster.}
+        name: {type: string, description: Of what the action names.}
+        details: {type: string, description: For people.}
     Cluster:
       type: object
       properties:

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -41,6 +42,8 @@ type PeerRequest struct {
 	Target string `json:"target"` // the escaped path and the query
 	User   string `json:"user"`   // for the log
 	Body   []byte `json:"body,omitempty"`
+	// By is the actor of the sender's context. Peers sets it, and older nodes send none.
+	By catalog.Actor `json:"by,omitzero"`
 	// Bulk asks the Network to send the body as it is, not in base64.
 	Bulk bool `json:"-"`
 }
@@ -96,6 +99,7 @@ type peerUser struct{}
 // Serve answers a request from another node.
 func (p *Peers) Serve(ctx context.Context, r *PeerRequest) PeerResponse {
 	w := &recorder{header: http.Header{}, status: http.StatusOK}
+	ctx = actor.With(ctx, cmp.Or(r.By, catalog.Actor{User: r.User}))
 	req, err := http.NewRequestWithContext(context.WithValue(ctx, peerUser{}, r.User), r.Method, r.Target, bytes.NewReader(r.Body))
 	if err != nil {
 		writeFailure(w, fmt.Errorf("%w: %w", ErrBadBody, err))
@@ -159,10 +163,12 @@ func (p *Peers) checkUp(node string) error {
 }
 
 func (p *Peers) send(ctx context.Context, node string, r *PeerRequest) (PeerResponse, error) {
+	named := *r // several goroutines may send r
+	named.By = actor.Of(ctx)
 	if node == p.self {
-		return p.Serve(ctx, r), nil
+		return p.Serve(ctx, &named), nil
 	}
-	response, err := p.network.Ask(ctx, protocol.NodeID(node), r)
+	response, err := p.network.Ask(ctx, protocol.NodeID(node), &named)
 	if err != nil {
 		err = fmt.Errorf("%w: %s: %w", ErrSilent, node, err)
 	}

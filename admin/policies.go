@@ -156,8 +156,7 @@ func (a *Policies) Set(r *Request, q PolicyRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.change(r, &q, &catalog.ChangePolicies{Set: []catalog.Policy{*policy}},
-		policy.Kind()+" set", "pattern", policy.Pattern, "priority", policy.Priority, "definition", policy.Definition)
+	return a.change(r, &q, &catalog.ChangePolicies{Set: []catalog.Policy{*policy}})
 }
 
 // Delete deletes a policy, and answers with a PolicyEffect.
@@ -166,7 +165,7 @@ func (a *Policies) Delete(r *Request, q PolicyRequest) (any, error) {
 		return nil, err
 	}
 	name := catalog.PolicyName{Name: q.Name, Operator: q.Operator}
-	return a.change(r, &q, &catalog.ChangePolicies{Delete: []catalog.PolicyName{name}}, name.Kind()+" deleted")
+	return a.change(r, &q, &catalog.ChangePolicies{Delete: []catalog.PolicyName{name}})
 }
 
 // authorize checks what the tag policymaker does not grant. It also fills in the virtual host.
@@ -181,7 +180,7 @@ func (q *PolicyRequest) authorize(r *Request) error {
 	return r.mayChangeRetention(q.VHost)
 }
 
-func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangePolicies, message string, pairs ...any) (any, error) {
+func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangePolicies) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	if err := a.cluster.Current(ctx); err != nil { // an old view would leave streams out
@@ -211,8 +210,7 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 		return out, nil
 	}
 	result, err := a.cluster.Propose(ctx, command)
-	pairs = append([]any{"policy", q.Name, "vhost", q.VHost, "shortened_streams", len(shortened)}, pairs...)
-	return out, r.audited(cmp.Or(err, result.Err()), message, pairs...)
+	return out, cmp.Or(err, result.Err())
 }
 
 // A previewQuery asks a leader what other limits would delete.

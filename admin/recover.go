@@ -265,9 +265,6 @@ func (a recoveryAPI) carryOut(r *Request, streams []RecoveredStream, steps []cat
 		for k, i := range part {
 			s := &streams[i]
 			s.Error = ErrorText(result.Outcomes[k].Err())
-			if s.Error == "" {
-				r.Audit("stream recovered", "vhost", s.VHost, "stream", s.Stream, "from", s.From, "next_offset", s.NextOffset, "continues_at", s.ContinuesAt, "given_up", s.GivenUp)
-			}
 		}
 	}
 	for _, i := range planned {

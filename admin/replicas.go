@@ -150,7 +150,6 @@ func (a replicasAPI) add(r *Request, stream *catalog.Stream) (_ any, err error) 
 	if err != nil {
 		return nil, a.withLag(r, stream, err)
 	}
-	r.Audit("replica added", "node", node, "instead", instead)
 	return a.accepted(r, stream)
 }
 
@@ -171,7 +170,6 @@ func (a replicasAPI) remove(r *Request, stream *catalog.Stream) (any, error) {
 	if err := a.cluster.RemoveReplica(r.Context(), stream.Incarnation, r.node()); err != nil {
 		return nil, err
 	}
-	r.Audit("replica removed", "node", r.node())
 	return a.accepted(r, stream)
 }
 
@@ -196,14 +194,11 @@ func (a replicasAPI) balance(r *Request) (any, error) {
 		if out.DryRun {
 			return out, nil
 		}
-		return out, r.audited(a.cluster.StopBalance(r.Context()), "balance stopped")
+		return out, a.cluster.StopBalance(r.Context())
 	}
 	plan, err := a.cluster.Balance(r.Context(), what == "all", dry == "true")
 	out := Balance{dry == "true", movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later, plan.Continues}
-	if out.DryRun {
-		return out, err
-	}
-	return out, r.audited(err, "balanced", "leaders", len(out.Leaders), "replicas", len(out.Replicas), "later", out.Later)
+	return out, err
 }
 
 func movesOf(view *catalog.State, moves []catalog.Move) []Move {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -92,35 +93,20 @@ type Request struct {
 	// fromPeer is set if another node sent the request. That node has checked the
 	// user's rights, and it filters the answer.
 	fromPeer bool
+	port     string          // mainPort or managementPort
 	stream   *catalog.Stream // set by withStream
 	deleted  *deletedAPI
 	turn     *turn // nil for a request of another node
 	writer   http.ResponseWriter
 	log      hclog.Logger
-	onAudit  func(user, message string, pairs []any)
+	record   func(context.Context, catalog.Deed)
 }
+
+// FromPeer reports whether another node has sent the request.
+func (r *Request) FromPeer() bool { return r.fromPeer }
 
 // Query returns a query parameter, or "".
 func (r *Request) Query(key string) string { return r.URL.Query().Get(key) }
-
-// Audit logs a change together with the user who made it.
-func (r *Request) Audit(message string, pairs ...any) {
-	if r.stream != nil {
-		pairs = append([]any{"stream", r.stream.Name, "vhost", r.stream.VHost}, pairs...)
-	}
-	r.log.Info(message, append(pairs, "by", r.User)...)
-	if r.onAudit != nil {
-		r.onAudit(r.User, message, pairs)
-	}
-}
-
-// audited logs a change unless it has failed, and returns err.
-func (r *Request) audited(err error, message string, pairs ...any) error {
-	if err == nil {
-		r.Audit(message, pairs...)
-	}
-	return err
-}
 
 // finality reads the parameter "now" of a deletion.
 func (r *Request) finality() (cluster.Finality, error) {

@@ -131,7 +131,6 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 	if err := a.cluster.SetRetention(r.Context(), stream.VHost, stream.Name, change); err != nil {
 		return nil, err
 	}
-	r.Audit("retention changed", "limits", limits)
 	if stream, err = findStream(a.cluster.View(), stream.VHost, stream.Name); err != nil {
 		return nil, err
 	}
@@ -176,8 +175,11 @@ const pollPause = 10 * time.Millisecond
 
 // run applies the limits now.
 func (a retentionAPI) run(r *Request, stream *catalog.Stream) (any, error) {
-	r.Audit("retention run")
-	return a.report(r, stream, replication.RetentionQuery{Run: true})
+	report, err := a.report(r, stream, replication.RetentionQuery{Run: true})
+	if err == nil {
+		r.recordOfStream(catalog.RoutineEvent, "ran the retention of stream", "")
+	}
+	return report, err
 }
 
 func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replication.RetentionQuery) (any, error) {
@@ -305,7 +307,6 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err
 	}
-	r.Audit("stream trimmed", "before", trim.Before, "messages", out.Goes.Messages)
 	for end := time.Now().Add(trimTimeout); !out.Pending && replica.Stats().Log.First < trim.Before; {
 		time.Sleep(pollPause)
 		out.Pending = time.Now().After(end) || r.Context().Err() != nil

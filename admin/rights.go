@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission/logins"
 )
@@ -62,7 +63,8 @@ func (r *Request) mayChangeRetention(vhost string) error {
 }
 
 // admit checks the host name, the login and the right, in that order. It records in r
-// who the user is and what the user may see.
+// who the user is and what the user may see. The user becomes the actor of all changes that are made
+// with the request's context.
 func (s *Server) admit(needed Right, r *Request) (err error) {
 	r.User, r.fromPeer = r.Context().Value(peerUser{}).(string)
 	if r.fromPeer || needed == Anyone {
@@ -85,5 +87,6 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 		return fmt.Errorf("%w: it needs the tag %s", ErrNotAllowed, strings.Join(tagsFor[needed], " or "))
 	}
 	r.SeesAll, r.IsAdministrator = Monitor.grantedTo(tags), Administrator.grantedTo(tags)
+	r.Request = r.WithContext(actor.With(r.Context(), catalog.Actor{User: r.User, Address: r.clientAddress(), Port: r.port, Node: s.Peers.self}))
 	return nil
 }

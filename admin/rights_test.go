@@ -25,6 +25,7 @@ var needs = map[string]string{
 	"GET /api/v1/streams/{vhost}/{stream}/tracking":                "management",
 	"GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    "management",
 	"GET /api/v1/streams/{vhost}/{stream}/replicas":                "management",
+	"GET /api/v1/events":                                           "management",
 	"GET /api/v1/exchanges":                                        "management",
 	"GET /api/v1/bindings":                                         "management",
 	"GET /api/v1/super-streams":                                    "management",

@@ -141,7 +141,9 @@ func (a segmentsAPI) repairLocal(r *Request, replica *replication.Replica) (any,
 	if err != nil {
 		return nil, err
 	}
-	r.Audit("stream repaired", "files", done.Repaired, "damaged", len(done.Damaged))
+	if len(done.Repaired) > 0 {
+		r.recordOfStream(catalog.RoutineEvent, "repaired stream", "on "+a.peers.self+", files "+strings.Join(done.Repaired, ", "))
+	}
 	for _, list := range [][]string{done.Repaired, done.Damaged} {
 		for i := range list {
 			list[i] = a.peers.self + ": " + list[i]

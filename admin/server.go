@@ -44,13 +44,12 @@ type Server struct {
 	Clients  *Clients
 	Health   *HealthView
 	Sessions *Sessions
-	// OnAudit, if set before serving, receives every change that a request logs.
-	OnAudit func(user, message string, pairs []any)
 
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
 	view       func() *catalog.State
 	catchUp    func(context.Context) error // makes view current
+	record     func(context.Context, catalog.Deed)
 	hosts      hosts
 	throttle   throttle
 	deleted    *deletedAPI // set by ServeDeleted
@@ -59,7 +58,7 @@ type Server struct {
 
 // New returns a Server.
 func New(p Parts) *Server {
-	s := &Server{view: p.Cluster.View, catchUp: p.Cluster.Current, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
+	s := &Server{view: p.Cluster.View, catchUp: p.Cluster.Current, record: p.Cluster.Record, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Policies = &Policies{p.Cluster, p.Replicas, s.Peers}
@@ -86,7 +85,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
 		exchangesAPI{p.Cluster}.routes(),
-		[]Route{NewRoute("GET", DiagnosisPath, Administrator, s.Peers.diagnosis)},
+		[]Route{NewRoute("GET", DiagnosisPath, Administrator, s.Peers.diagnosis), NewRoute("GET", EventsPath, Tenant, listEvents)},
 		limitRoutes(p.Cluster), exchangeRoutes(), pageRoutes(),
 	)
 }
@@ -94,7 +93,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 // routeTable has the API's paths. Its handlers are never called.
 var routeTable = sync.OnceValue(func() *router.Router {
 	var s Server
-	return s.router(s.apiRoutes(Parts{}), nil)
+	return s.router(s.apiRoutes(Parts{}), "", nil)
 })
 
 // InQuery moves the names of a call from its path to its query, where every name is safe.
@@ -123,42 +122,42 @@ func (s *Server) Extend(routes ...Route) {
 // ExtendPeers adds routes that only other nodes can call. Call it before serving them.
 func (s *Server) ExtendPeers(routes ...Route) {
 	s.peerRoutes = append(s.peerRoutes, routes...)
-	s.Peers.local = s.router(s.peerRoutes, explainFailure)
+	s.Peers.local = s.router(s.peerRoutes, mainPort, explainFailure)
 }
 
 // Handler serves the main port.
 func (s *Server) Handler() http.Handler {
-	routes := s.router(s.routes, explainFailure)
+	routes := s.router(s.routes, mainPort, explainFailure)
 	routes.AcceptNamesInQuery()
 	// A browser attaches the user's password to requests that other sites make.
 	return http.NewCrossOriginProtection().Handler(securityHeaders(routes))
 }
 
-// Mount serves another API with this server's logins, rights and limits. missing answers
+// Mount serves the management API with this server's logins, rights and limits. missing answers
 // unknown calls after the login. explain turns an error into a status and a body; nil
 // selects FailureOf.
 func (s *Server) Mount(routes []Route, missing Handler, explain func(error) (int, any)) http.Handler {
 	if explain == nil {
 		explain = explainFailure
 	}
-	mounted, unknown := s.router(routes, explain), s.handler(Route{Right: Tenant, Handle: missing}, explain)
+	mounted, unknown := s.router(routes, managementPort, explain), s.handler(Route{Right: Tenant, Handle: missing}, managementPort, explain)
 	mounted.Missing = func(w http.ResponseWriter, req *http.Request, _ []string) { unknown(w, req) }
 	return http.NewCrossOriginProtection().Handler(mounted)
 }
 
-func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.Router {
+func (s *Server) router(routes []Route, port string, explain func(error) (int, any)) *router.Router {
 	all := &router.Router{Missing: noSuchCall, Refuse: writeFailure}
 	for _, r := range routes {
-		all.Add(router.Route{Method: r.Method, Path: r.Path, IgnoresQuery: r.Right == Anyone, Handler: s.handler(r, explain)})
+		all.Add(router.Route{Method: r.Method, Path: r.Path, IgnoresQuery: r.Right == Anyone, Handler: s.handler(r, port, explain)})
 	}
 	return all
 }
 
-func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
+func (s *Server) handler(route Route, port string, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		serve := func() (err error) {
 			defer s.recoverPanic(w, req, &err)
-			return s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit, deleted: s.deleted})
+			return s.serve(&route, &Request{Request: req, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted})
 		}
 		view := s.view()
 		err := serve()

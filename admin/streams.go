@@ -124,7 +124,6 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err := cmp.Or(err, missing); err != nil {
 		return nil, err
 	}
-	r.Audit("stream created", "stream", body.Name, "vhost", vhost)
 	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
 }
 
@@ -169,7 +168,7 @@ func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.erased(finality, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality), "stream deleted"))
+	return nil, r.erased(finality, s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality))
 }
 
 // moveLeader answers once the requested node leads the stream and is pinned.
@@ -180,7 +179,6 @@ func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequ
 	if err := s.cluster.MoveLeader(r.Context(), stream.Incarnation, protocol.NodeID(body.Node)); err != nil {
 		return nil, err
 	}
-	r.Audit("leader moved", "to", body.Node)
 	if err := s.cluster.PinLeader(r.Context(), stream.Incarnation, protocol.NodeID(body.Node)); err != nil {
 		return nil, fmt.Errorf("the leader has moved, but may not be pinned: %w", err)
 	}
@@ -192,7 +190,7 @@ func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequ
 }
 
 func (s *Streams) unpin(r *Request, stream *catalog.Stream) (any, error) {
-	return nil, r.audited(s.cluster.PinLeader(r.Context(), stream.Incarnation, ""), "leader unpinned")
+	return nil, s.cluster.PinLeader(r.Context(), stream.Incarnation, "")
 }
 
 // listLocal lists the replicas on this node. With ?leading=true it lists only leaders.

@@ -236,7 +236,6 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if err := cmp.Or(err, missing); err != nil {
 		return nil, err
 	}
-	r.Audit("super stream created", "super_stream", q.Name, "vhost", q.VHost)
 	return Reply{http.StatusCreated, a.describe(r, super)[0]}, nil
 }
 
@@ -246,7 +245,7 @@ func (a superStreamsAPI) delete(r *Request, super *catalog.SuperStream) (any, er
 		return nil, err
 	}
 	err = a.cluster.DeleteSuperStream(r.Context(), super.VHost, super.Name, finality)
-	return nil, r.erased(finality, r.audited(err, "super stream deleted", "super_stream", super.Name, "vhost", super.VHost))
+	return nil, r.erased(finality, err)
 }
 
 func (superStreamsAPI) route(r *Request, super *catalog.SuperStream) (any, error) {

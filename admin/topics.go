@@ -65,7 +65,7 @@ func (a usersAPI) setTopicPermission(r *Request, p TopicPatterns) (any, error) {
 		return nil, err
 	}
 	result, err := a.cluster.Propose(r.Context(), command)
-	return nil, r.audited(cmp.Or(err, result.Err()), "topic permission set", "user", user, "vhost", vhost, "exchange", p.Exchange, "write", p.Write, "read", p.Read)
+	return nil, cmp.Or(err, result.Err())
 }
 
 func (a usersAPI) clearTopicPermission(r *Request) (any, error) {
@@ -74,5 +74,5 @@ func (a usersAPI) clearTopicPermission(r *Request) (any, error) {
 	}
 	vhost, user, exchange := r.PathValue("vhost"), r.PathValue("user"), r.Query("exchange")
 	result, err := a.cluster.Propose(r.Context(), &catalog.ClearTopicPermissions{VHost: vhost, User: user, Exchange: &exchange})
-	return nil, r.audited(cmp.Or(err, result.Err()), "topic permission cleared", "user", user, "vhost", vhost, "exchange", exchange)
+	return nil, cmp.Or(err, result.Err())
 }

@@ -301,13 +301,31 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 		// With the mark, an AMQP consumer reads offset 0 whatever start it names.
 		atStart := replication.TrackingChange{Reference: m.Reference, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
 		_, err := changeReferences(r, replica, atStart)
-		return m, r.audited(err, "reference deleted", "reference", m.Reference, "kind", KindOffset)
+		if err == nil && !m.FromStart {
+			recordReference(r, "set a stored offset of stream", m.Reference, m.fromText()+" to the start")
+		}
+		return m, err
 	}
 	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Offset: chunk.Offset(m.Value), New: !overwrite})
 	if err == nil && len(changed) == 0 {
 		err = fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
 	}
-	return m, r.audited(err, "stored offset set", "reference", m.Reference, "offset", m.Value)
+	if err == nil && (m.Before == nil || *m.Before != m.Value) {
+		recordReference(r, "set a stored offset of stream", m.Reference, fmt.Sprint(m.fromText(), " to ", m.Value))
+	}
+	return m, err
+}
+
+// fromText names the previous offset in the record, so that an operator can set it again.
+func (m *MovedOffset) fromText() string {
+	if m.Before == nil {
+		return ""
+	}
+	return fmt.Sprint(" from ", *m.Before)
+}
+
+func recordReference(r *Request, action, reference, how string) {
+	r.recordOfStream(catalog.SettingEvent, action, "reference "+catalog.Quoted(reference)+how)
 }
 
 func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error) {
@@ -319,7 +337,12 @@ func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error)
 	if err == nil && len(changed) == 0 {
 		err = fmt.Errorf("%w: %s %q", errNoReference, kind, name)
 	}
-	return nil, r.audited(err, "reference deleted", "reference", name, "kind", kind)
+	if err == nil && kind == KindWriter {
+		recordReference(r, "deleted a publisher's sequence of stream", name, "")
+	} else if err == nil {
+		recordReference(r, "deleted a stored offset of stream", name, "")
+	}
+	return nil, err
 }
 
 // expire deletes the stored offsets whose last update is too old, and lists them.
@@ -347,7 +370,10 @@ func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error)
 		_, found := slices.BinarySearch(deleted, o.Reference)
 		return !found
 	})
-	return old, r.audited(err, "stored offsets expired", "count", len(old))
+	if len(deleted) > 0 {
+		r.recordOfStream(catalog.SettingEvent, "deleted old stored offsets of stream", fmt.Sprintf("%d in all: %s", len(deleted), catalog.Quoted(strings.Join(deleted, "”, “"))))
+	}
+	return old, err
 }
 
 func checkReference(reference string) error {

@@ -152,8 +152,7 @@ func (usersAPI) listVHosts(r *Request) (any, error) {
 }
 
 func (a usersAPI) createVHost(r *Request, body NewVHost) (any, error) {
-	err := a.cluster.CreateVHost(r.Context(), r.User, body.Name)
-	return Reply{Status: http.StatusCreated}, r.audited(err, "virtual host created", "vhost", body.Name)
+	return Reply{Status: http.StatusCreated}, a.cluster.CreateVHost(r.Context(), r.User, body.Name)
 }
 
 func (a usersAPI) deleteVHost(r *Request) (any, error) {
@@ -163,7 +162,7 @@ func (a usersAPI) deleteVHost(r *Request) (any, error) {
 		return nil, err
 	}
 	err = a.cluster.DeleteVHost(r.Context(), name, finality)
-	return nil, r.erased(finality, r.audited(err, "virtual host deleted with its streams", "vhost", name))
+	return nil, r.erased(finality, err)
 }
 
 // Protection returns a handler that protects the path's virtual host from deletion, or ends that.
@@ -171,7 +170,7 @@ func Protection(c *cluster.Cluster, protected bool) Handler {
 	return func(r *Request) (any, error) {
 		name := r.PathValue("vhost")
 		result, err := c.Propose(r.Context(), &catalog.DescribeVHost{Name: name, Change: catalog.MetadataChange{Protected: &protected}})
-		return nil, r.audited(cmp.Or(err, result.Err()), "protection from deletion changed", "vhost", name, "protected", protected)
+		return nil, cmp.Or(err, result.Err())
 	}
 }
 
@@ -198,13 +197,12 @@ func (a usersAPI) createUser(r *Request, body NewUser) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = a.cluster.CreateUser(r.Context(), catalog.User{Name: body.Name, Hash: hash, Tags: slices.Sorted(slices.Values(body.Tags))})
-	return Reply{Status: http.StatusCreated}, r.audited(err, "user created", "user", body.Name, "tags", strings.Join(body.Tags, ","))
+	return Reply{Status: http.StatusCreated}, a.cluster.CreateUser(r.Context(), catalog.User{Name: body.Name, Hash: hash, Tags: slices.Sorted(slices.Values(body.Tags))})
 }
 
 func (a usersAPI) deleteUser(r *Request) (any, error) {
 	name := r.PathValue("user")
-	return nil, r.audited(a.cluster.DeleteUser(r.Context(), name), "user deleted", "user", name)
+	return nil, a.cluster.DeleteUser(r.Context(), name)
 }
 
 func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
@@ -216,7 +214,7 @@ func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.audited(a.cluster.ChangeUser(r.Context(), user.Name, &hash, nil), "password changed", "user", user.Name)
+	return nil, a.cluster.ChangeUser(r.Context(), user.Name, &hash, nil)
 }
 
 func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
@@ -229,7 +227,7 @@ func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
 		return nil, err
 	}
 	tags := orEmpty(slices.Sorted(slices.Values(body.Tags))) // the command would encode nil as "no change"
-	return nil, r.audited(a.cluster.ChangeUser(r.Context(), name, nil, &tags), "tags changed", "user", name, "tags", strings.Join(body.Tags, ","))
+	return nil, a.cluster.ChangeUser(r.Context(), name, nil, &tags)
 }
 
 func findUser(view *catalog.State, name string) (*catalog.User, error) {
@@ -281,11 +279,10 @@ func (usersAPI) listPermissions(r *Request) (any, error) {
 
 func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
 	vhost, user := r.PathValue("vhost"), r.PathValue("user")
-	err := a.cluster.SetPermission(r.Context(), catalog.SetPermission{VHost: vhost, User: user, Configure: p.Configure, Write: p.Write, Read: p.Read})
-	return nil, r.audited(err, "permission set", "user", user, "vhost", vhost, "configure", p.Configure, "write", p.Write, "read", p.Read)
+	return nil, a.cluster.SetPermission(r.Context(), catalog.SetPermission{VHost: vhost, User: user, Configure: p.Configure, Write: p.Write, Read: p.Read})
 }
 
 func (a usersAPI) clearPermission(r *Request) (any, error) {
 	vhost, user := r.PathValue("vhost"), r.PathValue("user")
-	return nil, r.audited(a.cluster.ClearPermission(r.Context(), vhost, user), "permission cleared", "user", user, "vhost", vhost)
+	return nil, a.cluster.ClearPermission(r.Context(), vhost, user)
 }

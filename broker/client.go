@@ -18,6 +18,9 @@ import (
 // limits, and a way to the streams. The stream protocol's session embeds it. Another protocol uses
 // its exported methods, from the goroutine of Session.Run unless they say otherwise.
 type Client struct {
+	// Protocol is ProtocolStream, unless the maker of another session has changed it.
+	Protocol string
+
 	broker  *Broker
 	config  *Config
 	name    string // for operators: "peer -> local"
@@ -62,7 +65,7 @@ type Protocol func(*Client) Session
 // newClient returns the client of an accepted socket. The settings are nil on a plain port.
 func newClient(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission.Ticket) *Client {
 	c := &Client{
-		broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
+		Protocol: ProtocolStream, broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
 		access: access{directory: b.directory},
 		waiter: wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -22,9 +23,10 @@ import (
 // Directory returns the cluster's metadata.
 func (c *Client) Directory() Directory { return c.broker.directory }
 
-// RequestContext bounds the time of one command.
+// RequestContext bounds the time of one command, and names the client as the actor of its changes.
 func (c *Client) RequestContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.broker.context, c.config.RequestTimeout)
+	by := catalog.Actor{User: c.access.user(), Address: c.conn.Peer.String(), Port: c.Protocol, Node: c.config.NodeName}
+	return context.WithTimeout(actor.With(c.broker.context, by), c.config.RequestTimeout)
 }
 
 // InContact reports whether this node would know of a stream that was created a while ago.

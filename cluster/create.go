@@ -43,7 +43,13 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 	if request.Arguments, err = c.View().Declarable(request.VHost, request.Name, arguments); err != nil {
 		return err
 	}
-	return c.logOthers(c.creator.create(ctx, request), request.VHost, request.Name, arguments)
+	create := func(ctx context.Context) error { return c.creator.create(ctx, request) }
+	unplaced := catalog.NewStream{
+		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Incarnation: request.Incarnation,
+		Replicas: []protocol.NodeID{c.node}, Origin: request.Origin, Mirror: request.Mirror,
+	}
+	err = c.raft.LogUnrecorded(ctx, create, &catalog.CreateStreams{Streams: []catalog.NewStream{unplaced}})
+	return c.logOthers(err, request.VHost, request.Name, arguments)
 }
 
 // logOthers logs the arguments of a new stream that have no effect. It returns the create's err.
@@ -93,7 +99,9 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 			Incarnation: newIncarnation(),
 		})
 	}
-	err = c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+	err = c.raft.LogUnrecorded(ctx, func(ctx context.Context) error {
+		return c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+	}, &catalog.CreateSuperStream{VHost: request.VHost, Name: name})
 	return c.logOthers(err, request.VHost, name, request.Arguments)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/metaraft"
@@ -41,7 +42,7 @@ type creator struct {
 
 // creation is one queued create.
 type creation struct {
-	ctx     context.Context // the caller's
+	ctx     context.Context // the caller's, with its actor
 	request CreateStream
 	// decided is set by whichever comes first: the answer, or the caller giving up.
 	decided  atomic.Bool
@@ -185,7 +186,9 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 		} else if stream, err := c.place(placer, x.request); err != nil {
 			x.err = err
 		} else {
-			commands = append(commands, once(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}}, x.request))
+			command := once(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}}, x.request)
+			command.By = actor.Of(x.ctx)
+			commands = append(commands, command)
 			proposed = append(proposed, x)
 		}
 	}
@@ -205,18 +208,21 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 // answer releases the callers of a batch, and deletes the streams whose callers have given up.
 // The proposal may have taken seconds, so such a stream can already have a leader; see undoable.
 func (c *creator) answer(ctx context.Context, batch []*creation) {
-	var unwanted []catalog.OldStream
+	var unwanted []catalog.Command // one for each stream, because their actors differ
 	for _, x := range batch {
 		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil && c.undoable(x.request) {
-			unwanted = append(unwanted, x.request.old())
+			deletion := &catalog.DeleteStreams{Streams: []catalog.OldStream{x.request.old()}, Unled: c.spareLed()}
+			unwanted = append(unwanted, catalog.Command{By: actor.Of(x.ctx), Body: deletion})
 		}
 		close(x.answered)
 	}
 	if len(unwanted) == 0 {
 		return
 	}
-	if err := c.undo(ctx, &catalog.DeleteStreams{Streams: unwanted, Unled: c.spareLed()}); err != nil {
-		c.log.Warn("streams of abandoned creates could not be deleted", "first", unwanted[0].Name, "streams", len(unwanted), "error", err)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	if _, err := c.raft.ProposeCommands(ctx, unwanted...); err != nil { // a refused stream is gone, or must stay
+		c.log.Warn("streams of abandoned creates could not be deleted", "streams", len(unwanted), "error", err)
 	}
 }
 

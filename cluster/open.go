@@ -152,6 +152,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.raft = metaraft.New(c.life, metaraft.Config{
 		Node: c.node, Dir: config.Dir, Network: config.Network, Presence: c.presence, Addresses: addresses,
 		Time: config.Time, Timed: config.Timed, Format3: config.Format3, Log: config.Log.Named("raft"),
+		LogEvent: eventLogger(config.Log.Named("events")),
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = election.New(c.raft, c.presence, config.Fencer, c.log)

@@ -70,7 +70,7 @@ func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) err
 	if err := c.checkCopies(ctx, removals...); err != nil {
 		return err
 	}
-	return c.members.Remove(ctx, nodes...)
+	return c.raft.LogUnrecorded(ctx, func(ctx context.Context) error { return c.members.Remove(ctx, nodes...) }, removals...)
 }
 
 // checkPatience is how long a command waits for copies to become good. It covers an election.

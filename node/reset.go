@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 )
@@ -191,7 +192,8 @@ func reset(ctx context.Context, c *cluster.Cluster, request resetRequest) (promo
 	if err != nil {
 		return false, err
 	}
-	return tags != nil, c.ChangeUser(ctx, request.User, &request.Hash, tags)
+	by := catalog.Actor{User: "(data directory)", Port: "file", Node: string(c.Node())}
+	return tags != nil, c.ChangeUser(actor.With(ctx, by), request.User, &request.Hash, tags)
 }
 
 // tagsAfterReset returns nil if the user keeps its tags. Older releases could lose their last

@@ -97,7 +97,7 @@ func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 			"%q has more references than one node can pass to another", s.Name)
 	}
 	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
-		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
+		r.LogExport("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body)
 }
@@ -271,7 +271,6 @@ func (l local) finish(r *admin.Request) (any, error) {
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err
 	}
-	r.Audit("restore finished", "stream", l.stream.Name, "vhost", l.stream.VHost)
 	for tick := time.Tick(time.Millisecond); l.replica.Restoring(); {
 		select {
 		case <-tick:

@@ -177,7 +177,7 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 		}
 	}
 	if r.Query("for") != "mirror" || s.mirrorCuts.first(r.User, 0) {
-		r.Audit("definitions exported with the hashes of passwords")
+		r.LogExport("definitions exported with the hashes of passwords")
 	}
 	return all, nil
 }
@@ -228,9 +228,7 @@ func (s *service) begin(r *admin.Request) (any, error) {
 		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
 		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
 	})
-	if err == nil {
-		r.Audit("restore started", "stream", body.Name, "vhost", body.VHost)
-	} else if !errors.Is(err, catalog.ErrStreamExists) && !errors.Is(err, catalog.ErrStreamDiffers) {
+	if err != nil && !errors.Is(err, catalog.ErrStreamExists) && !errors.Is(err, catalog.ErrStreamDiffers) {
 		return nil, err
 	}
 	if err := s.refresh(r); err != nil {

@@ -36,7 +36,6 @@ type Console struct {
 func New(server *admin.Server, parts admin.Parts) *Console {
 	c := &Console{parts, server, newEventLog(parts.Config.NodeName), newSampler(parts), &lagRecorder{}}
 	streams := newSurvey(parts, server.Peers, c.sampler)
-	server.OnAudit = c.events.Changed
 	server.Extend(server.Sessions.Routes()...)
 	server.Extend(
 		admin.NewRoute("GET", nodesPath, admin.Monitor, c.nodes),
@@ -106,12 +105,19 @@ func (c *Console) alarms() map[string]string {
 func (c *Console) listEvents(r *admin.Request) (any, error) {
 	all, err := admin.AskAll(c.server.Peers, r, eventsPath, c.events.List())
 	all.Items = slices.DeleteFunc(all.Items, func(e event) bool {
-		// Changes name users and permissions, which only administrators may see.
+		// Nodes before 0.4 send their changes, and only administrators may see all of those.
 		return e.Kind == eventChange && !r.IsAdministrator
 	})
+	changes := r.Events()
+	if !r.FromPeer() { // every node has all changes
+		all.Items = append(all.Items, latestChanges(changes.Events, r.Query("node"))...)
+	}
 	slices.SortStableFunc(all.Items, func(a, b event) int { return b.Time.Compare(a.Time) })
 	all.Items = withoutEchoes(all.Items)
-	return all, err
+	return struct {
+		admin.Across[event]
+		admin.Completeness
+	}{all, changes.Completeness}, err
 }
 
 type nodeStatus struct {

@@ -8,13 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file records what has happened on this node recently.
-//
-// It keeps the latest changes by operators, elections and alarms in memory. It is no audit
-// trail: a restart empties it. The node's log has the lasting record.
+// This file lists what has happened recently. Each node keeps its elections and alarms in memory,
+// so a restart empties them. Users' changes come from the catalog.
 
 // The kinds of an event.
 const (
@@ -25,7 +24,7 @@ const (
 )
 
 const (
-	// perKindMax applies to each kind, so that a wave of elections can't push out its cause.
+	// perKindMax applies to each kind, and to each class of changes, so that a wave can't push out its cause.
 	perKindMax   = 200
 	textBytesMax = 1 << 10
 	// sameWithin is how close events must be to count as one.
@@ -39,7 +38,10 @@ type event struct {
 	Kind string    `json:"kind"`
 	Node string    `json:"node"`
 	User string    `json:"user,omitempty"`
-	Text string    `json:"text"`
+	// Address and Port say from where the user has made a change.
+	Address string `json:"address,omitempty"`
+	Port    string `json:"port,omitempty"`
+	Text    string `json:"text"`
 	// Details has what the text leaves out.
 	Details string `json:"details,omitempty"`
 
@@ -58,12 +60,6 @@ type eventLog struct {
 // newEventLog returns an empty eventLog.
 func newEventLog(node string) *eventLog { return &eventLog{node: node, byKind: map[string][]event{}} }
 
-// Changed records an operator's change. pairs holds keys and values in turn.
-func (l *eventLog) Changed(user, message string, pairs []any) {
-	text, details := retell(user, message, pairs)
-	l.add(event{Kind: eventChange, User: user, Text: text, Details: details})
-}
-
 // Elections records the elections that this node has won, except for a new stream's first.
 func (l *eventLog) Elections(changes []catalog.Change) {
 	for _, c := range changes {
@@ -75,7 +71,7 @@ func (l *eventLog) Elections(changes []catalog.Change) {
 
 // elected joins the elections of one wave into one event.
 func (l *eventLog) elected(s *catalog.Stream) {
-	name := quoted(s.Name)
+	name := catalog.Quoted(s.Name)
 	if s.VHost != "/" {
 		name += " in " + s.VHost
 	}
@@ -140,6 +136,23 @@ func shortened(text string) string {
 		return text
 	}
 	return strings.ToValidUTF8(text[:textBytesMax], "") + "…"
+}
+
+// latestChanges returns the newest changes of each class, newest first. A node selects those made through it.
+func latestChanges(all []admin.Event, node string) (list []event) {
+	counts := map[string]int{}
+	for _, e := range slices.Backward(all) {
+		if node != "" && e.Node != node || counts[e.Class] == perKindMax {
+			continue
+		}
+		counts[e.Class]++
+		text := e.User + " " + e.Change()
+		if e.VHost != "" && e.VHost != "/" && e.VHost != e.Name {
+			text += " in " + e.VHost
+		}
+		list = append(list, event{Time: e.Time, Kind: eventChange, Node: e.Node, User: e.User, Address: e.Address, Port: e.Port, Text: text, Details: e.Details})
+	}
+	return list
 }
 
 // withoutEchoes joins an alarm that several nodes have noticed into one event. The events are sorted, newest first.

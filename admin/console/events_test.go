@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -19,7 +20,7 @@ func TestEventLog(t *testing.T) {
 	l.Alarms(map[string]string{"clock": "6 s ahead"})
 	l.Alarms(nil)
 	for range perKindMax + 1 {
-		l.Changed("ann", "permission set", []any{"read", strings.Repeat("ä", textBytesMax)})
+		l.add(event{Kind: eventElection, Text: strings.Repeat("ä", textBytesMax)})
 	}
 	counts := map[string]int{}
 	for _, e := range l.List() {
@@ -28,7 +29,7 @@ func TestEventLog(t *testing.T) {
 			t.Fatalf("an event has %d bytes", size)
 		}
 	}
-	if want := map[string]int{eventAlarm: 1, eventResolved: 1, eventChange: perKindMax}; !maps.Equal(counts, want) {
+	if want := map[string]int{eventAlarm: 1, eventResolved: 1, eventElection: perKindMax}; !maps.Equal(counts, want) {
 		t.Errorf("got %v, want %v", counts, want)
 	}
 }
@@ -38,9 +39,6 @@ func TestEvents_readAsSentences(t *testing.T) {
 		n1, n2 := newEventLog("n1"), newEventLog("n2")
 		down := map[string]string{"n3 is down": "n3 is down"}
 		for _, step := range []func(){
-			func() { n1.Changed("ann", "leader moved", []any{"stream", "{to}", "vhost", "/", "to", "n2"}) },
-			func() { n1.Changed("ann", "limits changed", []any{"vhost", "shop", "max_age", 7, "note", ""}) },
-			func() { n1.Changed("ann", "drain", []any{"node", "n2", "on", false}) },
 			func() { n1.Alarms(down) },
 			func() { n2.Alarms(down) },
 			func() { n1.elected(&catalog.Stream{VHost: "/", Name: "a"}) },
@@ -59,9 +57,6 @@ func TestEvents_readAsSentences(t *testing.T) {
 			got += "\n" + e.Node + "|" + e.Text + "|" + e.Details
 		}
 		if got != `
-n1|ann moved the leader of “{to}” to “n2”|
-n1|Limits changed by ann|virtual host: shop · max age: 7
-n1|ann undrained node “n2”|
 n2, n1|n3 is down|
 n1|n1 became the leader of 2 streams|“a”, “b” in shop
 n1|n3 is no longer down|
@@ -70,4 +65,17 @@ n1|n3 is down|` {
 			t.Error(got)
 		}
 	})
+}
+
+// The page shows the newest changes of each class, so a flood of declarations hides no deletion.
+func TestLatestChanges(t *testing.T) {
+	all := []admin.Event{{User: "ann", Address: "10.0.0.7:4100", Port: "amqp", Node: "n2", Class: "deletion", Action: "deleted stream", VHost: "shop", Name: "orders"}}
+	all = append(all, slices.Repeat([]admin.Event{{Node: "n1", Class: "routine"}}, perKindMax+1)...)
+	want := event{Kind: eventChange, Node: "n2", User: "ann", Address: "10.0.0.7:4100", Port: "amqp", Text: "ann deleted stream “orders” in shop"}
+	if got := latestChanges(all, ""); len(got) != perKindMax+1 || got[perKindMax] != want {
+		t.Errorf("%d changes, of which the oldest is %+v", len(got), got[len(got)-1])
+	}
+	if got := latestChanges(all, "n2"); len(got) != 1 {
+		t.Errorf("%d changes were made through n2", len(got))
+	}
 }

@@ -59,9 +59,9 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 	if protected := describe.Change.Protected; tooOld != nil && protected != nil && *protected {
 		return nil, tooOld
 	}
-	answer, err := declared(a.propose(r, &catalog.CreateVHost{Name: name, Owner: r.User}, "virtual host created", "vhost", name), catalog.ErrVHostExists)
+	answer, err := declared(a.propose(r, &catalog.CreateVHost{Name: name, Owner: r.User}), catalog.ErrVHostExists)
 	if err == nil && tooOld == nil && describe.Change != (catalog.MetadataChange{}) {
-		err = a.propose(r, describe, "virtual host described", "vhost", name)
+		err = a.propose(r, describe)
 	}
 	return answer, err
 }
@@ -69,7 +69,7 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 func (a access) deleteVHost(r *admin.Request) (any, error) {
 	name := r.PathValue("vhost")
 	keep := r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds())
-	return nil, a.propose(r, &catalog.DeleteVHost{Name: name, KeepMillis: keep}, "virtual host deleted with its streams", "vhost", name)
+	return nil, a.propose(r, &catalog.DeleteVHost{Name: name, KeepMillis: keep})
 }
 
 // selectedUsers returns the path's user, or all users.
@@ -115,7 +115,7 @@ func (a access) putUser(r *admin.Request) (any, error) {
 	name := r.PathValue("user")
 	answer, err := a.storeUser(r, name, &body)
 	if err == nil && len(limits) > 0 {
-		err = a.propose(r, &catalog.LimitUser{Name: name, Limits: limits}, "limits changed", "user", name, "limits", string(body.Limits))
+		err = a.propose(r, &catalog.LimitUser{Name: name, Limits: limits})
 	}
 	return answer, err
 }
@@ -144,10 +144,9 @@ func (a access) storeUser(r *admin.Request, name string, body *definitions.User)
 	if err != nil {
 		return nil, err
 	}
-	pairs := []any{"user", name, "tags", strings.Join(tags, ",")}
 	old, exists := r.View.User(name)
 	if !exists { // but this node may have missed its creation
-		err := a.propose(r, &catalog.PutUser{Name: name, Hash: hash, Tags: tags, New: true}, "user created", pairs...)
+		err := a.propose(r, &catalog.PutUser{Name: name, Hash: hash, Tags: tags, New: true})
 		if !errors.Is(err, catalog.ErrUserExists) {
 			return admin.Reply{Status: http.StatusCreated}, err
 		}
@@ -161,12 +160,12 @@ func (a access) storeUser(r *admin.Request, name string, body *definitions.User)
 	} else if exists && len(old.Tags) > 0 {
 		return nil, fmt.Errorf(`%w: it lacks "tags", and the user has %q; send them to keep them, or "" to remove them`, admin.ErrBadBody, old.Tags)
 	}
-	return nil, a.propose(r, change, "user changed", pairs...)
+	return nil, a.propose(r, change)
 }
 
 func (a access) deleteUser(r *admin.Request) (any, error) {
 	name := r.PathValue("user")
-	return nil, a.propose(r, &catalog.DeleteUser{Name: name}, "user deleted", "user", name)
+	return nil, a.propose(r, &catalog.DeleteUser{Name: name})
 }
 
 func listPermissions(r *admin.Request) (list []object, err error) {
@@ -190,12 +189,12 @@ func (a access) putPermission(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, a.propose(r, command, "permission set", "user", p.User, "vhost", p.VHost, "configure", p.Configure, "write", p.Write, "read", p.Read)
+	return nil, a.propose(r, command)
 }
 
 func (a access) deletePermission(r *admin.Request) (any, error) {
 	vhost, user := r.PathValue("vhost"), r.PathValue("user")
-	return nil, a.propose(r, &catalog.ClearPermission{VHost: vhost, User: user}, "permission cleared", "user", user, "vhost", vhost)
+	return nil, a.propose(r, &catalog.ClearPermission{VHost: vhost, User: user})
 }
 
 func listVHostLimits(r *admin.Request) (list []object, _ error) {
@@ -241,6 +240,5 @@ func (l limits) clear(r *admin.Request) (any, error) { return nil, l.put(r, -1) 
 
 func (l limits) put(r *admin.Request, most int64) error {
 	owner, name := r.PathValue(l.owner), r.PathValue("limit")
-	err := l.change(r.Context(), owner, []catalog.Limit{{Name: name, Most: most}})
-	return audited(r, err, "limits changed", l.owner, owner, "limits", admin.Limits{name: most})
+	return l.change(r.Context(), owner, []catalog.Limit{{Name: name, Most: most}})
 }

@@ -75,7 +75,7 @@ func (x exchanges) bind(r *admin.Request) (any, error) {
 	b.RoutingKey, b.Arguments = body.RoutingKey, body.Arguments
 	command, err := rules.Bind(b.Declaration())
 	if err == nil && command != nil {
-		err = x.proposeBinding(r, command, &b, "bound")
+		err = x.propose(r, command)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", url.PathEscape(b.Destination)+"/"+url.PathEscape(propertiesKey(b.RoutingKey)))
@@ -94,13 +94,5 @@ func (x exchanges) unbind(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, x.proposeBinding(r, command, &b, "unbound")
-}
-
-func (x exchanges) proposeBinding(r *admin.Request, command catalog.Body, b *definitions.Binding, done string) error {
-	vhost := r.PathValue("vhost")
-	if _, ok := r.View.SuperStream(vhost, b.Source); ok && b.DestinationType == definitions.ToQueue {
-		return x.propose(r, command, "partition "+done, "super_stream", b.Source, "stream", b.Destination, "vhost", vhost)
-	}
-	return x.propose(r, command, b.DestinationType+" "+done, "exchange", b.Source, "destination", b.Destination, "key", b.RoutingKey, "vhost", vhost)
+	return nil, x.propose(r, command)
 }

@@ -63,21 +63,17 @@ func (x exchanges) declare(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	if body.IsSuperStream() {
-		return declared(x.propose(r, command, "super stream created", "super_stream", name, "vhost", rules.VHost), catalog.ErrSuperStreamExists)
+		return declared(x.propose(r, command), catalog.ErrSuperStreamExists)
 	}
-	return admin.Reply{Status: http.StatusCreated}, x.propose(r, command, "exchange created", "exchange", name, "vhost", rules.VHost)
+	return admin.Reply{Status: http.StatusCreated}, x.propose(r, command)
 }
 
 func (x exchanges) delete(r *admin.Request) (any, error) {
-	vhost, name := r.PathValue("vhost"), r.PathValue("exchange")
-	command, err := x.rules(r).DeleteExchange(name, hasCondition(r, "if-unused"))
+	command, err := x.rules(r).DeleteExchange(r.PathValue("exchange"), hasCondition(r, "if-unused"))
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := r.View.SuperStream(vhost, name); ok {
-		return nil, x.propose(r, command, "super stream deleted without its streams", "super_stream", name, "vhost", vhost)
-	}
-	return nil, x.propose(r, command, "exchange deleted", "exchange", name, "vhost", vhost)
+	return nil, x.propose(r, command)
 }
 
 // partitionsMax is the catalog's bound. It is checked here before any name is generated.
@@ -113,7 +109,7 @@ func (x exchanges) createSuperStream(r *admin.Request) (any, error) {
 	if errors.Is(err, catalog.ErrStreamExists) {
 		err = fmt.Errorf("%w: %s", catalog.ErrBadArgument, err.Error())
 	}
-	return admin.Reply{Status: http.StatusCreated}, audited(r, err, "super stream created", "super_stream", super.Name, "vhost", super.VHost)
+	return admin.Reply{Status: http.StatusCreated}, err
 }
 
 // asQueueArguments also takes the stream protocol's names, which RabbitMQ expects for a super stream.

@@ -29,7 +29,7 @@ func export(r *admin.Request) (any, error) {
 	if v, ok := r.View.VHost(r.PathValue("vhost")); ok {
 		return definitions.ExportVHost(r.View, v), nil
 	}
-	r.Audit("definitions exported with the hashes of passwords")
+	r.LogExport("definitions exported with the hashes of passwords")
 	return definitions.Export(r.View), nil
 }
 
@@ -87,9 +87,7 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 	if dryRun {
 		return &plan.Report, nil
 	}
-	return &plan.Report, plan.Apply(r.Context(), f.Cluster, func(e definitions.Entry) {
-		r.Audit("definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)
-	})
+	return &plan.Report, plan.Apply(r.Context(), f.Cluster, func(definitions.Entry) {})
 }
 
 // readFile reads the body, or the field "file" of an uploaded form.

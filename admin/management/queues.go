@@ -108,7 +108,7 @@ func (q queues) declare(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	err = q.Cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: rules.VHost, Name: name, Arguments: arguments, Creator: r.User})
-	return declared(audited(r, err, "stream created", "stream", name, "vhost", rules.VHost), catalog.ErrStreamExists)
+	return declared(err, catalog.ErrStreamExists)
 }
 
 func (q queues) delete(r *admin.Request) (any, error) {
@@ -119,8 +119,7 @@ func (q queues) delete(r *admin.Request) (any, error) {
 	if err := q.checkConditions(r, stream); err != nil {
 		return nil, err
 	}
-	err = q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, cluster.Undoable)
-	return nil, audited(r, err, "stream deleted", "stream", stream.Name, "vhost", stream.VHost)
+	return nil, q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, cluster.Undoable)
 }
 
 // hasCondition reports whether a DELETE has a condition. Every value but "false" counts,

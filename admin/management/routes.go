@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -143,19 +144,8 @@ func call(method string, right admin.Right, path string, handle admin.Handler) [
 	})}
 }
 
-// propose runs a command, and writes the audit line if it succeeds.
-func (p *backend) propose(r *admin.Request, command catalog.Body, message string, pairs ...any) error {
+// propose runs a command, and returns its refusal as the error.
+func (p *backend) propose(r *admin.Request, command catalog.Body) error {
 	result, err := p.Cluster.Propose(r.Context(), command)
-	if err != nil {
-		return err
-	}
-	return audited(r, result.Err(), message, pairs...)
-}
-
-// audited logs a change unless it failed, and returns err.
-func audited(r *admin.Request, err error, message string, pairs ...any) error {
-	if err == nil {
-		r.Audit(message, pairs...)
-	}
-	return err
+	return cmp.Or(err, result.Err())
 }

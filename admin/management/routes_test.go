@@ -9,6 +9,18 @@ import (
 	"github.com/millrace/millrace/admin"
 )
 
+// The catalog records the changes below these paths, and Clients.Close the end of a connection.
+// Publishing and feature flags change nothing. A call below another path needs such a decision.
+func TestRoutes_haveADecisionAboutTheirRecord(t *testing.T) {
+	decided := regexp.MustCompile(`^/api/(definitions|queues|exchanges|bindings|stream/super-streams|vhosts|users|(topic-)?permissions|` +
+		`(vhost|user)-limits|(operator-)?policies|rebalance|(stream/)?connections|feature-flags)(/|$)`)
+	for _, r := range routes(&backend{Server: &admin.Server{}}, files{}) {
+		if r.Method != "GET" && !decided.MatchString(r.Path) {
+			t.Errorf("nobody has decided who records %s %s", r.Method, r.Path)
+		}
+	}
+}
+
 // The integration tests take the calls and their tags from the docs, so this test makes
 // them cover every route.
 func TestRoutes_matchTheDocs(t *testing.T) {

@@ -43,7 +43,7 @@ func (a access) putTopicPermission(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = a.propose(r, command, "topic permission set", "user", p.User, "vhost", p.VHost, "exchange", *p.Exchange, "write", p.Write, "read", p.Read)
+	err = a.propose(r, command)
 	if len(slices.Collect(r.View.TopicPermissionsOf(p.VHost, p.User))) > 0 {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (a access) deleteTopicPermissions(r *admin.Request) (any, error) {
 	if exchange != "" {
 		command.Exchange = &exchange
 	}
-	err := a.propose(r, command, "topic permission cleared", "user", command.User, "vhost", command.VHost, "exchange", exchange)
+	err := a.propose(r, command)
 	_, missing := findTopicPermissions(r)
 	return nil, cmp.Or(err, missing)
 }

@@ -20,6 +20,7 @@ import (
 func Protocol() broker.Protocol {
 	memory := newReaderMemory()
 	return func(c *broker.Client) broker.Session {
+		c.Protocol = broker.ProtocolAMQP
 		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
 		s.stored = map[chunk.Incarnation]bool{}
 		s.out.init()

@@ -23,6 +23,7 @@ const (
 	MethodBarrier     uint16 = 0x010a
 	MethodUneven      uint16 = 0x010b
 	MethodRemoveAll   uint16 = 0x010c
+	MethodOnBehalf    uint16 = 0x010d
 	// Every node answers these itself.
 	MethodWho   uint16 = 0x0110
 	MethodUsage uint16 = 0x0111
@@ -148,7 +149,8 @@ func (r *Raft) askLeader(ctx context.Context, node protocol.NodeID, method uint1
 		}
 		node = others[int(r.nextPeer.Add(1))%len(others)]
 	}
-	status, body, err := r.config.Network.Ask(ctx, node, method, Encode(q))
+	method, request := r.encodeRequest(ctx, method, q)
+	status, body, err := r.config.Network.Ask(ctx, node, method, request)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("%w: ask %s: %w", ErrNotLeader, node, err)

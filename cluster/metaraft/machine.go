@@ -21,6 +21,9 @@ type machine struct {
 	// machine publishes nothing while it replays the entries before it.
 	published uint64
 	broken    error // once set, nothing more is applied
+	// logEvent, if set, gets the events after the index logged. Earlier entries are a replay.
+	logEvent func(*catalog.Event)
+	logged   uint64
 }
 
 // Apply applies one entry.
@@ -44,6 +47,11 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			m.stop(fmt.Errorf("apply catalog command at index %d: %w", log.Index, err))
 			answers[i] = m.broken
 			continue
+		}
+		if m.logEvent != nil && log.Index > m.logged {
+			for e := range next.EventsAfter(m.state) {
+				m.logEvent(e)
+			}
 		}
 		m.state = next
 		changes = append(changes, changed...)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // enqueueTimeout bounds the wait for a place in raft's queue, not the wait for the commit.
@@ -42,20 +41,29 @@ func (r *Raft) Do(ctx context.Context, body catalog.Body) error {
 }
 
 // ProposeAll applies commands in order. They may share one sync.
-func (r *Raft) ProposeAll(ctx context.Context, bodies []catalog.Body) ([]catalog.Result, error) {
+func (r *Raft) ProposeAll(ctx context.Context, bodies []catalog.Body) (results []catalog.Result, err error) {
 	commands := make([]catalog.Command, len(bodies))
 	for i, body := range bodies {
 		commands[i] = catalog.Command{Request: identity.NewID(), Body: body}
 	}
-	return r.ProposeCommands(ctx, commands...)
+	_ = r.LogUnrecorded(ctx, func(ctx context.Context) error { // the results have the refusals
+		if results, err = r.ProposeCommands(ctx, commands...); len(results) == 1 {
+			return results[0].Err()
+		}
+		return err
+	}, bodies...)
+	return results, err
 }
 
 // ProposeCommands is ProposeAll with request ids that the caller has chosen. A repeated id gets the
-// first result again, whichever node proposes it.
+// first result again, whichever node proposes it. A command without an actor gets that of ctx.
 func (r *Raft) ProposeCommands(ctx context.Context, commands ...catalog.Command) ([]catalog.Result, error) {
 	var p proposal
 	for _, command := range commands {
-		command.At = chunk.Timestamp(r.config.Time().UnixMilli())
+		command.At = r.now()
+		if by, named := r.actorOf(ctx); named && command.By == (catalog.Actor{}) {
+			command.By = by
+		}
 		// The leader checks this too, but an old leader could not explain its refusal.
 		if err := r.checkVersion(ctx, r.Current, command); err != nil {
 			return nil, err

@@ -53,6 +53,8 @@ type Config struct {
 	// Format3, if set, tells whether earlier releases refuse the data directory.
 	Format3 func() bool
 	Log     hclog.Logger
+	// LogEvent gets each change that a user makes, once. It runs on raft's goroutine.
+	LogEvent func(*catalog.Event)
 }
 
 // Raft is one node's part in the metadata raft. It is safe for concurrent use. View,
@@ -92,6 +94,7 @@ func New(life context.Context, config Config) *Raft {
 	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
+	r.handlers[MethodOnBehalf] = r.serveOnBehalf
 	r.barrier = Register(r, MethodBarrier, func(ctx context.Context, _ None) (None, error) { return None{}, r.Barrier(ctx) })
 	return r
 }
@@ -140,7 +143,11 @@ func (r *Raft) start(alone, bootstrap bool, published uint64) error {
 		}
 	}
 	r.store.SetAlone(alone)
-	m := &machine{view: r.view, failed: r.Fail, state: catalog.New(), published: published}
+	stored, err := r.store.Logs.LastIndex()
+	if err != nil {
+		return fmt.Errorf("look into raft store: %w", err)
+	}
+	m := &machine{view: r.view, failed: r.Fail, state: catalog.New(), published: published, logEvent: r.config.LogEvent, logged: cmp.Or(published, stored)}
 	started, err := raft.NewRaft(config, m, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport)
 	if err != nil {
 		return cmp.Or(m.broken, fmt.Errorf("start raft: %w", err))

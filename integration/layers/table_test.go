@@ -40,7 +40,7 @@ var layers = []layer{
 		reason: "all ports share these limits, so they know no protocol"},
 	{path: "internal/declare", may: []string{"cluster/catalog", "internal/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
 		reason: "the AMQP port and the management API share these rules, so they know neither"},
-	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "replication", "cluster/catalog", "internal/admission/...", "internal/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait"},
+	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "replication", "cluster/actor", "cluster/catalog", "internal/admission/...", "internal/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait"},
 		testsMay: []string{"client", "segstore/vfs", "segstore/segfile"},
 		reason:   "a session speaks to the catalog and to replicas, never to raft or files"},
 	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "internal/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},

@@ -20,7 +20,7 @@ type apiCall struct {
 }
 
 // listVerbs are the names of the commands that print one list.
-var listVerbs = []string{"list", "members", "lag", "groups", "deleted", "bindings"}
+var listVerbs = []string{"list", "members", "lag", "groups", "deleted", "bindings", "events"}
 
 func (l *apiCall) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	l.API.AddFlags(cmd.Flags(), t)

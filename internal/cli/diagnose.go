@@ -56,6 +56,7 @@ var clusterParts = []struct{ name, path string }{
 	{"policies.json", admin.PoliciesPath},
 	{"mirrors.json", mirror.Path},
 	{"events.json", "/console/events"},
+	{"changes.json", admin.EventsPath},
 }
 
 // A diagnosis collects parts in a zip file.

@@ -71,7 +71,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		streamCommand(t), superCommand(t), exchangeCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
-		statusCommand(t), diagnoseCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
+		statusCommand(t), eventsCommand(t), diagnoseCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
 		mirrorCommand(t), bucketCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), exportCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
 	root.AddCommand(connectingTopic(t))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,10 +86,11 @@ func deletedList(t *terminal.Terminal) *cobra.Command {
 		out := output.NewListing(
 			output.Left("NAME"), output.Left("VHOST"), output.Left("ID"), output.Left("DELETED"), output.Right("LEFT").Named("left_ms"),
 			output.Right("DISK").Named("disk_bytes"), output.Left("COPIES"), output.Right("NEEDED").Named("copies_needed"), output.Left("SUPER").Named("super_stream"),
+			output.Left("BY").Named("deleted_by"),
 		)
 		for _, s := range list.Streams {
 			out.Add(s, s.Name, s.VHost, s.ID, output.TimeCell(s.Deleted.UnixMilli()), output.DurationCell(s.LeftMS, keptPeriod(s.LeftMS)),
-				output.SizeCell(s.DiskBytes), output.TextCell(strings.Join(s.Copies, " ")), strconv.Itoa(s.CopiesNeeded), output.TextCell(s.SuperStream))
+				output.SizeCell(s.DiskBytes), output.TextCell(strings.Join(s.Copies, " ")), strconv.Itoa(s.CopiesNeeded), output.TextCell(s.SuperStream), cmp.Or(s.DeletedBy, output.Unknown))
 		}
 		return o.print(out)
 	}

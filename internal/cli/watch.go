@@ -11,7 +11,7 @@ import (
 )
 
 // watchable are the names of the commands that only show a node's state.
-var watchable = []string{"status", "list", "describe", "info", "members", "leader", "lag", "groups", "get", "deleted", "bindings"}
+var watchable = []string{"status", "list", "describe", "info", "members", "leader", "lag", "groups", "get", "deleted", "bindings", "events"}
 
 // watchMin keeps --watch from loading the cluster.
 const watchMin = 100 * time.Millisecond

@@ -191,8 +191,8 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 		return nil, cluster.ErrUnavailable
 	}
 	resumed, err := ask[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
-	if err == nil && !q.DryRun {
-		r.Audit("saving to the bucket resumed", "changes", len(resumed.Changes))
+	if err == nil && !q.DryRun && (resumed.Halted || len(resumed.Changes) > 0) {
+		r.Record(catalog.Deed{Class: catalog.SettingEvent, Action: "resumed saving to the bucket", Details: fmt.Sprint("changes: ", len(resumed.Changes))})
 	}
 	return resumed, err
 }
@@ -245,6 +245,5 @@ func (s *Service) off(r *admin.Request, q Off) (any, error) {
 	if err := result.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrNoBucket, err)
 	}
-	r.Audit("saving to the bucket turned off", "folder", q.Folder)
 	return nil, nil
 }

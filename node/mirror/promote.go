@@ -90,9 +90,6 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
 		o.Warning = m.Warning
 		o.Error = m.Error
-		if m.Error == "" && !q.DryRun {
-			r.Audit("mirror promoted", "stream", stream.Name, "vhost", stream.VHost, "next_offset", m.Next, "continues_at", o.ContinuesAt, "force", q.Force, "lift_max_age", m.Lift)
-		}
 	}
 	if q.DryRun || p.feed == nil || p.named() {
 		return outcomes, nil

@@ -190,7 +190,6 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err := propose(ctx, &s.parts, command); err != nil {
 		return nil, err
 	}
-	r.Audit("feed created", "feed", f.Name, "vhost", vhost, "all", f.All, "from", strings.Join(f.Source.HTTP, ","), "replace", f.Replace)
 	if err := s.readAtLeader(r, f.Name); err != nil {
 		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
 	}
@@ -286,7 +285,6 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Audit("feed deleted", "feed", q.Feed)
 	return outcomesOf(streams), nil
 }
 
@@ -307,7 +305,7 @@ func (s *Service) resume(r *admin.Request, q Request) (any, error) {
 		step = catalog.MirrorAcceptGap
 	}
 	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !s.Mirror.Halted() })
-	outcomes, err := s.changeAll(r, q, streams, catalog.ChangeMirror{Step: step}, "mirror resumed")
+	outcomes, err := s.changeAll(r, q, streams, catalog.ChangeMirror{Step: step})
 	return append(outcomes, unsettled...), err
 }
 
@@ -316,7 +314,7 @@ func (s *Service) acceptDeletions(r *admin.Request, feed string) error {
 	if err != nil || len(report.Feeds[0].Deletions) == 0 {
 		return err
 	}
-	r.Audit("feed's deletions accepted", "feed", feed)
+	r.Record(catalog.Deed{Class: catalog.SettingEvent, Action: "accepted the deletions of feed", Name: feed})
 	return s.askMetadataLeader(r, acceptPath, feed)
 }
 
@@ -364,10 +362,10 @@ func (s *Service) demote(r *admin.Request, q Request) (any, error) {
 		return nil, err
 	}
 	switched := sentBySwitch(r) && r.View.Agreed() >= catalog.Release04
-	return s.changeAll(r, q, streams, catalog.ChangeMirror{Step: catalog.MirrorDemote, Switched: switched}, "stream demoted")
+	return s.changeAll(r, q, streams, catalog.ChangeMirror{Step: catalog.MirrorDemote, Switched: switched})
 }
 
-func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, change catalog.ChangeMirror, message string) ([]Outcome, error) {
+func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, change catalog.ChangeMirror) ([]Outcome, error) {
 	if q.DryRun {
 		return nil, fmt.Errorf("%w: only a promotion has a dry run", catalog.ErrBadArgument)
 	}
@@ -375,10 +373,7 @@ func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stre
 	each(len(streams), func(i int) {
 		change := change
 		change.Stream = streams[i].Incarnation
-		err := propose(r.Context(), &s.parts, &change)
-		if outcomes[i].Error = admin.ErrorText(err); err == nil {
-			r.Audit(message, "stream", streams[i].Name, "vhost", streams[i].VHost, "step", change.Step)
-		}
+		outcomes[i].Error = admin.ErrorText(propose(r.Context(), &s.parts, &change))
 	})
 	return outcomes, nil
 }

@@ -101,12 +101,7 @@ func (w *switcher) step(to catalog.SwitchStep, readOnly []chunk.Incarnation) err
 		return err
 	}
 	w.feed = &f
-	w.r.Audit(switchEvents[to], "feed", f.Name)
 	return nil
-}
-
-var switchEvents = map[catalog.SwitchStep]string{
-	catalog.SwitchDemoting: "switch started", catalog.SwitchPromoting: "switch decided", catalog.SwitchUndoing: "switch given up", catalog.SwitchNone: "switch undone",
 }
 
 // rehearse finds what would refuse the switch, before any publisher is stopped.

@@ -185,6 +185,7 @@ var namedCommands = []namedCommand{
 	{"stream delete --vhost=NAME --yes theirs", []string{rig.EntryKey("stream", "NAME", "theirs"), rig.EntryKey("offset", "NAME", "theirs", "app")}},
 	{"stream delete --vhost shop --yes -- NAME", []string{rig.EntryKey("stream", "shop", "NAME"), rig.EntryKey("offset", "shop", "NAME", "other")}},
 	{"stream deleted --vhost=NAME", nil},
+	{"events --vhost=NAME --by=NAME -- NAME", nil},
 	{"stream undelete --vhost shop -- NAME", []string{rig.EntryKey("stream", "shop", "NAME"), rig.EntryKey("offset", "shop", "NAME", "other")}},
 	{"stream purge --vhost shop --yes -- NAME", nil},
 	{"permission clear -- bob NAME", []string{rig.EntryKey("permission", "NAME", "bob")}},

@@ -204,7 +204,7 @@ func (w *switchWorld) finish() {
 func TestSwitch_canBeFinishedAfterAKillAtAnyStep(t *testing.T) {
 	t.Parallel()
 	const demote, open, fenced = mirror.Path + "/demote", mirror.Path + "/promote", "/api/v1/streams"
-	const line = "switch decided"
+	const line = "decided the switch of feed"
 	afterDecision := func(w *switchWorld) (unfinished bool) {
 		c := w.start()
 		for end := time.Now().Add(2 * time.Minute); !strings.Contains(w.b.Log(), line); time.Sleep(200 * time.Microsecond) {

@@ -63,7 +63,7 @@ func TestDiagnose_holdsNoSecret(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"cluster.json": `"n3"`, "streams.json": "orders", "events.json": "bob", "missing.txt": "nodes/n3/", "policies.json": "[", "mirrors.json": "{",
+		"cluster.json": `"n3"`, "streams.json": "orders", "events.json": "bob", "changes.json": "bob", "missing.txt": "nodes/n3/", "policies.json": "[", "mirrors.json": "{",
 		"nodes/n2/status.json": `"n2"`, "nodes/n2/settings.json": "keys?(hidden)", "nodes/n2/metrics.txt": "millrace_", "nodes/n2/stream-metrics.txt": "orders",
 		"nodes/n2/goroutines.txt": "replication", "nodes/n2/heap.pprof": "inuse_space", "nodes/n2/cpu.pprof": "nanoseconds",
 	} {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -63,6 +64,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		first.Run(t, "stream", "delete", "early", "--yes").Want(0)
 		rig.RefusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
 	}
+	changeUnrecorded(t, first, last)
 	restart(first, "taken back", func() error { return first.TryDowngrade(release) })
 	for _, n := range c.Cluster.Nodes {
 		restart(n, "upgraded", n.TryUpgrade)
@@ -79,12 +81,26 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	}
 	rig.WantCommand(t, first, policy, 0, "new limits for 1 stream;")
 	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
+	rig.WantCommand(t, first, "events week", 0, "set policy “week”")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
 	if before03 {
 		followAdviceOnReplicas(c.LoadedCluster, "before")
 	}
 	refusesTheOldRelease(c.LoadedCluster, first, release)
 	c.Judge()
+}
+
+// changeUnrecorded makes changes through an upgraded node beside older ones. It only logs them.
+func changeUnrecorded(t *testing.T, upgraded, old *harness.Node) {
+	t.Helper()
+	rig.WantCommand(t, upgraded, "stream create unrecorded", 0, "")
+	rig.WantCommand(t, upgraded, "stream delete unrecorded --yes", 0, "")
+	rig.WantCommand(t, upgraded, "events", 0, "changes are recorded once all nodes run 0.4")
+	for _, action := range []string{"created", "deleted"} {
+		line := regexp.MustCompile(action + ` stream: name=unrecorded .*by=guest address=`)
+		rig.Eventually(t, "the log has "+line.String(), func() bool { return len(line.FindAllString(upgraded.Log(), -1)) == 1 })
+	}
+	rig.WantCommand(t, old, "stream list", 0, "")
 }
 
 // wantCommonVersion waits until a node names the release that all members know.

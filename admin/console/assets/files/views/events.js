@@ -8,7 +8,9 @@ const kindBadge = (kind) => badge({ alarm: "warning", resolved: "good" }[kind] ?
 const columns = [
   text("Event", (e) => [e.text, e.details].filter(Boolean).join(": "), (_, e) => html`${e.text}${e.details && html`<br /><small>${e.details}</small>`}`),
   text("Kind", (e) => e.kind, kindBadge),
-  text("Node", (e) => e.node, undefined, "The nodes that recorded the event"),
+  text("User", (e) => e.user ?? ""),
+  text("From", (e) => [e.address, e.port].filter(Boolean).join(" "), (_, e) => html`${e.address}${e.port && html`<br /><small>${e.port}</small>`}`, "The user's address, and the port that took the change"),
+  text("Node", (e) => e.node, undefined, "The node that took the change, or the nodes that noticed the event"),
   number("Time", (e) => Date.parse(e.time), time),
 ];
 
@@ -17,6 +19,11 @@ export function EventList({ events }) {
   return events.map((e) => html`<p class="event">${kindBadge(e.kind)}<span>${e.text}<br /><small>${time(e.time)} on ${e.node}</small></span></p>`);
 }
 
+/** @param {{items: object[], complete_since?: string}} answer */
+const eventTable = ({ items, complete_since }) => html`
+  ${!complete_since && html`<p class="empty">Changes are recorded once all nodes run 0.4. Until then, see the nodes' logs.</p>`}
+  <${Table} name="events" rows=${items} columns=${columns} sort="-Time" />`;
+
 export const Events = () => html`
-  <${Heading} title="Events" note="Each node keeps its latest events until it stops. The nodes' logs go back further." />
-  <${Card} from=${useLive("/console/events")}>${({ items }) => html`<${Table} name="events" rows=${items} columns=${columns} sort="-Time" />`}<//>`;
+  <${Heading} title="Events" note="The latest events. Changes outlast restarts, and millrace events goes back further. A node forgets its elections and alarms when it stops." />
+  <${Card} from=${useLive("/console/events")}>${eventTable}<//>`;

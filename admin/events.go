@@ -1,0 +1,140 @@
+package admin
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// This file lists who changed what. The catalog records its own changes, with the actor that admit
+// puts into the request's context. Only a change outside the catalog needs Request.Record.
+
+// EventsPath lists the changes that users have made.
+const EventsPath = "/api/v1/events"
+
+// The values of Event.Port for the HTTP ports.
+const (
+	mainPort       = "http"
+	managementPort = "management"
+)
+
+// Event is one change that a user has made.
+type Event struct {
+	Time    time.Time `json:"time"`
+	User    string    `json:"user"`
+	Address string    `json:"address,omitempty"` // of the client
+	Port    string    `json:"port"`              // stream, amqp, http, management or file
+	Node    string    `json:"node"`              // that has this port
+	Class   string    `json:"class"`
+	Action  string    `json:"action"`
+	VHost   string    `json:"vhost,omitempty"`
+	Name    string    `json:"name,omitempty"`
+	Details string    `json:"details,omitempty"`
+}
+
+// Change returns the action with its name: deleted stream “orders”.
+func (e *Event) Change() string {
+	if e.Name == "" {
+		return e.Action
+	}
+	return e.Action + " " + catalog.Quoted(e.Name)
+}
+
+// Completeness says how far back the record lacks nothing. It is zero while an older node keeps
+// the cluster from recording changes.
+type Completeness struct {
+	Since          time.Time `json:"complete_since,omitzero"`
+	DeletionsSince time.Time `json:"deletions_complete_since,omitzero"`
+}
+
+// EventList answers GET on EventsPath.
+type EventList struct {
+	Events  []Event `json:"events"`  // oldest first
+	Earlier int     `json:"earlier"` // matching events that the limit leaves out
+	Completeness
+}
+
+// eventBytes is the most memory that one event of an answer takes.
+const eventBytes = 2 << 10
+
+func listEvents(r *Request) (any, error) {
+	since, err := r.count("since_ms", 0)
+	if err != nil {
+		return nil, err
+	}
+	limit, err := r.count("limit", int64(len(catalog.EventClasses)*catalog.EventsMax))
+	if err != nil {
+		return nil, err
+	}
+	query, list := r.URL.Query(), r.Events()
+	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
+	list.Events = slices.DeleteFunc(list.Events, func(e Event) bool {
+		other := query.Has("name") && !(catalog.Deed{Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
+		return other || excludes("user", e.User) || excludes("vhost", e.VHost) || e.Time.UnixMilli() < since
+	})
+	list.Earlier = int(max(int64(len(list.Events))-limit, 0))
+	list.Events = list.Events[list.Earlier:]
+	return list, r.Reserve(len(list.Events) * eventBytes)
+}
+
+// count reads a query parameter that is a whole number from 0 on.
+func (r *Request) count(key string, byDefault int64) (int64, error) {
+	if !r.URL.Query().Has(key) {
+		return byDefault, nil
+	}
+	n, err := strconv.ParseUint(r.Query(key), 10, 63)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %s must be a whole number from 0 on", ErrBadQuery, key)
+	}
+	return int64(n), nil
+}
+
+// Events returns all changes that the user may see.
+func (r *Request) Events() EventList {
+	list := EventList{Events: []Event{}}
+	if r.View.KeepsEvents() {
+		list.Since = timeOf(r.View.CompleteSince(catalog.EventClasses[:]...))
+		list.DeletionsSince = timeOf(r.View.CompleteSince(catalog.DeletionEvent))
+	}
+	for e := range r.View.Events() {
+		if r.sees(e) {
+			list.Events = append(list.Events, Event{timeOf(e.At), e.By.User, e.By.Address, e.By.Port, e.By.Node, string(e.Class), e.Action, e.VHost, e.Name, e.Details})
+		}
+	}
+	return list
+}
+
+// sees keeps users, permissions and the changes of the whole cluster for administrators.
+func (r *Request) sees(e *catalog.Event) bool {
+	if r.IsAdministrator || e.Class == catalog.AccessEvent || e.VHost == "" {
+		return r.IsAdministrator
+	}
+	v, exists := r.View.VHost(e.VHost)
+	return r.SeesAll || exists && v.Created == e.Created && r.Identity.MayEnter(r.View, e.VHost)
+}
+
+// Record records a change that no command of the catalog has made.
+func (r *Request) Record(deed catalog.Deed) { r.record(r.Context(), deed) }
+
+// recordOfStream is Record for a change of the stream that the path names.
+func (r *Request) recordOfStream(class catalog.EventClass, action, details string) {
+	r.Record(catalog.Deed{Class: class, Action: action, VHost: r.PathValue("vhost"), Name: r.PathValue("stream"), Details: details})
+}
+
+// LogExport logs that the user has read secrets or messages in bulk. That is no change, so it is no event.
+func (r *Request) LogExport(message string, pairs ...any) {
+	r.log.Info(message, append(pairs, "by", r.User)...)
+}
+
+// clientAddress returns the address that a proxy on this machine names, or else that of the connection.
+func (r *Request) clientAddress() string {
+	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
+	if named := origin(r.Request); !named.IsUnspecified() && named != remote.Addr().Unmap() {
+		return named.String()
+	}
+	return r.RemoteAddr
+}

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/cluster/actor"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+const (
+	// recordPatience is how long a caller waits for the record of a change that is already made.
+	recordPatience = 2 * time.Second
+	// recordTimeout ends the attempts after that. It outlasts an election and a restart.
+	recordTimeout = time.Minute
+)
+
+// Record records a change that the actor of ctx has made outside the catalog. Such a change works
+// without the metadata, so Record does not fail. It logs a change that it can't record.
+func (c *Cluster) Record(ctx context.Context, deed catalog.Deed) {
+	body := &catalog.RecordDeed{Deed: deed.Bounded()}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	record := func(ctx context.Context) error {
+		if actor.Of(ctx) == (catalog.Actor{}) { // the catalog keeps no events yet
+			return nil
+		}
+		return c.raft.Do(ctx, body)
+	}
+	began := time.Now()
+	go func() {
+		defer cancel()
+		if err := c.raft.LogUnrecorded(ctx, record, body); err != nil {
+			c.log.Warn("a change may be missing from the events", append(pairsOf(actor.Of(ctx), body.Deed, began), "action", deed.Action, "error", err)...)
+		}
+	}()
+	select {
+	case <-ctx.Done():
+	case <-time.After(recordPatience):
+	}
+}
+
+// eventLogger returns what writes an event to the node's log.
+func eventLogger(log hclog.Logger) func(*catalog.Event) {
+	return func(e *catalog.Event) { log.Info(e.Action, pairsOf(e.By, e.Deed, time.UnixMilli(int64(e.At)))...) }
+}
+
+// pairsOf includes the time, because a node that was down logs changes late.
+func pairsOf(by catalog.Actor, d catalog.Deed, at time.Time) (pairs []any) {
+	for _, pair := range [][2]string{
+		{"name", d.Name}, {"vhost", d.VHost}, {"details", d.Details},
+		{"by", by.User}, {"address", by.Address}, {"port", by.Port}, {"through", by.Node}, {"at", at.UTC().Format(time.RFC3339)},
+	} {
+		if pair[1] != "" {
+			pairs = append(pairs, pair[0], pair[1])
+		}
+	}
+	return pairs
+}

@@ -1,0 +1,69 @@
+package metaraft
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/millrace/millrace/cluster/actor"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file takes a user's name to the leader, and gets users' changes into the node's log.
+
+// onBehalf is the request of MethodOnBehalf: another request, with the actor of its context.
+type onBehalf struct {
+	By      catalog.Actor   `json:"by"`
+	Method  uint16          `json:"method"`
+	Request json.RawMessage `json:"request"`
+}
+
+// actorOf returns the actor of a context, once all members know actors.
+func (r *Raft) actorOf(ctx context.Context) (by catalog.Actor, named bool) {
+	if r.View().KeepsEvents() {
+		by = actor.Of(ctx)
+	}
+	return by, by != catalog.Actor{}
+}
+
+// encodeRequest wraps a user's request in an onBehalf. The commands of a proposal name the user already.
+func (r *Raft) encodeRequest(ctx context.Context, method uint16, q any) (uint16, []byte) {
+	if by, named := r.actorOf(ctx); named && method != MethodPropose {
+		return MethodOnBehalf, Encode(onBehalf{by, method, Encode(q)})
+	}
+	return method, Encode(q)
+}
+
+func (r *Raft) serveOnBehalf(ctx context.Context, body []byte) (any, error) {
+	var q onBehalf
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, fmt.Errorf("request can't be read: %w", err)
+	}
+	handle := r.handlers[q.Method]
+	if handle == nil || q.Method == MethodOnBehalf {
+		return nil, fmt.Errorf("this node knows no request %#x; it may be of an older version", q.Method)
+	}
+	return handle(actor.With(ctx, q.By), q.Request)
+}
+
+// LogUnrecorded runs a change. If a user makes it and the catalog keeps no events yet, LogUnrecorded
+// logs those that the bodies would cause. Propose does that by itself, so only a change that
+// the leader proposes needs this call.
+func (r *Raft) LogUnrecorded(ctx context.Context, change func(context.Context) error, bodies ...catalog.Body) error {
+	view, by := r.View(), actor.Of(ctx)
+	if by == (catalog.Actor{}) || view.KeepsEvents() {
+		return change(ctx)
+	}
+	if err := change(actor.With(ctx, catalog.Actor{})); err != nil {
+		return err
+	}
+	for _, body := range bodies {
+		for _, e := range view.Foresee(catalog.Command{At: r.now(), By: by, Body: body}) {
+			r.config.LogEvent(&e)
+		}
+	}
+	return nil
+}
+
+func (r *Raft) now() chunk.Timestamp { return chunk.Timestamp(r.config.Time().UnixMilli()) }
