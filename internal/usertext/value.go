@@ -157,6 +157,8 @@ type number struct {
 // may mean one and a half.
 var numberAhead = regexp.MustCompile(`^\+?([0-9]{1,3}(?:,[0-9]{3})+|[0-9]+(?:_[0-9]+)*|)(\.[0-9]*)?`)
 
+var withoutSeparators = strings.NewReplacer(",", "", "_", "")
+
 // cutNumber splits text into its leading number and the rest.
 func cutNumber(text string) (n number, rest string, ok bool) {
 	m := numberAhead.FindStringSubmatch(text)
@@ -164,7 +166,7 @@ func cutNumber(text string) (n number, rest string, ok bool) {
 		return n, text, false
 	}
 	n.part, _ = strconv.ParseFloat("0"+m[2], 64)
-	n.whole, _ = strconv.ParseUint("0"+strings.NewReplacer(",", "", "_", "").Replace(m[1]), 10, 64)
+	n.whole, _ = strconv.ParseUint("0"+withoutSeparators.Replace(m[1]), 10, 64)
 	return n, text[len(m[0]):], n.whole < math.MaxUint64 // ParseUint returns MaxUint64 on overflow
 }
 
