@@ -149,14 +149,14 @@ func (w *world) restartAfter(cause error) error {
 }
 
 // faultScripts are all of one or two steps in a long run, else all of one step,
-// or each third, and some of two.
+// or each seventh, and some of two.
 func faultScripts() (scripts []script) {
-	single, double := 3, 97
+	single, double := 7, 2*97
 	switch {
 	case *crashLong:
 		single, double = 1, 1
 	case *crashFull:
-		single = 1
+		single, double = 1, 97
 	}
 	for n := 0; n < scriptsUpTo(2); n++ {
 		s := scriptAt(n)

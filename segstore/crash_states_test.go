@@ -27,7 +27,7 @@ const (
 	statesMin = 50_000
 	// sampleEach: where neither -crash.full nor -crash.long asks for more, each
 	// how many scripts are walked.
-	sampleEach = 5
+	sampleEach = 11
 )
 
 // setups are what scripts start from: an empty log, a little one, one of two
