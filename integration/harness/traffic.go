@@ -43,7 +43,7 @@ func trafficTick() time.Duration {
 	if allCases() {
 		return 2 * time.Millisecond
 	}
-	return 10 * time.Millisecond
+	return 20 * time.Millisecond
 }
 
 const (

@@ -52,6 +52,7 @@ func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.
 
 // A follower that retention has overtaken drops its log and begins at its leader's log start.
 func TestCluster_behindRetention(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	s, away, had := overtakeFollower(c)

@@ -56,6 +56,7 @@ func awaitVoters(c *rig.LoadedCluster, what string, asked *harness.Node, pass fu
 // TestCluster_growsAndReplacesAMachine grows one node to three under load, and replaces the first
 // by a new machine. The only commands are those that start and remove nodes.
 func TestCluster_growsAndReplacesAMachine(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := foundAlone(t, harness.NewCluster(t, 4))
 	n1, n2, n3, n4 := c.Cluster.Nodes[0], c.Cluster.Nodes[1], c.Cluster.Nodes[2], c.Cluster.Nodes[3]
@@ -77,6 +78,7 @@ func TestCluster_growsAndReplacesAMachine(t *testing.T) {
 // TestCluster_survivesARack adds racks to a cluster that began in one, and then loses that one.
 // Nobody gives a command.
 func TestCluster_survivesARack(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	cluster := harness.NewCluster(t, 6, "--replicas-replace-after", "2s")
 	for i, n := range cluster.Nodes {

@@ -59,6 +59,7 @@ func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 // as a voter, for the metadata or for a stream. When the stopped node returns, the cluster
 // continues and has lost nothing.
 func TestRefill_isNoMajority(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Start()

@@ -165,6 +165,7 @@ func judgeRead(c *rig.LoadedCluster, s *rig.LoadedStream) {
 // Twenty consumers read from followers while chunks of nearly a megabyte arrive. Each gets all
 // chunks intact and in order, without reconnecting.
 func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Streams = c.Streams[:1]
@@ -206,6 +207,7 @@ func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 // A replica with flipped bits in data, header and trailer becomes the leader. Its readers get
 // correct messages or an error, and it repairs all three segments.
 func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Streams = c.Streams[:1]
@@ -243,6 +245,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 // The journal holds a replica's promise, mark and commit. After any damage to it, the replica
 // must register again before it counts. The other replicas keep serving.
 func TestReplicaCases_journal(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	all := c.Streams

@@ -45,6 +45,7 @@ func mustChange(c *rig.LoadedCluster, asked *harness.Node, method string, s *rig
 // An operator removes the replicas of a node that is down, and the node deletes their files when it
 // returns. A change that would cost a majority is refused with a reason.
 func TestReplicas_nodeThatIsLost(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3)}
 	c.Create()
@@ -132,6 +133,7 @@ func TestReplicas_balance(t *testing.T) {
 // A replica is added to a trimmed stream, and its node is killed at once. The replica begins at the
 // same offset as the others, also after the restart.
 func TestReplicas_ofATrimmedStream(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 4, "--retention-interval", "100ms")}
 	c.CreateWith(map[string]string{"initial-cluster-size": "3", "max-length-bytes": "1000000"})

@@ -81,6 +81,9 @@ func TestBrokenDisk(t *testing.T) {
 		"read-only": readOnly(), "no descriptors": noDescriptors(), "no inodes": noInodes(),
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "no inodes" {
+				harness.LongCase(t)
+			}
 			t.Parallel()
 			d := newLostDisk(t, filepath.Join(rig.SmallDisk(t, "64m,nr_inodes=200"), "data"), "--disk-free-min", "0")
 			h.begin(d)

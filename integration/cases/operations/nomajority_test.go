@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,6 +20,7 @@ const clientPatience = 10 * time.Second
 // Two of three nodes are down. The third answers creates and deletes with "not available" before
 // the client gives up, and keeps the connection. When the nodes are back, the same calls succeed.
 func TestOperators_noMajority(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	o := newOperators(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

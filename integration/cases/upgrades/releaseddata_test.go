@@ -25,6 +25,7 @@ const releasedRounds = 20
 // A node opens the data directories that the last release left after a stop and after a kill. It
 // must find all their contents.
 func TestUpgrade_releasedData(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	for name, end := range map[string]func(*harness.Node){
 		"stopped": func(n *harness.Node) { n.Stop() },

@@ -30,6 +30,9 @@ func TestUpgrade_rolling(t *testing.T) {
 }
 
 func upgradeUnderLoad(t *testing.T, release *harness.Release) {
+	if release != harness.Releases[len(harness.Releases)-1] {
+		harness.LongCase(t)
+	}
 	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
 	worst := time.Duration(0)
 	restart := func(n *harness.Node, as string, start func() error) {
