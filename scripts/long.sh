@@ -71,7 +71,8 @@ step bucket-duckdb duckdb # needs micromamba
 step bucket-sim go test ./node/bucket/saving -run '^Test(Simulation|Budget)$' -count 1 -timeout 0 -args -seeds 1000 -streams 10000
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
-step torture-fixed make torture OPERATOR=1 # CI's faults, on three nodes
+step torture-fixed make torture OPERATOR=1 # all fixed faults, on three nodes
+step torture-five make torture OPERATOR=1 NODES=5 OUT=build/torture-five # CI has eight of these rounds
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m
@@ -88,6 +89,7 @@ step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
 step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long
+step crash-short go test ./segstore -run '^Test(Crash|Faults)_' -count 1 -timeout 0 -v -crash.full # CI walks a sample
 step race scripts/race.sh -short=false -count 1
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh

@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// messages is how many the big test publishes; GOCLIENT_MESSAGES changes it.
+// messages is how many the big test publishes. GOCLIENT_MESSAGES changes it, and shortens
+// TestSubBatches too.
 func messages(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("GOCLIENT_MESSAGES")
@@ -79,7 +80,8 @@ func TestMillion(t *testing.T) {
 func TestSubBatches(t *testing.T) {
 	n := harness.Start(t)
 	env := environment(t, n)
-	const total, entry = 10_000, 50
+	const entry = 50
+	total := min(10_000, messages(t)/25)
 	for _, row := range []struct {
 		name        string
 		compression stream.Compression

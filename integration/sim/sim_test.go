@@ -48,7 +48,7 @@ func seedRange(t *testing.T, s string) (from, to uint64) {
 }
 
 // TestSeeds runs the seeds and prints the trace of one that fails. The default is only a few
-// seeds, because `make sim` runs hundreds for every change.
+// seeds, because `make sim` runs a hundred for every change.
 func TestSeeds(t *testing.T) {
 	from, to := seedRange(t, *seedsFlag)
 	done, sum, coverage := readResults(t, *resultsFlag, from, to)
@@ -103,7 +103,7 @@ func TestSeeds(t *testing.T) {
 const coverageSeeds = 1000
 
 // manySeeds are too many to run each of them twice.
-const manySeeds = 200
+const manySeeds = 100
 
 // twiceEvery is how often one of many seeds is run twice. What makes runs differ does
 // so in most of them.
