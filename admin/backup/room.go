@@ -31,6 +31,15 @@ type Room struct {
 	Sequences     int `json:"sequences"`
 	// Starts is set if the cluster can keep a consumer's start at offset 0.
 	Starts bool `json:"starts,omitempty"`
+	// Local is nil unless the node drops messages from its disk once the bucket has them.
+	Local *LocalLimits `json:"local,omitempty"`
+}
+
+// LocalLimits are the settings bucket.streams, bucket.local_max_bytes and bucket.local_max_age. 0 is no limit.
+type LocalLimits struct {
+	Streams      string `json:"streams,omitempty"`
+	MaxBytes     int64  `json:"max_bytes,omitempty"`
+	MaxAgeMillis int64  `json:"max_age_ms,omitempty"`
 }
 
 // ownRoom measures the disk, because a restore can outrun the watcher's figure.
@@ -43,7 +52,7 @@ func (s *service) ownRoom(r *admin.Request) (any, error) {
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking
-	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04}, err
+	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, nil}, err
 }
 
 // room answers with the Room of each node that can get new replicas.

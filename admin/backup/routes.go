@@ -52,6 +52,8 @@ type Stream struct {
 	// Readable is always true. Release 0.2 also asks administrators for the read permission.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
+	// SavedNext is where the stream's parts end in the cluster's bucket.
+	SavedNext chunk.Offset `json:"saved_next,omitempty"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -145,7 +147,7 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s)}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.

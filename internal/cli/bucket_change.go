@@ -50,7 +50,7 @@ func bucketResume(t *terminal.Terminal) *cobra.Command {
 		Use: "resume", Short: "go on saving after a halt, or after objects were lost", Args: command.Arguments(0, 0),
 		Long: `Compares the bucket with the streams. The nodes upload again what they still have and the bucket lacks.
 Objects that don't fit the streams move to aside/ in the cluster's folder, where nothing deletes them.
-So do those before a gap that can't be filled. The command lists this, and asks.
+So does the history before a gap that can't be filled. The command lists this, and asks.
 
 After a halt of the whole cluster, it first watches the claims for three intervals. It refuses while
 another cluster writes them. An interrupted run can be repeated.`,
@@ -157,7 +157,7 @@ func bucketOff(t *terminal.Terminal) *cobra.Command {
 	var q bucketChange
 	cmd := &cobra.Command{
 		Use: "off", Short: "forget the bucket, and delete none of its objects", Args: command.Arguments(0, 0),
-		Long: `Makes the cluster forget what the bucket holds. The streams keep all their messages.
+		Long: `Makes the cluster forget what the bucket holds. Messages that are only there can no longer be consumed.
 All objects stay, and millrace restore can still read them. Nothing deletes them later.
 
 To stop saving, remove bucket.url from all nodes first. Nodes that have one begin again in a new folder.`,
@@ -181,7 +181,7 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 		if q.dry {
 			return printText(&q.apiCall, result, "would forget "+what+"\n")
 		}
-		if err := q.confirm("This forgets "+what+". ", status); err != nil {
+		if err := q.confirm("This forgets "+what+". Consumers lose the messages that are only there. ", status); err != nil {
 			return err
 		}
 		if err := q.Call(cmd.Context(), "POST", bucket.Path+"/off", bucket.Off{Folder: status.Folder}, nil); err != nil {

@@ -188,7 +188,7 @@ func (c *Config) settings() []setting {
 		row("bucket.keep_deleted", &c.Bucket.KeepDeleted, 24*time.Hour, span("1s", "10Y"), devToo,
 			"how long the bucket keeps what was deleted, and so how far back a restore is exact; the longest value of all nodes applies"),
 		row("bucket.memory", &c.Bucket.MemoryBytes, 256<<20, sized(atLeast[int64](32<<20)), serverOnly,
-			"bounds the parts that are uploaded at once: one of 8 MiB for each 32 MiB, and at most four; at most a quarter of the node's limit counts"),
+			"memory for all of the bucket's buffers; at most a quarter of the node's limit is used"),
 		row("scrub.period", &c.ScrubPeriod, segstore.ScrubPeriodDefault, span("1s", "10Y"), devToo,
 			"time in which the node reads every byte on disk once and verifies its checksum"),
 		row("memory.limit", &c.MemoryLimit, 0, sized(checked(checkMemory)), devToo,

@@ -379,6 +379,40 @@ func TestRestore_whatAResumeGaveUp(t *testing.T) {
 	back.want("newer", 0, 5, 2)
 }
 
+// The target has a local limit, and its store refuses parts. The restore must not fill its disk meanwhile.
+func TestRestore_waitsForTheUploads(t *testing.T) {
+	harness.LongCase(t)
+	t.Parallel()
+	const messages, messageBytes = 96, 512 << 10
+	config, server := folderStore(t), objectstest.NewServer(t)
+	s := startSaver(t, config)
+	s.create("orders", "stream-max-segment-size-bytes", "4000000")
+	s.Node.Publish(t, "orders", harness.Messages(messages, func(int) []byte { return make([]byte, messageBytes) })...)
+	s.Next["orders"] = messages
+	s.awaitSaved("orders")
+	s.Node.Kill()
+
+	target := startSaver(t, server.Config)
+	target.awaitManifest(0)
+	server.Intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, layout.PartsPrefix) {
+			store = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { objectstest.Down(w, r, nil) })
+		}
+		store.ServeHTTP(w, r)
+	})
+	// The stream has 48 MiB, and the node says that it has room for 44.
+	addr := target.proxy("room", func(w http.ResponseWriter) {
+		room := backup.Room{Node: target.Node.Name, Known: true, Bytes: 44 << 20, Local: &backup.LocalLimits{MaxBytes: 1 << 20}}
+		_ = json.NewEncoder(w).Encode([]backup.Room{room})
+	})
+	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not save it to its own bucket")
+	if sent := target.Describe("orders").NextOffset * messageBytes; sent < 32<<20 || sent > 36<<20 {
+		t.Errorf("the restore has sent %d bytes that are not saved", sent)
+	}
+	server.Intercept(nil)
+	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
+}
+
 // catSample saves a stream with plain messages, properties and sub-batches.
 func catSample(t *testing.T, config objects.Config) *saver {
 	s := startSaver(t, config)

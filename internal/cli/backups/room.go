@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
@@ -38,16 +39,22 @@ type need struct {
 	offsets, sequences int
 	requestBytes       int  // of its largest chunk, which can't be split
 	starts             bool // a consumer begins at offset 0
+
+	// These tell what a local limit keeps.
+	steps        steps
+	segmentBytes uint64
 }
 
 func (n *need) add(c *archive.Chunk) {
 	n.bytes += uint64(chunkOverheadBytes + len(c.Filter) + len(c.Data))
 	n.requestBytes = max(n.requestBytes, c.Size())
+	n.steps.add(c)
 }
 
 func (n *need) complete(c *archive.Contents) {
 	inForce, _ := catalog.ParseArguments(c.Arguments) // the node refuses bad ones
 	n.bytes += streamOverheadBytes
+	n.segmentBytes = uint64(inForce.SegmentSize())
 	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
 	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, inForce.Copies()), len(liveOffsets(c)), len(c.Sequences)
 }
@@ -141,7 +148,9 @@ func (s *session) rooms(ctx context.Context) (rooms []backup.Room, err error) {
 func (s *session) checkSpace(jobs []*importJob, rooms []backup.Room) error {
 	var needs []need
 	for _, j := range jobs {
-		needs = append(needs, j.need)
+		n := j.need
+		n.bytes, j.unsavedMax = n.onDisk(j.name, rooms, time.Now())
+		needs = append(needs, n)
 	}
 	load := spread(needs, rooms)
 	for _, r := range rooms {

@@ -79,6 +79,8 @@ type importJob struct {
 	need   need
 
 	stream *backup.Stream // set by create
+	// unsavedMax bounds the sent bytes that the cluster's own bucket lacks, or is 0. checkSpace sets it.
+	unsavedMax uint64
 }
 
 // chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
@@ -320,16 +322,22 @@ func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup
 	}
 	j.report.Resumed = cut.Description.Messages()
 	batch, size := &archive.Batch{}, 0
+	var sent steps
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset < cut.Description.Next {
+			sent.add(c)
 			return nil
 		}
 		if size > 0 && size+c.Size() > backup.BatchBytes {
 			if err := s.send(ctx, stream, batch); err != nil {
 				return err
 			}
+			if err := j.awaitSaved(ctx, s, &sent); err != nil {
+				return err
+			}
 			batch, size = &archive.Batch{}, 0
 		}
+		sent.add(c)
 		batch.Chunks, size = append(batch.Chunks, *c), size+c.Size()
 		return nil
 	})

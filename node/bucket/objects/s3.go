@@ -27,7 +27,7 @@ type s3Store struct {
 	transport *http.Transport
 }
 
-// idleConnectionsMax lets parallel requests keep their connections.
+// idleConnectionsMax lets readers of history keep their connections.
 const idleConnectionsMax = 64
 
 func openS3(c Config, bucket string) (*s3Store, error) {
