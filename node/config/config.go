@@ -116,6 +116,9 @@ type Bucket struct {
 	Interval, KeepDeleted time.Duration
 	UploadsPerSecond      int
 	MemoryBytes           int64
+	// LocalMaxAge and LocalMaxBytes bound what each saved stream keeps on disk. 0 is no limit.
+	LocalMaxAge   time.Duration
+	LocalMaxBytes int64
 }
 
 // Stop bounds the steps that a node takes before it stops. Zero skips a step.
@@ -218,6 +221,12 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 	}
 	if c.Bucket.KeepDeleted < c.Bucket.Interval {
 		bad("bucket.keep_deleted", "%v is shorter than bucket.interval, so no deletion could be undone", c.Bucket.KeepDeleted)
+	}
+	if c.Bucket.URL == "" && c.Bucket.LocalMaxAge > 0 {
+		bad("bucket.local_max_age", "it needs bucket.url")
+	}
+	if c.Bucket.URL == "" && c.Bucket.LocalMaxBytes > 0 {
+		bad("bucket.local_max_bytes", "it needs bucket.url")
 	}
 	if c.AdminPassword != "" && c.AdminPasswordFile != "" {
 		bad("bootstrap.admin_password", "set it or bootstrap.admin_password_file, not both")
