@@ -16,6 +16,8 @@ import (
 type Cut struct {
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
+	// LogFirst is where the log starts. The stream's History has the messages before it.
+	LogFirst chunk.Offset
 	// Skips are Settings.Holes. They may also lie before First, or from Next on.
 	Skips chunk.Holes
 	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
@@ -45,6 +47,7 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 			answer(nil, err)
 			return
 		}
+		cut.addPast(r.core.pastOf(log, cut.Skips))
 		r.requests.awaitTail(func(err error) { answer(cut, err) })
 	})
 }
@@ -97,6 +100,7 @@ func (r *Replica) BeginCopy(withCut bool, answer func(Copy, *Cut, error)) {
 		}
 		cut := &Cut{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes, Skips: c.stream.Settings.Holes}
 		cut.Time = c.node.time.Time(c.now)
+		cut.addPast(c.pastOf(log, cut.Skips))
 		if own.TrackingKnown {
 			cut.Tracked = *r.editor.list()
 		}

@@ -14,6 +14,8 @@ import (
 // core is the state that all parts of a replica share: the time of the current turn,
 // the current run, and the way to its protocol and log. Only turns may change it.
 type core struct {
+	history History // may be nil; it never changes, so any goroutine may use it
+
 	node     *Node
 	stream   Stream
 	inbox    *inbox

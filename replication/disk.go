@@ -206,7 +206,7 @@ func (d *diskWatch) retain() {
 	d.round.waiting = len(list) + 1
 	d.mu.Unlock()
 	for _, r := range list {
-		r.Retention(RetentionQuery{Run: true}, func(*RetentionReport, error) { d.retained() })
+		r.Retention(RetentionQuery{Run: true, logOnly: true}, func(*RetentionReport, error) { d.retained() })
 	}
 	d.retained() // the extra count kept the round open until all replicas were asked
 	d.node.compaction.arm(0)

@@ -47,6 +47,9 @@ func (l *lifecycle) startRun() error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.stream.Name, errors.Join(err, log.Close()))
 	}
+	if c.history != nil {
+		log.SetHistory(c.history)
+	}
 	u := &run{log: log, protocol: p}
 	u.synced = func(tail chunk.Tail, err error) {
 		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})

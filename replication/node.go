@@ -70,6 +70,8 @@ type Config struct {
 	// Missing is called when a replica cannot restart because its files are gone. The
 	// caller should Drop it and let the metadata decide what follows.
 	Missing func(chunk.Incarnation)
+	// History returns what precedes a stream's log. It is called once for each replica.
+	History func(chunk.Incarnation) History
 	// Evicted is called when a stream has evicted references because it has too many, at
 	// most once a minute for each stream.
 	Evicted func(chunk.Incarnation, tracking.Stats)

@@ -242,7 +242,7 @@ func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUp
 		start |= chunk.FlagUnitStart
 	}
 	parts := log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: c.stamp, Epoch: c.epoch, First: log.First(), Grace: p.retention.grace(), Restored: restored,
+		Now: c.stamp, Epoch: c.epoch, First: c.first(log), Grace: p.retention.grace(), Restored: restored,
 	}, p.pending)
 	for i, part := range parts {
 		flags := chunk.Flags(0)

@@ -17,6 +17,10 @@ type RetentionQuery struct {
 	Promoted bool
 	// Run also applies retention now, always with the stream's own limits.
 	Run bool
+	// TrimAt, if set, divides the messages in the bucket where a trim would, and not where the limits do.
+	TrimAt *retention.Mark
+
+	logOnly bool // the report may lack the History
 	// EndUnit first lets a leader begin a new unit, if the newest one has messages. A trim can
 	// then delete those (E4).
 	EndUnit bool
@@ -28,12 +32,16 @@ type RetentionReport struct {
 	Bytes int64
 	Age   time.Duration
 	Units []retention.Unit // the units before the run
-	First chunk.Offset     // the log's first offset after the run
+	First chunk.Offset     // the stream's first offset after the run
 	Now   time.Time        // the cluster time
 	// Doubted means that this machine's clock disagrees with Now, or that the time is
 	// still unknown and nothing expires by age.
 	Doubted bool
 	Next    time.Time // when retention runs next at the latest
+
+	// past has the History under the limits that apply now, and pastLater under those that wait for hold to end.
+	past, pastLater *retention.Past
+	hold            retention.Hold
 }
 
 // retentionQuery is a query that waits for the end of the turn.
@@ -43,10 +51,13 @@ type retentionQuery struct {
 	report *RetentionReport
 }
 
-// Retention answers a query from a turn.
+// Retention answers a query from a turn. If the stream has a History, another goroutine asks that and answers.
 //
-// Errors: ErrNotLeader for a Run, ErrUnavailable, ErrClosed.
+// Errors: ErrNotLeader for a Run, segstore.ErrHistory for a TrimAt, ErrUnavailable, ErrClosed.
 func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
+	if !q.logOnly {
+		answer = withHistory(r.core.history, q.TrimAt, answer)
+	}
 	r.inbox.call(func(err error) {
 		if err != nil {
 			answer(nil, err)
@@ -87,15 +98,17 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	s.Mirror = s.Mirror && !q.Promoted
 	_, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
-	return &RetentionReport{
-		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: r.forecast(s),
+	report := &RetentionReport{
+		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge,
 		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*retention.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
 	}
+	r.forecast(s, report)
+	return report
 }
 
-// forecast returns what the settings delete. It includes the units that only wait for the
+// forecast reports what the settings delete. It includes the units that only wait for the
 // clocks, or for the end of a restore's grace.
-func (r *retainer) forecast(s Settings) []retention.Unit {
+func (r *retainer) forecast(s Settings, report *RetentionReport) {
 	c, log := r.core, r.core.run.log
 	now, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	units := log.Retention.Units(r.policyNow(&s))
@@ -117,7 +130,12 @@ func (r *retainer) forecast(s Settings) []retention.Unit {
 			units[i].Hold = hold
 		}
 	}
-	return units
+	report.Units = units
+	report.past = c.pastUnder(r.policyNow(&s))
+	if hold != retention.HoldUncommitted {
+		report.pastLater = c.pastUnder(policy, now)
+		report.hold = hold
+	}
 }
 
 // onlyUncommittedAreYoung reports whether the newest committed message is too old, and others

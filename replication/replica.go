@@ -55,6 +55,9 @@ func newReplica(n *Node, s Stream) *Replica {
 	c := &r.core
 	*c = core{node: n, stream: s, inbox: &r.inbox, counters: &r.counters, epochs: &r.epochs, perform: r.perform}
 	c.timer.Fire = r.inbox.wake
+	if n.config.History != nil {
+		c.history = n.config.History(s.Incarnation)
+	}
 	r.retention = retainer{core: c}
 	r.damage = damage{core: c, retention: &r.retention}
 	r.pacing = pacing{core: c, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
@@ -71,7 +74,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.restoring.Store(s.Settings.Restoring)
 	r.mirrored.Store(s.Settings.Mirror)
 	r.holes.Store(new(s.Settings.Holes))
-	r.retention.limited.Store(s.Settings.retains())
+	r.retention.limited.Store(s.Settings.deletes())
 	r.assembly.draft.filterLength = s.Settings.FilterLength
 	return r
 }
@@ -253,6 +256,9 @@ type Settings struct {
 	Trim retention.Trim
 	// Floor is set if the stream is saved to a bucket. Retention deletes only below it, and reports the rest in Progress.
 	Floor *chunk.Offset
+	// LocalBytes and LocalAge bound what the log keeps of the messages that its History has; zero is no bound.
+	LocalBytes int64
+	LocalAge   time.Duration
 	// FilterLength is the size in bytes of a chunk's filter, if entries have
 	// filter values; 16 by default.
 	FilterLength int
@@ -261,7 +267,7 @@ type Settings struct {
 	// Grace is how long a stored offset is kept after retention has deleted its message.
 	// The default is 24 h. A negative value means no grace.
 	Grace time.Duration
-	// Restoring means that only BeginRestore appends messages, and that retention deletes none.
+	// Restoring means that only BeginRestore appends messages, and that only the local bounds apply.
 	Restoring bool
 	// Restored is when a restore finished, or 0. RetainAge counts from then at the earliest.
 	Restored chunk.Timestamp
@@ -294,6 +300,11 @@ func (s *Settings) retains() bool {
 	return !s.Restoring && (s.RetainBytes > 0 || s.RetainAge > 0 || s.Trim.Before > 0)
 }
 
+func (s *Settings) boundsLocally() bool { return s.LocalBytes > 0 || s.LocalAge > 0 }
+
+// deletes reports whether the log start may have to move.
+func (s *Settings) deletes() bool { return s.retains() || s.boundsLocally() }
+
 // configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {
 	promoted := r.core.stream.Settings.Mirror && !s.Mirror
@@ -306,7 +317,7 @@ func (r *Replica) configure(s Settings) {
 	r.holes.Store(new(s.Holes))
 	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
-	r.retention.limited.Store(s.retains())
+	r.retention.limited.Store(s.deletes())
 	r.retention.expired.Store(0)
 	r.assembly.draft.filterLength = s.FilterLength
 	if r.core.run != nil {

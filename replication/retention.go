@@ -16,8 +16,9 @@ import (
 // the protocol the new log start. Followers move theirs to it as soon as E3 allows.
 type retainer struct {
 	core    *core
-	limited atomic.Bool   // the stream has a limit or a trim; any goroutine may read this
-	expired atomic.Uint64 // Progress.Expired; any goroutine may read this
+	limited atomic.Bool                    // the stream has a limit or a trim; any goroutine may read this
+	expired atomic.Uint64                  // Progress.Expired; any goroutine may read this
+	past    atomic.Pointer[retention.Past] // see Replica.Past
 
 	due         bool      // check the limits at the end of this turn
 	rollCheck   bool      // check whether age or damage calls for a new segment
@@ -68,6 +69,7 @@ func (r *retainer) apply() {
 	r.queries, r.due = nil, false
 	if c.epoch == 0 {
 		storeIfChanged(&r.expired, 0)
+		r.publishPast(nil)
 	}
 	if !c.healthy() {
 		r.leaderStart = 0
@@ -93,7 +95,7 @@ func (r *retainer) apply() {
 			q.answer(nil, ErrNotLeader)
 			continue
 		}
-		q.report.First = c.run.log.First()
+		q.report.First = c.first(c.run.log)
 		q.answer(q.report, nil)
 	}
 }
@@ -109,12 +111,18 @@ func (r *retainer) moveStart() {
 		err = log.Retention.RaiseLogStart(r.leaderStart)
 		r.leaderStart = 0 // the protocol asks again when a snapshot is committed
 	}
+	var past *retention.Past
 	if err == nil && s.retains() && c.epoch != 0 {
 		policy, now := r.policyNow(s)
 		_, err = log.Retention.Apply(policy, now)
 		if s.Floor != nil {
 			r.expired.Store(uint64(log.Retention.Expired(policy, now)))
+			past = c.pastUnder(policy, now)
 		}
+	}
+	r.publishPast(past)
+	if err == nil && s.boundsLocally() && c.epoch != 0 {
+		err = r.boundLocally()
 	}
 	if err != nil {
 		c.counters.fail(err)
@@ -178,7 +186,7 @@ func (r *retainer) rollTime(next plan.Appending) time.Time {
 	return time.UnixMilli(int64(c.run.log.LastTimestamp() + c.steady - r.unitBegan))
 }
 
-// grace returns how many milliseconds a stored offset that points below the log start
+// grace returns how many milliseconds a stored offset that points below the stream's start
 // is kept, counted back from this turn's timestamp.
 func (r *retainer) grace() int64 {
 	if r.core.stream.Settings.Mirror {

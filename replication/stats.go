@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -39,7 +40,7 @@ type Stats struct {
 
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
-	Messages  uint64       // committed records that the log holds
+	Messages  uint64       // committed records that the log or its History holds
 	Holes     chunk.Holes  // see Settings.Holes
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
@@ -53,6 +54,11 @@ type Stats struct {
 	Turns     uint64
 	Stores    uint64 // offsets stored by clients
 	Retained  uint64 // times that the log start was moved
+
+	// First is where the stream begins. Only its History has the messages from there up to Log.First.
+	// HistoryBytes is too low by what the bucket still lacks of the log.
+	First                         chunk.Offset
+	HistoryMessages, HistoryBytes uint64
 
 	// Followers is set only on the leader.
 	Followers []Follower
@@ -186,12 +192,22 @@ func (r *Replica) Stats() Stats {
 	// The window shrinks even on an idle stream, which has no turns to update it.
 	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Steady(r.core.node.config.Clock.Now()).Milliseconds()))
 	c.mu.Unlock()
+	var past *retention.Past
 	if log := r.log.Load(); log != nil {
 		st.Log = log.Stats()
+		past = r.core.pastOf(log, st.Holes)
+	}
+	st.First = st.Log.First
+	if past != nil {
+		st.First = past.First.Offset
+		st.Log.First = past.Last.Offset // it may have moved meanwhile
+		st.HistoryMessages = past.Last.Messages - past.First.Messages
+		st.HistoryBytes = past.Last.Bytes - past.First.Bytes
 	}
 	if st.Messages = uint64(st.Next - min(st.Log.First, st.Next)); st.Log.Holes > 0 {
 		st.Messages = r.Count(st.Log.First, st.Next)
 	}
+	st.Messages += st.HistoryMessages
 	return st
 }
 
@@ -227,12 +243,16 @@ func (r *Replica) Segments() ([]segstore.SegmentFigures, error) {
 }
 
 // TimestampAt returns when the record at an offset was written, the offset up to which
-// records share that time, and whether the record is in the log. Errors: ErrUnavailable,
-// those of segstore.Log.TimestampAt.
+// records share that time, and whether the stream has the record. Records in the History count as
+// written with the log's first. Errors: ErrUnavailable, those of segstore.Log.TimestampAt.
 func (r *Replica) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
 	log := r.log.Load()
 	if log == nil {
 		return 0, 0, false, ErrUnavailable
+	}
+	if start := log.First(); o < start && o >= r.core.first(log) {
+		at, _, ok, err = log.TimestampAt(start)
+		return at, start, ok, err
 	}
 	return log.TimestampAt(o)
 }

@@ -22,6 +22,8 @@ var (
 	// ErrDamaged reports bytes that were durable and can't be read any more. The
 	// error is a *DamageError.
 	ErrDamaged = segfile.ErrDamaged
+	// ErrHistory means that a Reader can't get the chunks before the log's start. The log itself is sound.
+	ErrHistory = errors.New("the stream's history can't be read from the bucket")
 	// ErrBelowCommit refuses to remove what is committed (B6).
 	ErrBelowCommit = errors.New("segstore: would remove committed chunks")
 	// ErrNoSnapshot refuses a log start that no complete, committed and durable snapshot

@@ -2,6 +2,7 @@ package segstore
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -37,6 +38,8 @@ type Cursor interface {
 // Demand says what a Reader wants from its Cursor.
 type Demand struct {
 	From chunk.Offset
+	// Below is where the Reader leaves a History for its log. It may rise.
+	Below chunk.Offset
 	// Since is set while the Reader looks for its start by time. The Cursor may skip older chunks, but
 	// not the last one that it has.
 	Since chunk.Timestamp
@@ -116,6 +119,20 @@ func (r *Reader) Pending() bool { return r.pending != nil }
 // InHistory reports whether the Reader's next chunk comes from a Cursor. Offset is then only a lower
 // bound for a start by time, and may lie inside a chunk.
 func (r *Reader) InHistory() bool { return r.cursor != nil }
+
+// Start returns the offset at which a Reader without Wake starts. For a time in the History it waits, and
+// takes the first chunk. So the Reader must be new, and is of no further use.
+func (r *Reader) Start(commit chunk.LSN) (chunk.Offset, error) {
+	if r.cursor == nil || r.pending == nil || r.pending.spec.Kind != AtTimestamp {
+		return r.Offset(), nil
+	}
+	v, ok, err := r.Next(commit)
+	if !ok {
+		return r.Offset(), err
+	}
+	defer v.Release()
+	return v.Header.BaseOffset, nil
+}
 
 // historyBelow returns the log's History if that has chunks before an offset, and otherwise nil.
 func (r *Reader) historyBelow(o chunk.Offset) History {
@@ -198,6 +215,9 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 		}
 		byTime := r.pending != nil && r.pending.spec.Kind == AtTimestamp
 		r.demand = Demand{From: r.offset, Wake: r.Wake, reader: r}
+		if r.segments != nil {
+			r.demand.Below = r.segments.layout.Load().start.Offset
+		}
 		if byTime {
 			r.demand.Since = r.pending.spec.Timestamp
 		}
@@ -239,6 +259,10 @@ func (r *Reader) awaitCursor() (View, bool, error) {
 		if v, ok, err := r.cursor.Next(&r.demand); !errors.Is(err, ErrNotReady) {
 			return v, ok, err
 		}
-		<-r.woken
+		select {
+		case <-r.woken:
+		case <-r.Done:
+			return View{}, false, fmt.Errorf("%w: offset %d does not arrive in time", ErrHistory, r.offset)
+		}
 	}
 }

@@ -36,6 +36,8 @@ type Reader struct {
 	// Wake may be nil. If it is set, Next returns ErrNotReady in place of waiting for a chunk, and
 	// any goroutine calls Wake later. It must not block.
 	Wake func()
+	// Done may be nil. Without Wake, it ends the wait for a Cursor with ErrHistory.
+	Done <-chan struct{}
 
 	// These are nil in a Reader without a log.
 	progress *progress

@@ -85,6 +85,19 @@ func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *Sequen
 	return binary.AppendUvarint(dst, u.Sequence), defines
 }
 
+// AppendSequence appends an item for a sequence, as ItemsIn has found it. The item has a reference, a short id or both.
+func AppendSequence(dst []byte, i Item) []byte {
+	switch {
+	case !i.HasShort:
+		dst = appendRef(append(dst, tagSequence), string(i.Ref))
+	case len(i.Ref) > 0:
+		dst = appendRef(binary.AppendUvarint(append(dst, tagSequenceDefine), i.Short), string(i.Ref))
+	default:
+		dst = binary.AppendUvarint(append(dst, tagSequenceShort), i.Short)
+	}
+	return binary.AppendUvarint(dst, i.Value)
+}
+
 // EncodeDelta appends updates, as a delta chunk's payload or as the end of a trailer. It sorts them
 // by version. They must all be from the chunk's epoch.
 func EncodeDelta(dst []byte, updates []Update) []byte {

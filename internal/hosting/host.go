@@ -62,6 +62,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Holes = s.Holes
 			if s.Saved() {
 				settings.Floor = new(s.Stored.First)
+				boundLocally(&settings, &c.Bucket)
 			}
 			settings.BytesCap = s.Capped().MaxLengthBytes
 			settings.AgeCap = s.Capped().MaxAge
@@ -180,6 +181,12 @@ func (h *Host) stream(i chunk.Incarnation) *catalog.Stream {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return h.roster.Stream(h.view(), i)
+}
+
+// Known returns the newest known state of a stream that exists or can be undeleted, or nil.
+func (h *Host) Known(i chunk.Incarnation) *catalog.Stream {
+	_, s := h.fate(i)
+	return s
 }
 
 // StreamView returns what the link needs to admit or refuse a peer's frame. A promise of the

@@ -1,6 +1,7 @@
 package hosting
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -182,4 +183,19 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 		s.Log.MaxAge = s.RetainAge
 	}
 	return s
+}
+
+// localUnits is the number of units into which bucket.local_max_bytes is divided at least. An age is divided likewise.
+const localUnits = 4
+
+// boundLocally adds the local limits of a saved stream. Only whole units leave the disk, so the limits also shorten those.
+func boundLocally(s *replication.Settings, b *config.Bucket) {
+	s.LocalBytes = b.LocalMaxBytes
+	s.LocalAge = b.LocalMaxAge
+	if s.LocalAge > 0 {
+		s.Log.MaxAge = min(cmp.Or(s.Log.MaxAge, s.LocalAge), s.LocalAge)
+	}
+	if s.LocalBytes > 0 {
+		s.Log.SegmentBytes = min(cmp.Or(s.Log.SegmentBytes, segstore.SegmentBytesDefault), max(s.LocalBytes/localUnits, segstore.SegmentBytesMin))
+	}
 }

@@ -104,6 +104,9 @@ func damageOf(replicas *replication.Node, stream chunk.Incarnation) (d Damage, d
 		damaged = true
 		d.Resume = 0
 	}
+	if damaged {
+		d.First = min(d.First, replica.First()) // a trim also deletes what only the bucket has
+	}
 	return d, damaged, true
 }
 

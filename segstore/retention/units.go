@@ -52,6 +52,8 @@ const (
 	HoldRestored
 	// HoldFloor: the catalog does not have the stream's new start yet.
 	HoldFloor
+	// HoldBucket: the unit is in a bucket that does not say which of its messages go.
+	HoldBucket
 )
 
 func (h Hold) String() string {
@@ -60,6 +62,7 @@ func (h Hold) String() string {
 		"the snapshot of tracking behind it is not committed yet", "the snapshot of tracking behind it is not synced yet",
 		"the next check must end this unit first", "the clocks are not trusted yet", "restored messages stay for max-age after the restore",
 		"the stream is saved to a bucket, and the metadata must record its new start first",
+		"the bucket can't be listed, so fewer of these messages may go",
 	}[h]
 }
 
@@ -74,6 +77,9 @@ type Unit struct {
 	LastTimestamp           chunk.Timestamp
 	Verdict                 Verdict
 	Hold                    Hold // of a unit that should go and does not
+	// InBucket marks a run of messages before the log's start. It has no segments, and no message
+	// is younger than its LastTimestamp.
+	InBucket bool
 }
 
 // Goes tells whether retention takes the unit, now or as soon as its hold ends.

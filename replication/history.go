@@ -1,0 +1,197 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/retention"
+)
+
+// A saved stream may begin before its log. This file moves the log start by the local limits, and adds the
+// messages before it to figures, cuts and reports. Followers and the protocol see only a log start that moves.
+
+// History is a stream's messages in a bucket. Only Search may wait.
+type History interface {
+	segstore.History
+	// Saved returns false if the bucket is known to hold nothing.
+	Saved() (retention.Saved, bool)
+	// Search is a retention.Search. Errors: segstore.ErrHistory.
+	Search(ctx context.Context, from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error)
+}
+
+func (c *core) saved() (retention.Saved, bool) {
+	if c.history == nil {
+		return retention.Saved{}, false
+	}
+	return c.history.Saved()
+}
+
+// First returns where the stream begins, or 0 between runs.
+func (r *Replica) First() chunk.Offset {
+	if log := r.log.Load(); log != nil {
+		return r.core.first(log)
+	}
+	return 0
+}
+
+// first returns where the stream begins. Any goroutine may call it.
+func (c *core) first(log *segstore.Log) chunk.Offset {
+	start := log.First() // read first, so that the History knows of all that has moved it
+	if saved, ok := c.saved(); ok {
+		return min(saved.First.Offset, start)
+	}
+	return start
+}
+
+// pastOf returns nil if the stream begins with its log. Any goroutine may call it.
+func (c *core) pastOf(log *segstore.Log, listed chunk.Holes) *retention.Past {
+	saved, ok := c.saved()
+	start := log.First()
+	if !ok || saved.First.Offset >= start {
+		return nil
+	}
+	var segments []manifest.Summary
+	for _, s := range log.Segments() {
+		segments = append(segments, s.Summary)
+	}
+	if len(segments) > 0 {
+		start = max(start, segments[0].BaseOffset)
+	}
+	offsets := uint64(saved.Next.Offset - saved.First.Offset)
+	holes := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // of all parts
+	if holes > 0 && start < saved.Next.Offset {
+		local, _ := log.Holes(start, saved.Next.Offset) // after an error, the History seems to have them
+		holes -= min(local, holes)
+	}
+	return retention.PastOf(&saved, start, max(holes, listed.Between(saved.First.Offset, start)), segments)
+}
+
+// pastUnder is pastOf with a policy, for a turn.
+func (c *core) pastUnder(policy retention.Policy, now chunk.Timestamp) *retention.Past {
+	past := c.pastOf(c.run.log, c.stream.Settings.Holes)
+	if past == nil {
+		return nil
+	}
+	past.Policy = policy
+	past.Now = now
+	if past.Last.Time == 0 { // the log has no message
+		past.Last.Time = max(c.run.log.LastTimestamp(), now)
+	}
+	return past
+}
+
+// addPast extends a cut of the log to the whole stream.
+func (c *Cut) addPast(past *retention.Past) {
+	c.LogFirst = c.First
+	if past != nil {
+		c.First = past.First.Offset
+		c.Holes += uint64(past.Last.Offset-past.First.Offset) - (past.Last.Messages - past.First.Messages)
+	}
+}
+
+// Past returns the messages before the log's start with the limits at the last check of retention. It is
+// nil unless the replica leads, and the stream has both. The caller applies those limits to the catalog.
+func (r *Replica) Past() *retention.Past { return r.retention.past.Load() }
+
+func (r *retainer) publishPast(past *retention.Past) {
+	if r.past.Load() != past {
+		r.past.Store(past)
+	}
+}
+
+// Search returns a search of the stream's History, which must exist.
+func (r *Replica) Search(ctx context.Context) retention.Search { return searchOf(ctx, r.core.history) }
+
+func searchOf(ctx context.Context, h History) retention.Search {
+	return func(from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error) {
+		return h.Search(ctx, from, below, passes)
+	}
+}
+
+// boundLocally drops the units beyond the local limits that the bucket's parts hold. The last committed
+// message stays, so the position "last" and a mirror's place need no request.
+func (r *retainer) boundLocally() error {
+	c := r.core
+	s := &c.stream.Settings
+	saved, ok := c.saved()
+	_, next := c.run.protocol.Commit()
+	// Units that have expired wait for the catalog, whose totals are counted from them.
+	if !ok || !saved.Firm || next == 0 || chunk.Offset(r.expired.Load()) > saved.First.Offset {
+		return nil
+	}
+	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: new(min(saved.Next.Offset, next-1))}
+	now, known := c.node.time.TimeForAge(s.LocalAge, c.now)
+	if known {
+		policy.AgeMax = s.LocalAge.Milliseconds()
+	}
+	_, err := c.run.log.Retention.Apply(policy, now)
+	return err
+}
+
+// reportPatience bounds the search for a report, within the time in which another node expects that.
+const reportPatience = 3 * time.Second
+
+// withHistory returns an answer that first puts the History's units before those of the log.
+func withHistory(h History, trimAt *retention.Mark, answer func(*RetentionReport, error)) func(*RetentionReport, error) {
+	return func(report *RetentionReport, err error) {
+		if err != nil || report.past == nil {
+			answer(report, err)
+			return
+		}
+		go func() {
+			ctx, cancel := context.WithTimeout(context.Background(), reportPatience)
+			defer cancel()
+			units, err := report.pastUnits(trimAt, searchOf(ctx, h))
+			if err != nil {
+				answer(nil, err)
+				return
+			}
+			report.Units = append(units, report.Units...)
+			answer(report, nil)
+		}()
+	}
+}
+
+// pastUnits divides the History into what goes now, what goes later, and what stays. If the bucket does
+// not answer, all counts as going, so that no guard lets a limit pass unseen.
+func (r *RetentionReport) pastUnits(trimAt *retention.Mark, search retention.Search) (units []retention.Unit, _ error) {
+	at := r.past.First
+	add := func(to retention.Mark, why retention.Verdict, hold retention.Hold) {
+		if to.Offset > at.Offset {
+			units = append(units, retention.UnitBetween(at, to, why, hold))
+			at = to
+		}
+	}
+	expire := func(past *retention.Past, hold retention.Hold) {
+		to, why, err := past.Expiry(search)
+		if err != nil {
+			to = past.Last
+			hold = retention.HoldBucket
+			why = retention.TooMuch
+			if past.Policy.AgeMax > 0 {
+				why = retention.TooOld
+			}
+		}
+		add(to, why, hold)
+	}
+	switch {
+	case trimAt != nil:
+		to, err := r.past.Trimmed(*trimAt, search)
+		if err != nil {
+			return nil, err
+		}
+		add(to, retention.Stays, retention.HoldNone)
+	case len(r.Units) > 0 && r.Units[0].Goes():
+		add(r.past.Last, r.Units[0].Verdict, r.Units[0].Hold)
+	default:
+		expire(r.past, retention.HoldNone)
+		if r.pastLater != nil && at.Offset < r.past.Last.Offset {
+			expire(r.pastLater, r.hold)
+		}
+	}
+	add(r.past.Last, retention.Stays, retention.HoldNone)
+	return units, nil
+}

@@ -1,0 +1,139 @@
+package retention
+
+import (
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+)
+
+// This file applies a policy to the messages that have left a log for a bucket. They go in whole parts.
+//
+//	stream   First                   Last
+//	           ├───────── Past ────────┼────────── log ──────────▶
+//	parts      ├───────┼───────┼─────────┼───────┤
+//	      Saved.First                        Saved.Next
+
+// Mark is a place between two chunks of a saved stream.
+type Mark struct {
+	Offset chunk.Offset
+	// Time is not below the timestamp of the chunk before it.
+	Time chunk.Timestamp
+	// Bytes and Messages are running totals. Only their differences have a meaning.
+	Bytes, Messages uint64
+}
+
+// Saved says what a bucket holds of a stream. Its marks have no time.
+type Saved struct {
+	// The stream begins at First, and its parts end at Next.
+	First, Next Mark
+	// RestBytes are known to follow Next.
+	RestBytes uint64
+	// Firm means that nothing casts doubt on the parts, so the log may drop what they hold.
+	Firm bool
+}
+
+// Past describes the messages before a log's start.
+type Past struct {
+	// Last is at the log's start. Its Bytes are too low by what Saved does not know of the log.
+	First, Last Mark
+	// EndBytes is not above the running total at the stream's end.
+	EndBytes uint64
+
+	Policy Policy
+	Now    chunk.Timestamp
+}
+
+// PastOf describes the messages before a log, without a policy. holes counts their offsets without a message.
+func PastOf(saved *Saved, start chunk.Offset, holes uint64, segments []manifest.Summary) *Past {
+	p := &Past{First: saved.First, Last: Mark{Offset: start}}
+	var local, unsaved uint64
+	for i := range segments {
+		s := &segments[i]
+		local += uint64(s.UserBytes)
+		if s.BaseOffset >= saved.Next.Offset {
+			unsaved += uint64(s.UserBytes)
+		}
+		if p.Last.Time == 0 && s.UserChunks > 0 {
+			p.Last.Time = s.FirstTimestamp
+		}
+	}
+	offsets := uint64(start - p.First.Offset)
+	p.EndBytes = max(saved.Next.Bytes+max(unsaved, saved.RestBytes), p.First.Bytes+local)
+	p.Last.Bytes = p.EndBytes - local
+	p.Last.Messages = p.First.Messages + offsets - min(holes, offsets)
+	return p
+}
+
+// Passes reports whether a search goes beyond the part between two marks. Once it is false, it is false for all later parts.
+type Passes func(before, after Mark) bool
+
+// Search returns the end of the last part after from that passes, or from. It stops at an offset.
+type Search func(from Mark, below chunk.Offset, passes Passes) (Mark, error)
+
+// Expiry returns where the limits want the stream to begin, and why. It ignores the policy's Trim and Floor.
+func (p *Past) Expiry(search Search) (first Mark, why Verdict, err error) {
+	if why = p.judge(p.Last, p.Last); why != Stays {
+		return p.Last, why, nil
+	}
+	if p.judge(p.First, Mark{Offset: p.First.Offset + 1}) == Stays { // not even a message of any age would go
+		return p.First, Stays, nil
+	}
+	first, err = p.search(search, func(before, after Mark) bool {
+		verdict := p.judge(before, after)
+		if verdict != Stays {
+			why = verdict
+		}
+		return verdict != Stays
+	})
+	return first, why, err
+}
+
+// Trimmed returns where the stream begins after a trim that keeps every message from an offset or a time on.
+func (p *Past) Trimmed(at Mark, search Search) (Mark, error) {
+	passes := func(_, after Mark) bool { return after.Offset <= at.Offset && after.Time < at.Time }
+	switch {
+	case passes(p.First, p.Last):
+		return p.Last, nil
+	case at.Offset <= p.First.Offset:
+		return p.First, nil
+	}
+	return p.search(search, passes)
+}
+
+func (p *Past) search(search Search, passes Passes) (Mark, error) {
+	found, err := search(p.First, p.Last.Offset, func(before, after Mark) bool {
+		return before.Offset < p.Last.Offset && passes(before, p.clip(after))
+	})
+	return p.clip(found), err
+}
+
+// clip ends the part that reaches into the log at the log's start.
+func (p *Past) clip(m Mark) Mark {
+	if m.Offset < p.Last.Offset {
+		return m
+	}
+	last := p.Last
+	last.Time = min(last.Time, m.Time)
+	return last
+}
+
+// judge is the rule of withinLimits and unspared for one part.
+func (p *Past) judge(before, after Mark) Verdict {
+	source := p.Policy.Source
+	spared := source != nil && after.Offset > source.First
+	bytes := p.EndBytes - min(before.Bytes, p.EndBytes)
+	switch {
+	case p.Policy.TooOld(after.Time, p.Now) && (!spared || source.AgeCap):
+		return TooOld
+	case p.Policy.BytesMax > 0 && bytes > uint64(p.Policy.BytesMax) && (!spared || source.BytesCap):
+		return TooMuch
+	}
+	return Stays
+}
+
+// UnitBetween describes the messages between two marks.
+func UnitBetween(from, to Mark, why Verdict, hold Hold) Unit {
+	return Unit{
+		FirstOffset: from.Offset, NextOffset: to.Offset, LastTimestamp: to.Time, Verdict: why, Hold: hold, InBucket: true,
+		Records: to.Messages - min(from.Messages, to.Messages), UserBytes: int64(to.Bytes - min(from.Bytes, to.Bytes)),
+	}
+}
