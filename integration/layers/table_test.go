@@ -52,7 +52,7 @@ var layers = []layer{
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/catalog", "admin/...", "internal/disks"},
 		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
-	{path: "node/bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "node/config", "internal/usertext"},
+	{path: "node/bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "node/config", "internal/usertext", "internal/wait"},
 		libraries: []string{"node/bucket/objects/..."},
 		reason:    "it reads replicas and changes the catalog, and no client waits for it"},
 	{path: "node", may: []string{"node/mirror", "node/bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},

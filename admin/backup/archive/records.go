@@ -166,10 +166,7 @@ func (b *Batch) readRecord(d *decoder) error {
 		c := readChunk(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindAfterHole:
-		hole := chunk.Offset(f.U64())
-		f.Require(hole > 0)
-		c := readChunk(&f)
-		c.Hole = hole
+		c := readChunkAfterHole(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
@@ -252,6 +249,14 @@ func readReference(f *fields.Reader) string {
 	reference := f.Text()
 	f.Require(reference != "")
 	return reference
+}
+
+func readChunkAfterHole(f *fields.Reader) Chunk {
+	hole := chunk.Offset(f.U64())
+	f.Require(hole > 0)
+	c := readChunk(f)
+	c.Hole = hole
+	return c
 }
 
 func readChunk(f *fields.Reader) Chunk {

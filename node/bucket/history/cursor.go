@@ -1,0 +1,179 @@
+package history
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// cursor is one Reader's place in a history. It implements segstore.Cursor.
+type cursor struct {
+	stream *Stream
+	// No chunk before floor is as young as sought.
+	sought chunk.Timestamp
+	floor  chunk.Offset
+
+	held     *segstore.Chunk // the data of block, or nil
+	position int             // of last in it
+	last     chunk.Header    // of the chunk that was looked at last, or zero
+
+	// Guarded by the cache's lock. They keep no messages in memory.
+	part     *part
+	block    *block
+	finished *block // the last one that pace has counted
+	pace     pace
+	request  *request
+}
+
+// want is what a reader needs next: the first chunk that ends after from, and is not older than since.
+// The last chunk of a part counts as young enough.
+type want struct {
+	from  chunk.Offset
+	since chunk.Timestamp
+}
+
+// CaughtUp implements segstore.Cursor. The log follows every history.
+func (c *cursor) CaughtUp() bool { return false }
+
+// Rest implements segstore.Cursor.
+func (c *cursor) Rest() {
+	if c.held != nil {
+		c.held.Release()
+		c.held = nil
+	}
+}
+
+func (c *cursor) wants(q *segstore.Demand) want {
+	switch {
+	case q.Since <= 0:
+		return want{from: q.From}
+	case q.Since == c.sought:
+		return want{from: max(q.From, c.floor)}
+	}
+	return want{q.From, q.Since}
+}
+
+// Next implements segstore.Cursor.
+func (c *cursor) Next(q *segstore.Demand) (segstore.View, bool, error) {
+	if w := c.wants(q); c.held == nil || w.since > 0 || !c.block.has(w) {
+		c.Rest()
+		if err := c.take(q); err != nil {
+			return segstore.View{}, false, err
+		}
+	}
+	c.seek(c.wants(q).from)
+	v, err := q.View(c.held, &c.last, c.held.Data[c.position:])
+	if err != nil {
+		return v, false, err
+	}
+	if c.last.Next() == c.block.next {
+		c.Rest()
+		c.finish()
+	}
+	return v, true, nil
+}
+
+// seek moves to the block's chunk with an offset.
+func (c *cursor) seek(from chunk.Offset) {
+	if c.last.LSN == 0 || from < c.last.Start() {
+		c.position = 0
+		c.last, _ = chunk.Decode(c.stream.incarnation, c.held.Data) // the load has built the block
+	}
+	for c.last.Next() <= from {
+		c.position += c.last.Length()
+		c.last, _ = chunk.Decode(c.stream.incarnation, c.held.Data[c.position:])
+	}
+}
+
+// take holds the block that the Reader needs.
+//
+// Errors: segstore.ErrNotReady, or that of a request.
+func (c *cursor) take(q *segstore.Demand) error {
+	cache, label := c.stream.service.cache, labelOf(c.stream.known())
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if err := c.collect(q); err != nil {
+		return err
+	}
+	if c.part != nil && c.part.shelf.label != label {
+		c.part = nil
+	}
+	w, now := c.wants(q), time.Now()
+	b := cache.find(label, c.part, w)
+	if b != nil && c.block == nil {
+		c.pace = b.pace // a backup opens a new Reader for each batch
+	}
+	ahead, loadBytes := cache.allot(&c.pace, now)
+	if b == nil {
+		c.request = c.stream.ask(w, q, c.part, loadBytes)
+		return segstore.ErrNotReady
+	}
+	if b != c.block {
+		c.part = b.part
+		c.block = b
+		c.last = chunk.Header{}
+		cache.readAhead(b, ahead, q.Below)
+	}
+	b.pace = c.pace
+	cache.touch(b, now)
+	b.data.Retain()
+	c.held = b.data
+	return nil
+}
+
+// collect takes the result of the cursor's request, if that is for what the Reader still wants.
+func (c *cursor) collect(q *segstore.Demand) error {
+	r := c.request
+	if r == nil {
+		return nil
+	}
+	wanted := r.want == c.wants(q)
+	if wanted && r.ended.IsZero() {
+		r.wake = q.Wake
+		return segstore.ErrNotReady
+	}
+	c.request = nil
+	switch {
+	case !wanted:
+		r.wake = nil
+	case r.err != nil && time.Since(r.ended) < patience:
+		return r.err
+	case r.part != nil:
+		c.part = r.part
+		if r.want.since > 0 {
+			c.sought = r.want.since
+			c.floor = r.floor
+		}
+	}
+	return nil
+}
+
+// finish lets the cache take the block first.
+func (c *cursor) finish() {
+	cache := c.stream.service.cache
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	cache.spend(c.block)
+	if c.finished != c.block { // a Reader may step back
+		c.finished = c.block
+		c.pace.bytes += c.block.end - c.block.start
+	}
+}
+
+// pace tells how fast a reader is.
+type pace struct {
+	since         time.Time
+	bytes, before int64 // since then, and in the second before
+	census        int64 // the last one that has counted the reader
+}
+
+// perSecond returns what the reader has taken in the last second.
+func (p *pace) perSecond(now time.Time) int64 {
+	if elapsed := now.Sub(p.since); elapsed >= time.Second {
+		p.before = int64(float64(p.bytes) / elapsed.Seconds())
+		p.bytes = 0
+		p.since = now
+	}
+	return max(p.bytes, p.before)
+}
