@@ -103,6 +103,11 @@ func (c *Client) FindStart(relay *route.Relay, spec segstore.Spec) (route.Start,
 	return awaitLeader(&c.streams, func() (route.Start, error) { return c.broker.router.FindStart(&c.waiter, relay, spec) })
 }
 
+// Resolve asks the replicas at which offset a reader would start.
+func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error) {
+	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
+}
+
 // StoredOffset asks a stream's leader for the offset of a reference. The value may be tracking.AtStart.
 func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
 	known, err = awaitLeader(&c.streams, func() (known bool, err error) {

@@ -84,6 +84,7 @@ var codes = []struct {
 	{replication.ErrClosed, wire.CodeStreamNotAvailable},
 	{segstore.ErrClosed, wire.CodeStreamNotAvailable},
 	{segstore.ErrDamaged, wire.CodeStreamNotAvailable},
+	{segstore.ErrHistory, wire.CodeStreamNotAvailable},
 	{route.ErrUnavailable, wire.CodeStreamNotAvailable},
 	// RabbitMQ answers 15 when its consensus fails. Clients give up on that code, but retry on this one.
 	{ErrMetadata, wire.CodeStreamNotAvailable},

@@ -193,6 +193,13 @@ func (s *session) storeStart(c *consumer) error {
 	default:
 		_, next := c.relay.Committed()
 		c.resumeAt = min(c.cursor.reader.Offset(), next) // uncommitted messages may be truncated
+		if start.Spec.Kind == segstore.AtTimestamp && c.cursor.reader.Pending() && c.resumeAt < next {
+			found, err := s.client.Resolve(c.stream.Name, start.Spec) // the reader has yet to search the bucket
+			if err != nil {
+				return err
+			}
+			c.resumeAt = min(found, next)
+		}
 	}
 	return s.client.StoreStart(c.stream, c.reference, c.resumeAt)
 }

@@ -23,6 +23,7 @@ var (
 	ErrPeerBusy = errors.New("broker: too many requests wait for the node")
 
 	errPeerTimeout      = errors.New("the leader's node did not answer in time")
+	errFetching         = errors.New("the replica's node waits for the bucket")
 	errMalformedRequest = errors.New("request of another node is malformed")
 )
 
@@ -80,6 +81,7 @@ const (
 	statusAlarm
 	statusInternal
 	statusNoOffset
+	statusFetching
 )
 
 // statuses maps errors to statuses and back. The first matching row counts. An error without a
@@ -105,6 +107,7 @@ var statuses = []struct {
 	{statusAlarm, ErrAlarm},
 	{statusAlarm, replication.ErrStarved},
 	{statusNoOffset, ErrNoOffset},
+	{statusFetching, errFetching},
 	{statusInternal, ErrPeerFailed},
 }
 

@@ -1,7 +1,9 @@
 package route
 
 import (
+	"context"
 	"errors"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
@@ -42,11 +44,17 @@ func boundsOf(replica Replica) (Bounds, error) {
 
 func resolve(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 	offset, err := startOffset(replica, spec)
-	if err != nil && !errors.Is(err, ErrUnavailable) {
+	switch {
+	case errors.Is(err, segstore.ErrHistory):
+		err = errors.Join(ErrUnavailable, err)
+	case err != nil && !errors.Is(err, ErrUnavailable):
 		err = errors.Join(ErrNoOffset, err)
 	}
 	return offset, err
 }
+
+// searchWait bounds the search for a time in the bucket. It stays below the timeout of the node that asks.
+const searchWait = 5 * time.Second
 
 // startOffset opens a reader to see where it starts.
 func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
@@ -58,7 +66,14 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 		return 0, err
 	}
 	defer reader.Close()
-	return reader.Offset(), nil
+	if !reader.InHistory() {
+		return reader.Offset(), nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), searchWait)
+	defer cancel()
+	reader.Done = ctx.Done()
+	commit, _ := replica.Committed()
+	return reader.Start(commit)
 }
 
 // Start is where a subscription starts.

@@ -289,7 +289,7 @@ func (b *block) retry(cause error) {
 	b.state = queued
 	b.inParts = false
 	b.bytes = min(b.bytes, readBytesMax)
-	if errors.Is(cause, ErrPeerBusy) {
+	if errors.Is(cause, ErrPeerBusy) || errors.Is(cause, errFetching) {
 		b.pause(cause)
 		return
 	}

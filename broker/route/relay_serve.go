@@ -2,6 +2,7 @@ package route
 
 import (
 	"errors"
+	"time"
 
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
@@ -67,6 +68,8 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 	reader.Rest()
 	if err == nil {
 		audience.park(q.stream, next, reader)
+	} else if errors.Is(err, errFetching) {
+		audience.park(q.stream, q.offset, reader)
 	}
 	return n, err
 }
@@ -142,12 +145,24 @@ func newSourceReader(replica Replica, from chunk.Offset) (*sourceReader, error) 
 	return &sourceReader{reader, woken}, nil
 }
 
-// await is Next, and waits until the chunk is ready.
+// bucketWait is how long a read waits for the bucket. The other node has room for only a few reads at a
+// time, and those at the tail must not wait for long.
+const bucketWait = 100 * time.Millisecond
+
+// await is Next, and waits until the chunk is ready. It returns errFetching if the bucket takes longer.
 func (r *sourceReader) await(commit chunk.LSN) (segstore.View, bool, error) {
 	for {
 		if v, ok, err := r.Next(commit); !errors.Is(err, segstore.ErrNotReady) {
 			return v, ok, err
 		}
-		<-r.woken
+		var late <-chan time.Time
+		if r.InHistory() {
+			late = time.After(bucketWait)
+		}
+		select {
+		case <-r.woken:
+		case <-late:
+			return segstore.View{}, false, errFetching
+		}
 	}
 }

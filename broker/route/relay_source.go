@@ -211,8 +211,8 @@ func (r *Relay) noteFailure(node string, cause error) {
 	}
 }
 
-// failOver reports whether another node may have what the local replica could not give. Damage
-// concerns only the Readers that meet it, so the replica stays the source. failOver takes the lock.
+// failOver reports whether another node may have what the local replica could not give. Damage and
+// a failing bucket concern only the Readers that meet them, so the replica stays the source. failOver takes the lock.
 func (r *Relay) failOver(local *source, cause error) bool {
 	r.all.mu.Lock()
 	defer r.all.unlock()
@@ -221,7 +221,7 @@ func (r *Relay) failOver(local *source, cause error) bool {
 		return true
 	case len(r.remoteCandidates()) == 0:
 		return false
-	case !errors.Is(cause, segstore.ErrDamaged):
+	case !errors.Is(cause, segstore.ErrDamaged) && !errors.Is(cause, segstore.ErrHistory):
 		r.fail(local.node, cause)
 	}
 	return true
