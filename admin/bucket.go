@@ -21,10 +21,15 @@ type BucketHealth struct {
 	// Upkeep is why the claim, the definitions or the sweep fail.
 	Upkeep string `json:"upkeep,omitempty"`
 
+	// Unreadable says why consumers have lately failed to read the history of some streams.
+	Unreadable []string `json:"unreadable,omitempty"`
+
 	// Only the metrics show these. The maps are by kind of request.
 	Requests, Failures map[string]uint64 `json:"-"`
 	Sent, Received     uint64            `json:"-"`
 	Saved              uint64            `json:"-"` // bytes of the streams that the node leads
+	CacheBytes         int64             `json:"-"`
+	WaitingReaders     int               `json:"-"`
 }
 
 // AddLate counts a stream that is late.
@@ -48,6 +53,13 @@ func (b *BucketHealth) upkeepText() string {
 		return ""
 	}
 	return because("the bucket can't be kept up", b.Upkeep)
+}
+
+func (b *BucketHealth) unreadableText() string {
+	if b == nil || len(b.Unreadable) == 0 {
+		return ""
+	}
+	return "consumers can't read the history of " + firstOf(b.Unreadable)
 }
 
 // bucketReport is what the catalog says is wrong with the bucket.
@@ -108,6 +120,9 @@ var bucketMetrics = []metric[BucketHealth]{
 	scalar("bucket_sent_bytes_total", "Bytes uploaded to the bucket.", func(b *BucketHealth) uint64 { return b.Sent }),
 	scalar("bucket_received_bytes_total", "Bytes downloaded from the bucket.", func(b *BucketHealth) uint64 { return b.Received }),
 	scalar("bucket_saved_bytes", "Bytes of messages that the bucket holds of the streams that this node leads.", func(b *BucketHealth) uint64 { return b.Saved }),
+	scalar("bucket_cache_bytes", "Memory that holds messages from the bucket for readers.", func(b *BucketHealth) int64 { return b.CacheBytes }),
+	scalar("bucket_waiting_readers", "Readers that wait for messages from the bucket.", func(b *BucketHealth) int { return b.WaitingReaders }),
+	scalar("bucket_unreadable_streams", "Streams whose history a reader on this node has failed to get within the last minute.", func(b *BucketHealth) int { return len(b.Unreadable) }),
 	scalar("bucket_unsaved_streams", "Streams that this node leads, and that have changed since they were saved.", func(b *BucketHealth) int { return b.UnsavedStreams }),
 	scalar("bucket_unsaved_seconds_max", "The age of the oldest change that the bucket lacks, in the streams that this node leads.", func(b *BucketHealth) float64 { return float64(b.UnsavedMS) / 1000 }),
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
 )
 
 // Failure is the body of every error response.
@@ -116,6 +117,7 @@ var statuses = []struct {
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
 	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
 	{ErrNoBucket, http.StatusNotFound, "no_bucket", "see millrace bucket status, and the settings bucket.url and bucket.streams"},
+	{segstore.ErrHistory, http.StatusServiceUnavailable, "history_unreadable", "see millrace status and millrace bucket check"},
 	{ErrBucket, http.StatusServiceUnavailable, "bucket_failed", "see millrace bucket check, and then run the command again"},
 	{catalog.ErrFeedExists, http.StatusConflict, "feed_exists", "choose another name, or delete the feed first; its mirrors then wait for the next one"},
 	{catalog.ErrFeedMissing, http.StatusNotFound, "feed_missing", "see millrace mirror list"},

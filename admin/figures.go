@@ -27,6 +27,8 @@ type Figures struct {
 	Bytes           Bytes  `json:"bytes"`
 	StoredOffsets   int    `json:"stored_offsets"`
 	Sequences       int    `json:"publisher_sequences"`
+	// History describes the oldest messages, which only the bucket has. Bytes does not count them.
+	History History `json:"history,omitzero"`
 	// WindowMS is how much of the latest stored offsets is lost if all nodes lose power now.
 	WindowMS int64 `json:"window_ms"`
 	// The limits on references, and the evictions that they have caused since the start.
@@ -49,6 +51,17 @@ type Figures struct {
 	PublishersStopped bool       `json:"publishers_stopped"`
 	Followers         []Follower `json:"followers,omitempty"`
 }
+
+// History describes the messages that have left a replica's disk for the bucket.
+type History struct {
+	NextOffset uint64 `json:"next_offset"` // the first one on disk
+	Messages   uint64 `json:"messages"`
+	// UserBytes is too low by what the bucket still lacks of the newest messages.
+	UserBytes uint64 `json:"user_bytes"`
+}
+
+// UserBytes counts the messages on disk and in the bucket, as max-bytes does.
+func (f *Figures) UserBytes() uint64 { return f.Bytes.User + f.History.UserBytes }
 
 // Published counts the offsets that the stream has used.
 func (f *Figures) Published() uint64 { return f.NextOffset - f.SkippedOffsets }
@@ -145,7 +158,7 @@ func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
 	}
 	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
 	out := Figures{
-		FirstOffset: uint64(log.First), NextOffset: uint64(s.Next), Messages: s.Messages,
+		FirstOffset: uint64(s.First), NextOffset: uint64(s.Next), Messages: s.Messages,
 		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Holes.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
@@ -161,6 +174,9 @@ func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
 			Pinned: uint64(c.BytesPinned), Drops: c.Drops, Merges: c.Merges, Failures: c.Failures, LastError: ErrorText(c.LastError),
 		},
 		Stopped: ErrorText(l.Stopped.Reason(stream)), Leads: s.Epoch != 0, PublishersStopped: s.Starved,
+	}
+	if s.First < log.First {
+		out.History = History{uint64(log.First), s.HistoryMessages, s.HistoryBytes}
 	}
 	for _, f := range s.Followers {
 		out.Followers = append(out.Followers, Follower{Node: string(f.Node), Linked: f.Linked, Behind: f.Behind})

@@ -597,6 +597,7 @@ paths:
                         next_offset: {type: integer}
                         messages: {type: integer}
                         bytes: {type: integer}
+                        history_messages: {type: integer, description: Those that have left the leader's disk.}
                         saved_at: {type: string, format: date-time, description: The time of the last cut.}
                         unsaved_ms: {type: integer, description: The age of the oldest change that the bucket lacks.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1599,6 +1600,7 @@ components:
             late_streams: {type: integer}
             late: {type: array, items: {type: string}}
             failure: {type: string}
+            unreadable: {type: array, items: {type: string}, description: why consumers have lately failed to read the history of some streams}
             upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
         stuck_streams: {type: integer, description: 'streams that the node leads and that have no majority, or whose messages have waited 8 s for one'}
         stuck: {type: array, items: {type: string}, description: some of them}
@@ -1753,6 +1755,7 @@ components:
               verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
               goes: {type: boolean, description: 'it goes now, or as soon as held_by ends. Other units beyond a limit count in goes_later: they wait for a newer unit, or for the end of a restore''s grace'}
               held_by: {type: string, description: what delays the deletion}
+              in_bucket: {type: boolean, description: 'only the bucket has these messages; they go in smaller steps, and last_time is an upper bound'}
     TrimRequest:
       type: object
       description: Give an offset, a time or all.
@@ -1929,6 +1932,13 @@ components:
         continues_at: {type: integer, description: the offset of the next record while the stream ends before a hole}
         skipped_offsets: {type: integer, description: offsets below next_offset that a forced promotion or a recovery has skipped}
         messages: {type: integer, description: next_offset − first_offset without the holes}
+        history:
+          type: object
+          description: The oldest messages, which only the bucket has. bytes does not count them. Absent if the disk has all.
+          properties:
+            next_offset: {type: integer, description: the first one on disk}
+            messages: {type: integer}
+            user_bytes: {type: integer, description: too low by what the bucket still lacks of the newest messages}
         committed_lsn: {type: integer}
         segments: {type: integer}
         damaged_segments: {type: integer, description: known to be damaged; the log's end counts as one}

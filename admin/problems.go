@@ -208,6 +208,10 @@ var nodeConditions = []condition[Health]{{
 	text:   func(h *Health) string { return h.Bucket.lateText() },
 	remedy: "millrace bucket check tries the bucket from every node; if that works, NODE gets more messages than it can upload",
 }, {
+	kind: "bucket_unreadable", level: LevelCritical,
+	text:   func(h *Health) string { return h.Bucket.unreadableText() },
+	remedy: "millrace bucket check tries the bucket from every node; if that works, millrace bucket verify --read names the objects to put back",
+}, {
 	kind: "bucket_failing", level: LevelWarning,
 	text:   func(h *Health) string { return h.Bucket.upkeepText() },
 	remedy: "millrace bucket check tries the bucket from every node; saving goes on by itself once that works",

@@ -73,6 +73,8 @@ type Unit struct {
 	Verdict string `json:"verdict"`
 	Goes    bool   `json:"goes"`
 	HeldBy  string `json:"held_by,omitempty"` // what delays the deletion
+	// InBucket marks messages that only the bucket has. They go in smaller steps, and LastTime is an upper bound.
+	InBucket bool `json:"in_bucket,omitempty"`
 }
 
 // retentionAPI shows, changes and applies the limits of streams.
@@ -210,10 +212,13 @@ func retentionOf(r *replication.RetentionReport) Retention {
 		unit := Unit{
 			FirstLSN: uint64(u.FirstLSN), FirstOffset: uint64(u.FirstOffset), NextOffset: uint64(u.NextOffset),
 			Segments: u.To - u.From, Messages: u.Records, UserBytes: uint64(u.UserBytes), DiskBytes: uint64(u.DiskBytes),
-			Verdict: u.Verdict.String(), Goes: u.Goes(), HeldBy: u.Hold.String(),
+			Verdict: u.Verdict.String(), Goes: u.Goes(), HeldBy: u.Hold.String(), InBucket: u.InBucket,
 		}
 		if u.LastTimestamp != 0 {
-			unit.FirstTime, unit.LastTime = new(timeOf(u.FirstTimestamp)), new(timeOf(u.LastTimestamp))
+			unit.LastTime = new(timeOf(u.LastTimestamp))
+		}
+		if u.LastTimestamp != 0 && !u.InBucket {
+			unit.FirstTime = new(timeOf(u.FirstTimestamp))
 		}
 		if unit.Goes {
 			out.Goes.add(&u)
@@ -277,7 +282,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 		return nil, fmt.Errorf("%w: %q is a mirror or demoted, and needs its last messages to find its place in the source", catalog.ErrUnsafe, stream.Name)
 	}
 	report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
-		replica.Retention(replication.RetentionQuery{EndUnit: body.All && !body.DryRun}, done)
+		replica.Retention(replication.RetentionQuery{EndUnit: body.All && !body.DryRun, TrimAt: &retention.Mark{Offset: offset, Time: timestamp}}, done)
 	})
 	if err != nil {
 		return nil, err
@@ -307,7 +312,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err
 	}
-	for end := time.Now().Add(trimTimeout); !out.Pending && replica.Stats().Log.First < trim.Before; {
+	for end := time.Now().Add(trimTimeout); !out.Pending && replica.Stats().First < trim.Before; {
 		time.Sleep(pollPause)
 		out.Pending = time.Now().After(end) || r.Context().Err() != nil
 	}

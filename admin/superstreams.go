@@ -138,7 +138,7 @@ func (a superStreamsAPI) describe(r *Request, supers ...*catalog.SuperStream) []
 			if !summed[s.Name] {
 				summed[s.Name] = true
 				out.Messages += s.Messages
-				out.UserBytes += s.Bytes.User
+				out.UserBytes += s.UserBytes()
 			}
 		}
 		list, described = append(list, out), described[len(keys[i]):]

@@ -178,7 +178,7 @@ func wholeLag(replica *replication.Replica, now chunk.Timestamp) Reference {
 	out := Reference{Kind: KindOffset, State: StateUnstored, Lag: new(stats.Messages)}
 	if *out.Lag == 0 {
 		out.LagMS = new(int64)
-	} else if at, _, ok, err := replica.TimestampAt(stats.Log.First); ok && err == nil {
+	} else if at, _, ok, err := replica.TimestampAt(stats.First); ok && err == nil {
 		out.LagMS = new(max(int64(now-at), 0))
 	}
 	return out
@@ -190,7 +190,7 @@ func starts(replica *replication.Replica, tracked *replication.Tracked, name str
 		return nil
 	}
 	all := wholeLag(replica, tracked.Time)
-	all.Stale = tracking.Overtaken(tracking.AtStart, replica.Stats().Log.First)
+	all.Stale = tracking.Overtaken(tracking.AtStart, replica.Stats().First)
 	for _, o := range tracked.Starts {
 		if name == "" || name == o.Ref {
 			out := all.Named(o.Ref)
@@ -210,7 +210,7 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 	if err := usertext.CheckMoment(body.TimestampMS); err != nil && body.TimestampMS != 0 {
 		return nil, fmt.Errorf("%w: %w", ErrBadQuery, err)
 	}
-	value, remove, err := body.resolve(replica)
+	value, remove, err := body.resolve(r.Context(), replica)
 	if errors.Is(err, errNothingRead) && r.View.Agreed() >= catalog.Release04 && isPartition(r) {
 		remove = true // a move in a super stream must also cover its empty partitions
 		err = nil
@@ -237,7 +237,7 @@ func isPartition(r *Request) bool {
 
 // resolve returns the offset to store. For At, that is the offset before the named message.
 // Nothing comes before offset 0, so only a consumer without a stored offset can read that message.
-func (s *SetOffset) resolve(replica *replication.Replica) (offset uint64, remove bool, err error) {
+func (s *SetOffset) resolve(ctx context.Context, replica *replication.Replica) (offset uint64, remove bool, err error) {
 	spec, known := map[string]segstore.Spec{
 		"first": {Kind: segstore.First}, "last": {Kind: segstore.Last}, "next": {Kind: segstore.Next},
 		"time": {Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(s.TimestampMS)},
@@ -252,7 +252,7 @@ func (s *SetOffset) resolve(replica *replication.Replica) (offset uint64, remove
 	case !known:
 		return 0, false, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, s.At)
 	}
-	_, next := replica.Committed()
+	commit, next := replica.Committed()
 	reader, err := replica.Attach(spec)
 	if err != nil {
 		return 0, false, err
@@ -261,8 +261,12 @@ func (s *SetOffset) resolve(replica *replication.Replica) (offset uint64, remove
 	if next == 0 {
 		return 0, false, errNothingRead
 	}
-	first := min(uint64(reader.Offset()), uint64(next)) // uncommitted messages may be truncated
-	return max(first, 1) - 1, first == 0, nil
+	ctx, cancel := context.WithTimeout(ctx, trackingTimeout)
+	defer cancel()
+	reader.Done = ctx.Done()
+	start, err := reader.Start(commit)
+	first := uint64(min(start, next)) // uncommitted messages may be truncated
+	return max(first, 1) - 1, first == 0, err
 }
 
 func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
@@ -440,7 +444,7 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 // storedOffsets describes the stored offsets with their lag.
 func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
 	stats := replica.Stats()
-	first, next := stats.Log.First, stats.Next
+	first, next := stats.First, stats.Next
 	// Walk in the order of the log, so that offsets in the same chunk share one read.
 	offsets := slices.SortedFunc(slices.Values(tracked.Offsets), func(a, b tracking.Reference) int { return cmp.Compare(a.Offset, b.Offset) })
 	var chunkAge *int64 // of the last chunk read; nil if the read failed

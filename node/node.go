@@ -97,19 +97,6 @@ func CheckFiles(c config.Config) error {
 	return errors.Join(checkDataDir(c), checkKeys(c), issuer, users, imported, store)
 }
 
-// openBucket makes no request, so a node starts without its bucket.
-func (n *Node) openBucket(context.Context) (err error) {
-	n.objects, err = bucket.Open(&n.config.Bucket)
-	return err
-}
-
-// saveBeforeDeletion does nothing while the node starts.
-func (n *Node) saveBeforeDeletion(ctx context.Context, streams []*catalog.Stream) {
-	if b := n.startup.bucket.Load(); b != nil {
-		b.SaveFirst(ctx, streams)
-	}
-}
-
 func (n *Node) loadCertificates(context.Context) (err error) {
 	if n.certificates, err = loadCertificates(n.config, n.log.Named("tls")); n.certificates != nil {
 		n.tasks.run(n.certificates.Watch)

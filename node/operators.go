@@ -60,7 +60,7 @@ func (n *Node) serveOperators(context.Context) error {
 	mirrors := mirror.New(server, n.AdminParts())
 	n.startup.mirrors.Store(mirrors)
 	n.tasks.run(mirrors.Run)
-	saver := bucket.New(server, n.AdminParts(), n.objects, n.limits.bucket)
+	saver := bucket.New(server, n.AdminParts(), n.objects, n.storage.history, n.limits.bucket)
 	n.startup.bucket.Store(saver)
 	n.tasks.run(saver.Run)
 	withFeeds := n.AdminParts()

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/node/bucket/history"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -45,6 +46,7 @@ type storage struct {
 	beganEmpty bool // the data directory held no node at the start
 	replicas   *replication.Node
 	hosting    *hosting.Host
+	history    *history.Service // set before open
 	stopped    hosting.Stopped
 	keeper     atomic.Pointer[hosting.Keeper] // nil before follow
 
@@ -103,7 +105,8 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
 		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
-		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
+		History: func(i chunk.Incarnation) replication.History { return s.history.Of(i) },
+		Begun:   func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
 	})
 	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))
 	if _, err := storedName(c.DataDir); err == nil {

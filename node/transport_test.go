@@ -87,6 +87,7 @@ func (c *linkedNodes) start(id protocol.NodeID, l net.Listener, address func(pro
 	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
 	n.config.DataDir, n.config.NodeName = filepath.Join(c.t.TempDir(), "data"), string(id)
 	b := &bench{Node: n}
+	c.must(n.openBucket(c.context()))
 	c.must(n.openStorage(c.context()))
 	b.fencer = hosting.Fencer{Host: n.storage.hosting, Ask: n.network.call}
 	n.network.requests.handleCalls(groupReplica, b.fencer.Serve)

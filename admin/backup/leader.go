@@ -150,7 +150,7 @@ func (l local) chunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	commit, _ := l.replica.Committed()
-	batch, err := l.read(from, to, commit, r.Query("shared") == "true")
+	batch, err := l.read(r.Context(), from, to, commit, r.Query("shared") == "true")
 	if err != nil {
 		return nil, err
 	}
@@ -166,14 +166,20 @@ func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
 	return chunk.Offset(from), chunk.Offset(to), nil
 }
 
+// bucketWait bounds the time for which a batch waits for the bucket. It stays below callTimeout.
+const bucketWait = 10 * time.Second
+
 // read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
-func (l local) read(from, to chunk.Offset, last chunk.LSN, shared bool) (batch archive.Batch, _ error) {
+func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool) (batch archive.Batch, _ error) {
 	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
 	if err != nil {
 		return batch, err
 	}
 	defer reader.Close()
 	reader.VerifyAll() // damage that the reader finds starts a repair
+	ctx, cancel := context.WithTimeout(ctx, bucketWait)
+	defer cancel()
+	reader.Done = ctx.Done()
 	for size := 0; reader.Offset() < to; {
 		view, ok, err := reader.Next(last)
 		if err != nil || !ok {

@@ -52,7 +52,16 @@ func (s *service) ownRoom(r *admin.Request) (any, error) {
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking
-	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, nil}, err
+	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, s.localLimits(r.View)}, err
+}
+
+// localLimits returns nil unless they apply.
+func (s *service) localLimits(view *catalog.State) *LocalLimits {
+	c, b := &s.Config.Bucket, view.Bucket()
+	if c.URL == "" || c.LocalMaxBytes == 0 && c.LocalMaxAge == 0 || view.Agreed() < catalog.Release04 || b != nil && b.Halt != "" {
+		return nil
+	}
+	return &LocalLimits{c.Streams, c.LocalMaxBytes, c.LocalMaxAge.Milliseconds()}
 }
 
 // room answers with the Room of each node that can get new replicas.

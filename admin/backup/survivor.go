@@ -158,8 +158,8 @@ func (l local) copyCut(r *admin.Request) (any, error) {
 	return l.answerCut(r, cut), nil
 }
 
-// copyChunks is chunks for any replica, up to its tail. It passes over damage, so the batch may
-// begin after ?from=. An empty batch means that nothing more can be read.
+// copyChunks is chunks for any replica, up to its tail. It passes over damage, and over a history that
+// can't be fetched, so the batch may begin after ?from=. An empty batch means that nothing more can be read.
 func (l local) copyChunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {
@@ -170,10 +170,15 @@ func (l local) copyChunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	for {
-		batch, err := l.read(from, to, own.Tail.LSN, true)
+		batch, err := l.read(r.Context(), from, to, own.Tail.LSN, true)
 		damage, damaged := errors.AsType[*segstore.DamageError](err)
-		if err != nil && !damaged {
+		unfetched := errors.Is(err, segstore.ErrHistory)
+		if err != nil && !damaged && !unfetched {
 			return nil, err
+		}
+		if unfetched && len(batch.Chunks) == 0 {
+			from = max(l.replica.Stats().Log.First, from+1)
+			continue
 		}
 		if damaged && len(batch.Chunks) == 0 {
 			if next, ok := l.replica.PastDamage(from, damage); ok && next < to {

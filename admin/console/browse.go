@@ -22,6 +22,8 @@ const (
 	pageCountMax = 100
 	// searchTime bounds the search for one page. The next page continues it.
 	searchTime = time.Second
+	// bucketTime bounds the wait for the bucket, within the time in which another node expects the page.
+	bucketTime = leaderTimeout - searchTime/2
 	// unpackedBytesMax bounds the memory for one compressed sub-batch.
 	unpackedBytesMax = 16 << 20
 	// windowMax bounds the messages of one step backwards. A step that runs out of time is wasted.
@@ -51,15 +53,18 @@ type MessagePage struct {
 func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) (page MessagePage, err error) {
 	stats := replica.Stats()
 	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
+	patience, cancel := context.WithTimeout(ctx, bucketTime)
+	defer cancel()
+	s.bucketDone = patience.Done()
 	if q.Backward {
-		page, err = s.readBackward(ctx, stats.Log.First, min(q.From.Offset, stats.Next))
+		page, err = s.readBackward(ctx, stats.First, min(q.From.Offset, stats.Next))
 	} else {
 		err = s.read(ctx, q.From)
 		page = s.page
 	}
 	page.End = uint64(stats.Next)
-	page.Older = replica.Count(stats.Log.First, min(chunk.Offset(page.From), stats.Next))
-	page.Newer = replica.Count(max(chunk.Offset(page.Next), stats.Log.First), stats.Next)
+	page.Older = replica.Count(stats.First, min(chunk.Offset(page.From), stats.Next))
+	page.Newer = replica.Count(max(chunk.Offset(page.Next), stats.First), stats.Next)
 	return page, err
 }
 
@@ -72,6 +77,8 @@ type scan struct {
 	deadline time.Time
 	page     MessagePage
 	unpacker compress.Unpacker
+
+	bucketDone <-chan struct{}
 }
 
 // readBackward reads ever larger windows before an offset, because a log can only be read forwards.
@@ -120,6 +127,14 @@ func (s *scan) read(ctx context.Context, from segstore.Spec) error {
 	}
 	defer reader.Close()
 	reader.VerifyAll()
+	reader.Done = s.bucketDone
+	if from.Kind == segstore.AtTimestamp && reader.InHistory() {
+		found, err := reader.Start(s.commit)
+		if err != nil {
+			return err
+		}
+		return s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: found})
+	}
 	start := uint64(max(reader.Offset(), from.Offset))
 	s.page = MessagePage{Messages: []Message{}, From: start, Next: start}
 	for !s.done() && ctx.Err() == nil {

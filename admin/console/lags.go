@@ -175,7 +175,7 @@ func (l *lagRecorder) ask() {
 	for _, s := range streams[:min(len(streams), looksMax)] {
 		s.due = l.rounds + 1
 		stats := s.source.Stats()
-		now := version{stats.Commit, stats.Log.First, stats.Stores}
+		now := version{stats.Commit, stats.First, stats.Stores}
 		if s.known && now == s.version {
 			continue
 		}

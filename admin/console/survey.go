@@ -154,7 +154,7 @@ func (s *survey) ledStreams() (list []*ledStream) {
 				f.Following++
 			}
 		}
-		list = append(list, &ledStream{stream, replica, version{stats.Commit, stats.Log.First, stats.Stores}, f, cmp.Or(s.details[id], &details{})})
+		list = append(list, &ledStream{stream, replica, version{stats.Commit, stats.First, stats.Stores}, f, cmp.Or(s.details[id], &details{})})
 	}
 	return list
 }

@@ -69,7 +69,7 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 	})
 	if exact(s) {
 		o["state"], o["leader"] = "running", o["node"]
-		o["segments"], o["message_bytes"], o["message_stats"] = s.Segments, s.Bytes.User, object{"publish": s.Published()}
+		o["segments"], o["message_bytes"], o["message_stats"] = s.Segments, s.UserBytes(), object{"publish": s.Published()}
 		maps.Copy(o, messageCounts(*s))
 	}
 	if stream.Restoring() {

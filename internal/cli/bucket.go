@@ -44,8 +44,8 @@ func bucketStatus(t *terminal.Terminal) *cobra.Command {
 	var q apiCall
 	cmd := &cobra.Command{
 		Use: "status", Short: "show what the bucket holds of each stream", Args: command.Arguments(0, 0),
-		Long: `Shows each stream's messages in the bucket. UNSAVED is the age of the oldest change that the bucket
-lacks. The figures come from the nodes, and cost no request to the bucket.
+		Long: `Shows each stream's messages in the bucket. HISTORY counts those that have left the disks. UNSAVED is the age
+of the oldest change that the bucket lacks. The figures come from the nodes, and cost no request to the bucket.
 The exit code is 8 if saving is halted, or a stream is late, damaged or without its leader.`,
 		Example: command.Examples("millrace bucket status", "", "millrace bucket status --watch", ""),
 	}
@@ -56,11 +56,11 @@ The exit code is 8 if saving is halted, or a stream is late, damaged or without 
 			return err
 		}
 		out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("STATE"), output.Right("MESSAGES"), output.Right("SAVED").Named("bytes"),
-			output.Right("UNSAVED").Named("unsaved_ms"), output.Wide(output.Right("FIRST").Named("first_offset")), output.Wide(output.Right("NEXT").Named("next_offset")), output.Left("NOTE"))
+			output.Right("HISTORY").Named("history_messages"), output.Right("UNSAVED").Named("unsaved_ms"), output.Wide(output.Right("FIRST").Named("first_offset")), output.Wide(output.Right("NEXT").Named("next_offset")), output.Left("NOTE"))
 		troubled := 0
 		for _, s := range status.Streams {
 			unsaved := output.DurationCell(s.UnsavedMS, output.Period(time.Duration(s.UnsavedMS)*time.Millisecond))
-			out.Add(s, s.Stream, s.VHost, string(s.State), output.CountCell(s.Messages), output.SizeCell(s.Bytes), unsaved, output.CountCell(s.First), output.CountCell(s.Next), s.Reason)
+			out.Add(s, s.Stream, s.VHost, string(s.State), output.CountCell(s.Messages), output.SizeCell(s.Bytes), output.CountCell(s.HistoryMessages), unsaved, output.CountCell(s.First), output.CountCell(s.Next), s.Reason)
 			if s.State.Troubled() {
 				troubled++
 			}

@@ -174,6 +174,7 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 			bytes += s.Bytes
 		}
 		what := terminal.Sprintf("%s/%s with %s of messages", status.URL, status.Folder, output.Size(bytes))
+		what += onlyThere(status.Streams)
 		if len(status.Configured) > 0 {
 			what += terminal.Sprintf("; bucket.url is set on %s, so saving begins again in a new folder", strings.Join(status.Configured, ", "))
 		}
@@ -190,4 +191,25 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 		return printText(&q.apiCall, result, "forgot "+what+"\n")
 	}
 	return cmd
+}
+
+// onlyThere names the streams that lose messages without the bucket.
+func onlyThere(streams []bucket.StreamStatus) (text string) {
+	const namedMax = 5
+	var losses []string
+	for _, s := range streams {
+		switch {
+		case s.HistoryMessages > 0:
+			losses = append(losses, terminal.Sprintf("%s of %s", output.Plural(s.HistoryMessages, "message"), s.Stream))
+		case s.State == bucket.Unknown:
+			losses = append(losses, terminal.Sprintf("perhaps some of %s", s.Stream))
+		}
+	}
+	if len(losses) > namedMax {
+		losses = append(losses[:namedMax:namedMax], "and those of "+output.Plural(len(losses)-namedMax, "other stream"))
+	}
+	if len(losses) == 0 {
+		return ""
+	}
+	return "; only the bucket has " + strings.Join(losses, ", ")
 }

@@ -79,7 +79,7 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 	}
 	f.Summary = fmt.Sprintf("led by %s, %s in sync", s.Leader, output.Plural(counting, "replica"))
 	f.figure("messages", float64(s.Messages))
-	f.figure("user_bytes", float64(s.Bytes.User))
+	f.figure("user_bytes", float64(s.UserBytes()))
 	f.figure("replicas", float64(len(replicas)))
 	f.figure("replicas_in_sync", float64(counting))
 }

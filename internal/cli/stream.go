@@ -90,7 +90,7 @@ it wants if that differs.`,
 				return append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))
 			}
 			return []any{s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
-				output.SizeCell(s.Bytes.User), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
+				output.SizeCell(s.UserBytes()), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
 				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
 				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
 				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s)}
@@ -192,9 +192,18 @@ Replicas     %s   leader %s   epoch %d   reported by %s
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.Figures),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
-		terminal.Paragraph(trackingText(&s, wide)),
+		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
 	return err
+}
+
+// historyText is a line, or empty if the disk has all messages.
+func historyText(h admin.History) string {
+	if h.NextOffset == 0 {
+		return ""
+	}
+	return fmt.Sprintf("History      %s only in the bucket   user %s   the disk begins at offset %s\n",
+		output.Plural(h.Messages, "message"), output.Size(h.UserBytes), output.Count(h.NextOffset))
 }
 
 // trackingText is one line, unless the user asks for more or something has gone wrong.
@@ -280,7 +289,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 			noteBucket(cmd.Context(), &q.API)
 			q.AwaitErasure(cmd)
 		}
-		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
+		contents := command.Contents(s.FiguresOf != "", s.Messages, s.UserBytes())
 		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
 	}
 	return cmd

@@ -277,6 +277,8 @@ func fate(u *admin.Unit, mode retentionMode) string {
 		return why + ", held: " + u.HeldBy
 	case u.Verdict == "newest":
 		return "stays as long as no newer unit begins"
+	case u.InBucket:
+		return "stays in the bucket"
 	}
 	return "stays"
 }

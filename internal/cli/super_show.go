@@ -82,7 +82,7 @@ func partitionListing(partitions []admin.Partition) *output.Listing {
 		output.Right("WORST LAG").Named("worst_lag_messages"))
 	for _, p := range partitions {
 		s := &p.Stream
-		messages, size := superFigures(figuresKnown(p), s.Messages, s.Bytes.User)
+		messages, size := superFigures(figuresKnown(p), s.Messages, s.UserBytes())
 		inSync, lag := output.TextCell(output.Unknown), output.TextCell(output.Unknown)
 		if p.InSync != nil {
 			inSync = output.Cell{Text: fmt.Sprintf("%d of %d", *p.InSync, len(s.Replicas)), CSV: strconv.Itoa(*p.InSync)}

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -35,7 +36,7 @@ func (l replicaLog) Cut(ctx context.Context) (*saving.Cut, error) {
 	}
 	offsets, sequences := backup.ReferencesOf(cut, true)
 	return &saving.Cut{
-		Epoch: cut.Epoch, Time: cut.Time, First: cut.First, Next: cut.Next, Digest: cut.Digest, Skips: cut.Skips, Offsets: offsets, Sequences: sequences,
+		Epoch: cut.Epoch, Time: cut.Time, First: cut.LogFirst, Next: cut.Next, Digest: cut.Digest, Skips: cut.Skips, Offsets: offsets, Sequences: sequences,
 	}, nil
 }
 
@@ -79,12 +80,61 @@ func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chu
 	return yield(&c, err) && err == nil
 }
 
-func (l replicaLog) Totals(from, to chunk.Offset) (t catalog.Totals) {
-	segments, _ := l.replica.Segments() // without a log, the totals only stay too high until the stream is empty
+// Totals returns those of the stream's start if the log can't tell. The stream then seems too large until a part expires.
+func (l replicaLog) Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals {
+	if totals, ok := l.totalsAt(stored, at); ok {
+		return totals
+	}
+	return stored.Dropped
+}
+
+// totalsAt counts forwards from the stream's start if the log has that. Otherwise it counts back from the end of the parts.
+func (l replicaLog) totalsAt(stored *catalog.Stored, at chunk.Offset) (_ catalog.Totals, ok bool) {
+	if at >= stored.Next {
+		return stored.Totals, true
+	}
+	segments, _ := l.replica.Segments()
+	var before, after catalog.Totals
+	var last *segstore.SegmentFigures // of those from at on that hold parts
+	hasStart, hasAt := false, false
 	for i := range segments {
-		if s := &segments[i]; from <= s.BaseOffset && s.NextOffset <= to {
-			t = t.Plus(catalog.Totals{Bytes: uint64(s.UserBytes), Messages: s.Records})
+		s := &segments[i]
+		own := catalog.Totals{Bytes: uint64(s.UserBytes), Messages: s.Records}
+		hasStart = hasStart || s.BaseOffset == stored.First
+		hasAt = hasAt || s.BaseOffset == at
+		switch {
+		case s.BaseOffset < stored.First || s.BaseOffset >= stored.Next:
+		case s.BaseOffset < at:
+			before = before.Plus(own)
+		default:
+			after = after.Plus(own)
+			last = s
 		}
 	}
-	return t
+	if hasStart || !hasAt {
+		return stored.Dropped.Plus(before), hasStart
+	}
+	unparted, err := l.count(stored.Next, last)
+	return stored.Totals.Minus(after.Minus(unparted)), err == nil
+}
+
+// count reads a segment from an offset on.
+func (l replicaLog) count(from chunk.Offset, s *segstore.SegmentFigures) (t catalog.Totals, _ error) {
+	if from >= s.NextOffset {
+		return t, nil
+	}
+	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
+	if err != nil {
+		return t, err
+	}
+	defer reader.Close()
+	for reader.Offset() < s.NextOffset {
+		view, ok, err := reader.Next(s.LastLSN)
+		if !ok {
+			return t, cmp.Or(err, errNotLocal)
+		}
+		t = t.Plus(catalog.Totals{Bytes: uint64(view.Header.UserBytes()), Messages: uint64(view.Header.Records)})
+		view.Release()
+	}
+	return t, nil
 }

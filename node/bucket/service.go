@@ -1,7 +1,8 @@
 // Package bucket connects a node with the bucket to which its cluster saves streams.
 //
 // It gives package saving the node's replicas and metadata, and serves the calls below /api/v1/bucket.
-// Package objects reaches the store, and package layout names the objects. FORMAT.md has the keys and the invariants.
+// Package history reads what has left the disks, package objects reaches the store, and package layout
+// names the objects. FORMAT.md has the keys and the invariants.
 //
 // Without bucket.url, a node makes no request.
 package bucket
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/history"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/node/bucket/saving"
@@ -26,7 +28,7 @@ import (
 )
 
 const (
-	// uploadsPart is the share of bucket.memory that uploads may use.
+	// uploadsPart is the share of bucket.memory that uploads may use. Readers of history get the rest.
 	uploadsPart = 4
 	// deletionPatience is how long a deletion waits for its streams to be saved. Clients give up after about 10 s.
 	deletionPatience = 3 * time.Second
@@ -46,10 +48,20 @@ type Service struct {
 	peers  *admin.Peers
 	store  *objects.Client // nil without bucket.url
 	saving *saving.Service
+	past   *history.Service
+}
+
+// NewHistory returns the reader of the bucket. It completes c by a store from Open, and by its share of bucket.memory.
+func NewHistory(ctx context.Context, c history.Config, store *objects.Client, memoryBytes int64) *history.Service {
+	c.MemoryBytes = memoryBytes - memoryBytes/uploadsPart
+	if store != nil {
+		c.Store = store
+	}
+	return history.New(ctx, c)
 }
 
 // New adds the calls to a server that is not serving yet. store comes from Open.
-func New(server *admin.Server, parts admin.Parts, store *objects.Client, memoryBytes int64) *Service {
+func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *history.Service, memoryBytes int64) *Service {
 	settings, replicas := &parts.Config.Bucket, parts.Replicas.Running
 	parts.Log = parts.Log.ResetNamed("bucket")
 	c := saving.Config{
@@ -67,14 +79,18 @@ func New(server *admin.Server, parts admin.Parts, store *objects.Client, memoryB
 		c.Store = store
 		c.URL = store.Location.String()
 	}
-	s := &Service{parts, server.Peers, store, saving.New(c)}
+	s := &Service{parts, server.Peers, store, saving.New(c), past}
 	s.extend(server)
 	return s
 }
 
 // Run saves streams until ctx ends.
 func (s *Service) Run(ctx context.Context) {
+	var group sync.WaitGroup
+	group.Go(func() { s.past.Run(ctx) })
+	group.Go(func() { (&expirer{parts: &s.parts, past: s.past}).run(ctx) })
 	s.saving.Run(ctx)
+	group.Wait()
 	if s.store != nil {
 		s.store.Close()
 	}
@@ -82,6 +98,9 @@ func (s *Service) Run(ctx context.Context) {
 
 // SaveLast saves what has changed before the node stops. The stop goes on if that fails.
 func (s *Service) SaveLast(ctx context.Context) { s.saving.SaveLast(ctx) }
+
+// Claimed is saving.Service.Claimed.
+func (s *Service) Claimed() bool { return s.saving.Claimed() }
 
 func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
@@ -143,6 +162,10 @@ func (s *Service) Health() *admin.BucketHealth {
 			h.AddLate(stream.Name, u.Err)
 		}
 	}
+	reading := s.past.Report()
+	h.Unreadable = reading.Failures
+	h.CacheBytes = reading.CacheBytes
+	h.WaitingReaders = reading.Waiting
 	if s.store != nil {
 		h.Requests = map[string]uint64{}
 		h.Failures = map[string]uint64{}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -51,6 +52,8 @@ type StreamStatus struct {
 	Next     uint64 `json:"next_offset"`
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
+	// HistoryMessages are those that have left the leader's disk.
+	HistoryMessages uint64 `json:"history_messages"`
 	// SavedAt is the time of the last cut. UnsavedMS is the age of the oldest change since.
 	SavedAt   time.Time `json:"saved_at,omitzero"`
 	UnsavedMS int64     `json:"unsaved_ms"`
@@ -63,14 +66,24 @@ type unsaved struct {
 	MS     int64             `json:"ms,omitempty"`
 	Late   bool              `json:"late,omitempty"`
 	Reason string            `json:"reason,omitempty"`
+	// An entry with History says nothing else.
+	History uint64 `json:"history,omitempty"`
 }
 
 func (s *Service) unsaved() []unsaved {
 	node, report := s.parts.Config.NodeName, s.saving.Report()
 	list := []unsaved{{Node: node}}
 	for _, u := range report.Unsaved {
-		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err)})
+		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err), 0})
 	}
+	s.parts.Replicas.Running.Replicas(func(r *replication.Replica) {
+		if r.ElectionState().Leads == 0 {
+			return
+		}
+		if n := r.Stats().HistoryMessages; n > 0 {
+			list = append(list, unsaved{Node: node, Stream: r.Incarnation(), History: n})
+		}
+	})
 	return list
 }
 
@@ -98,14 +111,20 @@ func (s *Service) status(r *admin.Request) (any, error) {
 			status.Configured = append(status.Configured, string(n.ID))
 		}
 	}
-	answered, waiting := map[string]bool{}, map[chunk.Incarnation]unsaved{}
+	answered, waiting, history := map[string]bool{}, map[chunk.Incarnation]unsaved{}, map[chunk.Incarnation]uint64{}
 	for _, u := range all.Items {
 		answered[u.Node] = true
-		waiting[u.Stream] = u
+		if u.History > 0 {
+			history[u.Stream] = u.History
+		} else {
+			waiting[u.Stream] = u
+		}
 	}
 	for vhost := range view.VHosts() {
 		for stream := range view.StreamsOf(vhost.Name) {
-			status.Streams = append(status.Streams, statusOf(b, stream, waiting[stream.Incarnation], answered[string(stream.Leader.Node)]))
+			one := statusOf(b, stream, waiting[stream.Incarnation], answered[string(stream.Leader.Node)])
+			one.HistoryMessages = history[stream.Incarnation]
+			status.Streams = append(status.Streams, one)
 		}
 	}
 	return status, nil

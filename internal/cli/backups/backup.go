@@ -116,7 +116,8 @@ func (s *session) checkFolder(ctx context.Context, folder string, streams []back
 	var left []string
 	for _, stream := range streams {
 		if !stream.Restoring {
-			bytes += figures[key{stream.VHost, stream.Name}].Bytes.User
+			known := figures[key{stream.VHost, stream.Name}]
+			bytes += known.UserBytes()
 			left = append(left, filepath.Join(folder, incompleteName, entryOf(&stream).File()))
 		}
 	}

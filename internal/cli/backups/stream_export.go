@@ -81,7 +81,7 @@ func (s *session) checkFile(ctx context.Context, stream *backup.Stream, path str
 	if err := s.retry(ctx, "GET", remote.StreamPath(stream.VHost, stream.Name), nil, &figures); err != nil {
 		return err
 	}
-	return s.checkDestination(filepath.Dir(path), figures.Bytes.User, path+partialSuffix)
+	return s.checkDestination(filepath.Dir(path), figures.UserBytes(), path+partialSuffix)
 }
 
 // unreadable explains the refusal of a node of release 0.2.

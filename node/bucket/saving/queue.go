@@ -145,7 +145,7 @@ func (q *queue) scan(ctx context.Context) {
 	_, barred := q.lease.fresh()
 	starting := q.lease.starting()
 	q.due = q.due[:0]
-	var expiries []catalog.StoreStep
+	var expiries []expiry
 	report := new(Report)
 	for s := range view.Streams() {
 		j := q.refresh(s, now)
@@ -156,8 +156,7 @@ func (q *queue) scan(ctx context.Context) {
 		report.SavedBytes += s.Stored.Held().Bytes
 		if j.expires(now, barred, starting) && len(expiries) < expiriesMax {
 			q.warnOfLoss(j, barred)
-			dropped := s.Stored.Dropped.Plus(j.log.Totals(s.Stored.First, j.progress.Expired))
-			expiries = append(expiries, catalog.StoreStep{Stream: s.Incarnation, Epoch: j.epoch, First: j.progress.Expired, Dropped: dropped})
+			expiries = append(expiries, expiry{s, j.log, j.progress.Expired})
 		}
 		if !j.unsaved.IsZero() {
 			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsaved), j.obstacle(barred)})
@@ -180,9 +179,24 @@ func (q *queue) scan(ctx context.Context) {
 	if len(expiries) > 0 && q.expiring.CompareAndSwap(false, true) {
 		q.group.Go(func() {
 			defer q.expiring.Store(false)
-			_ = q.config.do(ctx, &catalog.StoreStreams{Streams: expiries}) // the next scan repeats it
+			q.expire(ctx, expiries)
 		})
 	}
+}
+
+// expiry is a start in the log to which a stream's limits want to raise Stored.First.
+type expiry struct {
+	stream *catalog.Stream
+	log    Log
+	first  chunk.Offset
+}
+
+func (q *queue) expire(ctx context.Context, expiries []expiry) {
+	steps := make([]catalog.StoreStep, len(expiries))
+	for i, e := range expiries {
+		steps[i] = catalog.StoreStep{Stream: e.stream.Incarnation, Epoch: e.stream.Epoch, First: e.first, Dropped: e.log.Totals(&e.stream.Stored, e.first)}
+	}
+	_ = q.config.do(ctx, &catalog.StoreStreams{Streams: steps}) // the next scan repeats it
 }
 
 // refresh returns a stream's job with its present state, or nil if this node does not save the stream.

@@ -52,8 +52,8 @@ type Log interface {
 	// Read yields the committed chunks of the local log, from the one that holds an offset or follows it.
 	// Each is valid until the next.
 	Read(from chunk.Offset) iter.Seq2[*Chunk, error]
-	// Totals counts the messages of the local segments that lie between two offsets.
-	Totals(from, to chunk.Offset) catalog.Totals
+	// Totals returns the running totals at the start of a local segment. It may read from the disk.
+	Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals
 }
 
 // Progress tells whether a log needs attention.
@@ -207,6 +207,12 @@ func (s *Service) SaveLast(ctx context.Context) {
 	if err := cmp.Or(s.Flush(ctx, led), <-manifest); err != nil {
 		s.config.Logger.Warn("the node stops although the bucket may lack its last changes", "error", err)
 	}
+}
+
+// Claimed reports whether the cluster has a fresh claim at this node's URL, and is not halted. It never waits.
+func (s *Service) Claimed() bool {
+	_, err := s.lease.fresh()
+	return err == nil
 }
 
 // report keeps this node's settings in the catalog.

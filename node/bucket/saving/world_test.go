@@ -456,7 +456,8 @@ func (r replica) Read(from chunk.Offset) iter.Seq2[*Chunk, error] {
 	}
 }
 
-func (r replica) Totals(from, to chunk.Offset) (t catalog.Totals) {
+func (r replica) Totals(stored *catalog.Stored, to chunk.Offset) catalog.Totals {
+	from, t := stored.First, stored.Dropped
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.logs[r.stream].chunks {

@@ -41,7 +41,7 @@ export const deleteStream = (at) => ({
       get(url("/api/v1/stream", at)),
       get(url("/api/v1/super-streams", { vhost: at.vhost, partition: at.stream })),
     ]);
-    const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user)})` : "all messages";
+    const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user + (stream.history?.user_bytes ?? 0))})` : "all messages";
     const partitions = supers.map((s) => ` It is a partition of super stream "${s.name}", so routing keys will go to other partitions.`);
     return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")} ${await outlook()}`, confirm: at.stream };
   },

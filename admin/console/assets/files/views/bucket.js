@@ -13,6 +13,7 @@ const columns = [
   text("State", (s) => s.state, (state, s) => html`${badge(levels[state] ?? "warning", state)}${s.reason && html` <small>${s.reason}</small>`}`),
   number("Messages", (s) => s.messages),
   number("Saved", (s) => s.bytes, bytes),
+  number("History", (s) => s.history_messages, undefined, "The messages that have left the disks."),
   number("Unsaved", (s) => s.unsaved_ms, period, "The age of the oldest change that the bucket lacks."),
 ];
 

@@ -41,6 +41,7 @@ function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offse
   const unit = units[index];
   if (offset < unit.first_offset) return "already";
   if (unit.goes) return "at the next check";
+  if (unit.in_bucket) return maxAge || maxBytes ? "when the limits reach it in the bucket" : "never";
   const byAge = maxAge && unit.last_time && `in about ${period(Date.parse(unit.last_time) + maxAge - Date.parse(now))}`;
   const bySize = maxBytes && `after about ${bytes(Math.max(maxBytes - sum(units.slice(index), (u) => u.user_bytes), 0))} more`;
   return [byAge, bySize].filter(Boolean).join(" or ") || "never";
@@ -62,8 +63,8 @@ function retentionFacts(retention) {
   return html`<${Facts} list=${[
     ["Size limit", withSource(retention.max_bytes ? bytes(retention.max_bytes) : "none", retention.limit_sources?.["max-length-bytes"])],
     ["Age limit", withSource(retention.max_age_ms ? period(retention.max_age_ms) : "none", retention.limit_sources?.["max-age"])],
-    ["Oldest message", time(oldest?.first_time)],
-    ["Deletes next", limited && oldest ? `${counted(oldest.messages, "message")}, ${deletion(retention, oldest.first_offset)}` : "nothing"],
+    ["Oldest message", oldest?.in_bucket ? html`before ${time(oldest.last_time)}` : time(oldest?.first_time)],
+    ["Deletes next", limited && oldest?.in_bucket && !oldest.goes ? "the oldest part in the bucket" : limited && oldest ? `${counted(oldest.messages, "message")}, ${deletion(retention, oldest.first_offset)}` : "nothing"],
     oldest?.held_by && ["Delayed by", oldest.held_by],
   ]} />`;
 }
@@ -93,6 +94,7 @@ function Summary({ stream }) {
     <${Facts} kind="tiles" list=${[
       ["Messages", count(known(stream.messages))],
       ["Size", bytes(known(stream.bytes.disk))],
+      stream.history && ["Only in the bucket", bytes(stream.history.user_bytes)],
       ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
     ]} />`;

@@ -69,7 +69,7 @@ const partitionColumns = (largest) => [
   text("Key", (p) => p.key),
   text("Leader", (p) => p.stream.leader, (leader) => leader ?? badge("critical", "none")),
   number("Messages", (p) => p.stream.figures_of && p.stream.messages),
-  number("Size", (p) => p.stream.figures_of && p.stream.bytes.user, bytes),
+  number("Size", (p) => p.stream.figures_of && p.stream.bytes.user + (p.stream.history?.user_bytes ?? 0), bytes),
   number("Worst lag", (p) => p.worst_lag_messages),
   picture("Share", (p) => html`<${Bar} label=${counted(p.stream.messages, "message")} whole=${largest} parts=${[p.stream.messages]} />`),
 ];
