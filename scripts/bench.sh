@@ -11,6 +11,7 @@
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
 #   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
+#   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
@@ -140,6 +141,10 @@ bench_mirror() { beside_rabbitmq '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-100
 
 bench_relay() {
   MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -run '^TestRelay$' -count 1 -v -args -relay "${ROUNDS:-7}"
+}
+
+bench_bucket() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestBucket$' -count 1 -timeout 0 -v -args -bucket "${ROUNDS:-3}" -bucket-gb "${GB:-0}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }

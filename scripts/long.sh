@@ -79,6 +79,8 @@ step torture-long make torture SEED=13 TIME=40m
 for run in {1..6}; do # three nodes and five take turns
   step "operator-$run" make torture SEED=$((20 + run)) TIME=5m OPERATOR=1
 done
+step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1
+step torture-bucket-5 make torture SEED=32 TIME=5m OPERATOR=1 BUCKET=1 # five nodes
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade-0.1 make torture SEED=15 OLD=0.1
 step torture-upgrade-0.2 make torture SEED=16 OLD=0.2

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -63,7 +64,8 @@ func printRatio(t *testing.T, what string, ratios []float64, relation string, go
 	if relation == "≥" && ratio < goal || relation == "≤" && ratio > goal {
 		verdict = "MISSED"
 	}
-	t.Logf("FIGURE relay: %s: %.2f (goal %s %.2f: %s); %s", what, ratio, relation, goal, verdict, detail)
+	test, _, _ := strings.Cut(strings.TrimPrefix(t.Name(), "Test"), "/")
+	t.Logf("FIGURE %s: %s: %.2f (goal %s %.2f: %s); %s", strings.ToLower(test), what, ratio, relation, goal, verdict, detail)
 }
 
 // inTurn measures two sides, which take turns to go first. It returns a's results, b's, and a/b.

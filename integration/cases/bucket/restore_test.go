@@ -392,7 +392,7 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 	s.awaitSaved("orders")
 	s.Node.Kill()
 
-	target := startSaver(t, server.Config)
+	target := startSaver(t, server.Config, "--bucket-local-max-bytes", "1MiB")
 	target.awaitManifest(0)
 	server.Intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		if r.Method == http.MethodPut && strings.Contains(r.URL.Path, layout.PartsPrefix) {
@@ -401,9 +401,10 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 		store.ServeHTTP(w, r)
 	})
 	// The stream has 48 MiB, and the node says that it has room for 44.
+	rooms := rig.GetJSON[[]backup.Room](t, target.Node, backup.Path+"room")
+	rooms[0].Bytes = 44 << 20
 	addr := target.proxy("room", func(w http.ResponseWriter) {
-		room := backup.Room{Node: target.Node.Name, Known: true, Bytes: 44 << 20, Local: &backup.LocalLimits{MaxBytes: 1 << 20}}
-		_ = json.NewEncoder(w).Encode([]backup.Room{room})
+		_ = json.NewEncoder(w).Encode(rooms)
 	})
 	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not save it to its own bucket")
 	if sent := target.Describe("orders").NextOffset * messageBytes; sent < 32<<20 || sent > 36<<20 {
@@ -411,6 +412,11 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 	}
 	server.Intercept(nil)
 	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
+	// The restore has read its messages back, although most had left the disk.
+	if f := target.Describe("orders"); f.Messages != messages || f.Bytes.Disk > 36<<20 {
+		t.Errorf("the restored stream has %+v", f.Figures)
+	}
+	rig.Eventually(t, "the local limit", func() bool { return target.Describe("orders").Bytes.Disk < 2<<20 })
 }
 
 // catSample saves a stream with plain messages, properties and sub-batches.

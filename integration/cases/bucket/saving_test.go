@@ -272,13 +272,23 @@ func unreliable(w http.ResponseWriter, r *http.Request, store http.Handler) {
 }
 
 // Leaders are killed and paused while the store is unreliable. The bucket ends with every confirmed message, once.
+// Slow consumers on all nodes read behind the local limit meanwhile, and miss nothing.
 func TestSaving_leadersFail(t *testing.T) {
 	t.Parallel()
 	server := objectstest.NewServer(t)
-	c := harness.StartCluster(t, 3, saverFlags(server.Config, "--bucket-interval", "1s", "--bucket-keep-deleted", "2s")...)
+	c := harness.StartCluster(t, 3, saverFlags(server.Config, append(smallDisk, "--bucket-interval", "1s", "--bucket-keep-deleted", "2s")...)...)
 	s, ledger := saverOf(t, c.Nodes[0], server.Config), harness.NewLedger()
 	orders := s.create("orders")
+	for producer := range uint32(40) {
+		rig.PublishNoted(t, s.Conn, client.PublisherConfig{Stream: "orders"}, ledger, 10+producer, 100, 1000)
+	}
+	s.Next["orders"] = 4000
+	rig.Eventually(t, "a history", func() bool { return s.Describe("orders").History.Messages > 3500 })
 	server.Intercept(unreliable)
+	var readers []*slowReader
+	for _, n := range c.Nodes {
+		readers = append(readers, readSlowly(t, n, "orders", ledger))
+	}
 	traffic := harness.StartTraffic(c.Addrs(), "orders", ledger, 1, 2)
 	// advance waits until a node that runs has seen the saved stream grow.
 	advance := func(n *harness.Node) {
@@ -312,8 +322,11 @@ func TestSaving_leadersFail(t *testing.T) {
 	advance(paused)
 	harness.Must(t, traffic.Stop())
 
-	server.Intercept(nil)
 	s.Next["orders"] = int(s.Describe("orders").NextOffset)
+	for _, r := range readers {
+		r.finish(t, uint64(s.Next["orders"]))
+	}
+	server.Intercept(nil)
 	s.awaitSaved("orders")
 	o, reading := s.objectsOf(orders), ledger.Read()
 	cut, _ := o.LastCut()

@@ -39,6 +39,7 @@ type job struct {
 	Defect string
 	// Streams is the least number of streams.
 	Streams int
+	Bucket  bool
 }
 
 // run records a history. A run that ends early is no error here, because its history may say why.
@@ -82,7 +83,7 @@ func runInside(t *testing.T, spec string) {
 			t.Error(err)
 		}
 	}()
-	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped(), Operator: j.Plan.Operator}
+	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped(), Operator: j.Plan.Operator, Bucket: j.Bucket}
 	for i := range j.Plan.Nodes {
 		run.Nodes = append(run.Nodes, fmt.Sprint("n", i+1))
 	}
@@ -95,7 +96,12 @@ func runInside(t *testing.T, spec string) {
 	if j.Plan.Operator {
 		operated = workload.AddOperated()
 	}
-	injector := faults.Start(t, j.Plan, recorder, j.Dir, workload.NodeArgs...)
+	args, bucket := workload.NodeArgs, ""
+	if j.Bucket {
+		bucket = t.TempDir()
+		args = append(workload.BucketArgs(bucket), args...)
+	}
+	injector := faults.Start(t, j.Plan, recorder, j.Dir, args...)
 	clients := workload.Start(t, injector.Cluster, recorder, j.Plan.Seed)
 	defer func() {
 		if t.Failed() || j.Defect != "" { // the cluster may never recover
@@ -105,7 +111,7 @@ func runInside(t *testing.T, spec string) {
 	}()
 	announce := clients.SetNodes
 	if j.Plan.Operator {
-		o := operator.Start(t, j.Plan.Program, j.Plan.Seed, recorder, injector.Cluster.Nodes, operated)
+		o := operator.Start(t, j.Plan.Program, j.Plan.Seed, recorder, injector.Cluster.Nodes, operated, bucket)
 		defer o.Stop()
 		injector.Employ(o, operated)
 		announce = func(members []*harness.Node) {

@@ -28,6 +28,10 @@ func judge(dir string) (passed string, violated []string, err error) {
 		finding := history.Finding{Checker: "run", Text: "the run ended early; see " + filepath.Join(dir, outputFile)}
 		verdicts = append(verdicts, history.Verdict{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
 	}
+	if h.Run.Bucket && historyMessages(h) == 0 {
+		finding := history.Finding{Checker: "bucket", Text: "no consumer got a message that had left the disks"}
+		verdicts = append(verdicts, history.Verdict{Checker: "bucket", Claim: "the run reads from the bucket", Unit: "runs", Findings: []history.Finding{finding}})
+	}
 	var failed, causes []string
 	for _, v := range verdicts {
 		result := "ok"
@@ -52,6 +56,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if stream, amqp := relayedMessages(h); h.Run.Defect == "" && stream+amqp > 0 {
 		fmt.Printf("FIGURE relay: seed %d, nodes without a replica delivered %d messages over the stream protocol and %d over AMQP\n", h.Run.Seed, stream, amqp)
 	}
+	if h.Run.Bucket {
+		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h))
+	}
 	if h.Run.Operator {
 		printCommands(h)
 	}
@@ -75,6 +82,22 @@ func describe(h *history.History, f history.Finding) string {
 		}
 	}
 	return text
+}
+
+// historyMessages counts the delivered messages that the stream's leader had dropped from its disk before.
+func historyMessages(h *history.History) (count uint64) {
+	samples := map[string][]*history.Leader{}
+	for _, l := range h.Leaders {
+		samples[l.Stream] = append(samples[l.Stream], l)
+	}
+	for _, op := range h.Ops {
+		list := samples[op.Stream]
+		later, _ := slices.BinarySearchFunc(list, op.Start, func(l *history.Leader, at time.Duration) int { return cmp.Compare(l.At, at) })
+		if op.Kind == history.Deliver && later > 0 && op.Offset >= list[later-1].First && op.Offset < list[later-1].First+list[later-1].InBucket {
+			count += op.Count()
+		}
+	}
+	return count
 }
 
 func printCommands(h *history.History) {

@@ -31,6 +31,7 @@ var (
 	streams = flag.Int("STREAMS", 0, "add quiet streams until there are this many")
 	rounds  = flag.String("FAULTS", "", "cause only these faults, such as kill-leader,cut-leader+power-loss")
 	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
+	saved   = flag.Bool("BUCKET", false, "save all streams to a folder, and keep only their newest messages on the disks")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this release, commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")
@@ -103,7 +104,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 	if err != nil {
 		return "", err
 	}
-	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams}
+	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams, Bucket: *saved}
 	if err := j.run(ctx); err != nil {
 		return "", err
 	}
@@ -123,6 +124,9 @@ func makePlan(ctx context.Context) (plan faults.Plan, err error) {
 	why := trySandbox(ctx)
 	if plan.Root = why == nil; !plan.Root {
 		fmt.Println("Faults of disks and packets are not possible here:", why)
+	}
+	if *old != "" && *saved {
+		return plan, errors.New("older releases have no bucket, so OLD can't be used with BUCKET")
 	}
 	if *old != "" {
 		if plan.Old, err = oldProgram(*old); err != nil {

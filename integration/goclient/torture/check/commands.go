@@ -108,6 +108,9 @@ func (s *stream) starts() (list []logStart) {
 	for _, l := range s.leaders {
 		list = append(list, logStart{l.At - sampleAge, l.At, l.Node, l.First})
 	}
+	if s.partBytes > 0 {
+		return list // the files lack what the bucket has; V29 judges them
+	}
 	for _, census := range s.censuses {
 		for _, c := range filter(census.Copies, func(c history.Copy) bool { return !c.Unknown }) {
 			list = append(list, logStart{census.Start, census.End, c.Node, c.First})
@@ -140,6 +143,9 @@ func majorityHolds(v *verdict, s *stream) {
 		}
 		v.Judged++
 		for offset, m := range s.stored() {
+			if slices.ContainsFunc(census.Parts, func(p history.Copy) bool { return p.First <= offset && offset < p.Next }) {
+				continue
+			}
 			holders := holdersOf(census, offset)
 			if 2*len(holders) > census.Voters || m.confirmed == nil || m.confirmed.End >= census.Start || s.mayStartAt(offset+1, census.End) {
 				continue

@@ -103,9 +103,9 @@ func (s *stream) exceeds(limits history.Limits, first uint64, at time.Duration) 
 	if limits.AgeMax > 0 && first <= sentBy(at-limits.AgeMax+retention.ClockSlack*time.Millisecond) {
 		return true
 	}
-	// Retention removes whole segments, and the last chunk of a segment may exceed its size.
+	// Retention removes whole segments or parts, and the last chunk of a segment may exceed its size.
 	next := sentBy(at)
-	return limits.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes > limits.BytesMax
+	return limits.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes+s.partBytes > limits.BytesMax
 }
 
 // retained is V21.

@@ -130,6 +130,8 @@ type Leader struct {
 	First    uint64        `json:"first,omitempty"`
 	Next     uint64        `json:"next,omitempty"`
 	Bytes    uint64        `json:"bytes,omitempty"` // of messages
+	// InBucket counts the messages from First on that have left the node's disk.
+	InBucket uint64 `json:"in_bucket,omitempty"`
 	// Compactions counts the segments that the node has compacted since its start.
 	Compactions uint64 `json:"compactions,omitempty"`
 }
@@ -191,6 +193,8 @@ type Run struct {
 	Skipped []string  `json:"skipped,omitempty"` // the faults that this machine cannot cause
 	// Operator is set if the random operator takes part.
 	Operator bool `json:"operator,omitempty"`
+	// Bucket is set if old messages leave the disks for a bucket.
+	Bucket bool `json:"bucket,omitempty"`
 }
 
 // Finding is a violation that a checker has found.

@@ -51,6 +51,8 @@ type Census struct {
 	End    time.Duration `json:"end"`
 	Voters int           `json:"voters"` // the fewest that any node named
 	Copies []Copy        `json:"copies"`
+	// Parts are the ranges in the bucket, after the files were read.
+	Parts []Copy `json:"parts,omitempty"`
 }
 
 // Copy is the range of offsets in one node's files.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -20,9 +23,12 @@ import (
 type census struct {
 	recorder *history.Recorder
 	nodes    *roster
+	bucket   string // its folder, or ""
 
 	mu     sync.Mutex // is held while files are open, which would keep a disk from being unmounted
 	hidden map[string]bool
+	// incarnations are by a stream's name.
+	incarnations map[string]chunk.Incarnation
 }
 
 func (c *census) hide(node string) {
@@ -43,6 +49,7 @@ func (c *census) watch(ctx context.Context, stream string) {
 		taken := history.Census{Stream: stream, Start: c.recorder.Now(), Copies: c.read(stream)}
 		taken.Voters = c.fewestVoters(stream)
 		taken.Copies = append(taken.Copies, c.read(stream)...)
+		taken.Parts = c.parts(stream)
 		taken.End = c.recorder.Now()
 		if taken.Voters > 0 {
 			c.recorder.Record(history.Event{Census: &taken})
@@ -80,23 +87,44 @@ func (c *census) read(stream string) (copies []history.Copy) {
 		if c.hidden[n.name] {
 			copies = append(copies, history.Copy{Node: n.name, Unknown: true})
 		} else {
-			copies = append(copies, n.copiesOf(stream)...)
+			copies = append(copies, c.copiesOn(n, stream)...)
 		}
 	}
 	return copies
 }
 
-func (n node) copiesOf(stream string) (copies []history.Copy) {
+func (c *census) copiesOn(n node, stream string) (copies []history.Copy) {
 	folders, err := offline.StreamDirs(vfs.OS{}, n.dataDir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return []history.Copy{{Node: n.name, Unknown: true}}
 	}
 	for _, folder := range folders {
 		if folder.Hash == segfile.Hash(stream) {
+			c.incarnations[stream] = folder.Incarnation
 			copies = append(copies, n.copyIn(folder))
 		}
 	}
 	return copies
+}
+
+// parts returns the ranges of offsets that the bucket has.
+func (c *census) parts(stream string) (ranges []history.Copy) {
+	if c.bucket == "" {
+		return nil
+	}
+	c.mu.Lock()
+	prefix := layout.PartsOf(c.incarnations[stream])
+	c.mu.Unlock()
+	files, _ := filepath.Glob(filepath.Join(c.bucket, "*", prefix, "*")) // the pattern is valid
+	for _, file := range files {
+		p, _ := layout.ParsePart(prefix + filepath.Base(file))
+		if n := len(ranges); n > 0 && ranges[n-1].First <= uint64(p.First) && uint64(p.First) <= ranges[n-1].Next {
+			ranges[n-1].Next = uint64(p.Next)
+		} else {
+			ranges = append(ranges, history.Copy{First: uint64(p.First), Next: uint64(p.Next)})
+		}
+	}
+	return ranges
 }
 
 // copyIn ignores a torn end of the newest segment, which a write in progress or a full disk leaves.

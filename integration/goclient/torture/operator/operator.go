@@ -21,6 +21,7 @@ import (
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // pauseMax bounds the time between two actions on one stream.
@@ -51,10 +52,10 @@ type roster struct{ atomic.Pointer[[]node] }
 func (r *roster) any(random *rand.Rand) node { return pick(random, *r.Load()...) }
 
 // Start starts an operator of the given streams, which must exist. It waits for Release.
-func Start(t testing.TB, program string, seed uint64, recorder *history.Recorder, nodes []*harness.Node, streams []string) *Operator {
+func Start(t testing.TB, program string, seed uint64, recorder *history.Recorder, nodes []*harness.Node, streams []string, bucket string) *Operator {
 	o := &Operator{shell: newShell(t, program, recorder)}
 	o.members = &members{shell: o.shell, random: rand.New(rand.NewPCG(seed, 2))}
-	o.census = &census{recorder: recorder, nodes: o.nodes, hidden: map[string]bool{}}
+	o.census = &census{recorder: recorder, nodes: o.nodes, bucket: bucket, hidden: map[string]bool{}, incarnations: map[string]chunk.Incarnation{}}
 	o.SetNodes(nodes)
 	o.Hold()
 	ctx, cancel := context.WithCancel(context.Background())

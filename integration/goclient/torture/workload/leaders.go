@@ -56,7 +56,7 @@ func (w *Workload) sample(n node, stream string) (s admin.Stream, err error) {
 		w.recorder.Record(history.Event{Leader: &history.Leader{
 			At: w.recorder.Now(), Stream: stream, Node: n.name, Epoch: s.Epoch, Replicas: s.Replicas,
 			Window: time.Duration(s.WindowMS) * time.Millisecond,
-			First:  s.FirstOffset, Next: s.NextOffset, Bytes: s.Bytes.User, Compactions: s.Compaction.Drops,
+			First:  s.FirstOffset, Next: s.NextOffset, Bytes: s.UserBytes(), InBucket: s.History.Messages, Compactions: s.Compaction.Drops,
 		}})
 	}
 	return s, err

@@ -27,6 +27,14 @@ var NodeArgs = []string{
 	"--tracking-control-roll-bytes", "512", "--tracking-interval-min", "2s",
 }
 
+// BucketArgs make the nodes save to a folder. Within seconds, only that has most messages.
+func BucketArgs(folder string) []string {
+	return []string{
+		"--bucket-url", "file://" + folder, "--bucket-interval", "1s", "--bucket-uploads-per-second", "50", "--bucket-keep-deleted", "10s",
+		"--bucket-local-max-bytes", "256KiB", "--bucket-local-max-age", "5s",
+	}
+}
+
 var (
 	ledger    = &history.Stream{Name: "ledger", MessageBytes: 100, SegmentBytes: 256 << 10}
 	official  = &history.Stream{Name: "official", MessageBytes: 100}
