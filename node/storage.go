@@ -105,8 +105,11 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
 		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
-		History: func(i chunk.Incarnation) replication.History { return s.history.Of(i) },
-		Begun:   func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
+		History: func(i chunk.Incarnation) replication.History {
+			kept, _ := store.Journal().State(i)
+			return s.history.Of(i, kept.Promise)
+		},
+		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
 	})
 	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))
 	if _, err := storedName(c.DataDir); err == nil {

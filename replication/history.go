@@ -16,7 +16,7 @@ import (
 // History is a stream's messages in a bucket. Only Search may wait.
 type History interface {
 	segstore.History
-	// Saved returns false if the bucket is known to hold nothing.
+	// Saved returns false if the stream is not saved.
 	Saved() (retention.Saved, bool)
 	// Search is a retention.Search. Errors: segstore.ErrHistory.
 	Search(ctx context.Context, from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error)
@@ -33,6 +33,14 @@ func (c *core) saved() (retention.Saved, bool) {
 func (r *Replica) First() chunk.Offset {
 	if log := r.log.Load(); log != nil {
 		return r.core.first(log)
+	}
+	return 0
+}
+
+// LogFirst returns where the log begins, or 0 between runs.
+func (r *Replica) LogFirst() chunk.Offset {
+	if log := r.log.Load(); log != nil {
+		return log.First()
 	}
 	return 0
 }
@@ -63,7 +71,7 @@ func (c *core) pastOf(log *segstore.Log, listed chunk.Holes) *retention.Past {
 	offsets := uint64(saved.Next.Offset - saved.First.Offset)
 	holes := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // of all parts
 	if holes > 0 && start < saved.Next.Offset {
-		local, _ := log.Holes(start, saved.Next.Offset) // after an error, the History seems to have them
+		local, _ := log.Holes(start, saved.Next.Offset) // an error only makes the count of messages too low
 		holes -= min(local, holes)
 	}
 	return retention.PastOf(&saved, start, max(holes, listed.Between(saved.First.Offset, start)), segments)
@@ -92,8 +100,8 @@ func (c *Cut) addPast(past *retention.Past) {
 	}
 }
 
-// Past returns the messages before the log's start with the limits at the last check of retention. It is
-// nil unless the replica leads, and the stream has both. The caller applies those limits to the catalog.
+// Past describes the messages before the log's start, as of the last check of retention. It is nil unless
+// the replica leads, and the stream has such messages and limits. The caller applies those limits to the catalog.
 func (r *Replica) Past() *retention.Past { return r.retention.past.Load() }
 
 func (r *retainer) publishPast(past *retention.Past) {

@@ -72,7 +72,7 @@ func (e *expirer) survey(ctx context.Context) (raises []raise) {
 		}
 		r := raise{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
 		if history.Empty(s, view.Bucket()) {
-			r.step.First = replica.First() // it may be older than its saving, and its readers wait for this step
+			r.step.First = replica.LogFirst() // it may be older than its saving, and its readers wait for this step
 		} else if past := replica.Past(); past != nil {
 			state := before[s.Incarnation]
 			if state == nil {
@@ -99,7 +99,7 @@ func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replic
 		at := past.Last
 		err = nil
 		if trim.Before < at.Offset || at.Time > trim.Newest {
-			at, err = e.past.Of(s.Incarnation).MarkAt(ctx, trim.Before)
+			at, err = e.past.Of(s.Incarnation, 0).MarkAt(ctx, trim.Before)
 		}
 		switch {
 		case err != nil:

@@ -169,6 +169,7 @@ func TestRead_catchesUpWithTheCatalog(t *testing.T) {
 		"the sweep has come":       {streamWith(0, 120), streamWith(40, 120), true, 20},
 		"older than its saving":    {streamWith(0, 0), streamWith(40, 120), true, 20},
 		"no part is known of yet":  {streamWith(0, 0), streamWith(0, 120), false, 0},
+		"saving is not known yet":  {new(catalog.Stream), streamWith(0, 120), false, 0},
 		"the stream is purged now": {nil, nil, false, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -187,6 +188,28 @@ func TestRead_catchesUpWithTheCatalog(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node starts without a majority, and its snapshot of the catalog is older than its log.
+func TestRead_withAnOldSnapshot(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 8*mib, func(w *world) {
+		w.fill(1, 20, 100)
+		w.known.Store(&catalog.Stream{Incarnation: incarnation, Epoch: 1})
+		w.service.config.CatchUp = func(context.Context) error { return errors.New("no majority") }
+		if first := w.history.First(); first < w.next() {
+			t.Errorf("a stream that is known not to be saved has a history from offset %d on", first)
+		}
+		w.history = w.service.Of(incarnation, 2)
+		if at, err := w.expect(w.open(0), 0, 20, 0); at != 0 || !errors.Is(err, errUnknown) {
+			t.Errorf("the reader ends at chunk %d: %v", at, err)
+		}
+		w.service.config.Store = nil
+		w.service.config.Bucket = func() *catalog.Bucket { return nil }
+		if first := w.history.First(); first < w.next() {
+			t.Errorf("a node without a bucket has a history from offset %d on", first)
+		}
+	})
 }
 
 func TestRead_throughFailures(t *testing.T) {

@@ -129,20 +129,29 @@ func (s *Service) note(stream *catalog.Stream, from chunk.Offset, err error) {
 type Stream struct {
 	service     *Service
 	incarnation chunk.Incarnation
+	promised    chunk.Epoch
 	// last stays when the stream is purged. Its readers then fail, and don't skip.
 	last atomic.Pointer[catalog.Stream]
 	// oldest spares the limits a request while the stream's first part stays.
 	oldest atomic.Pointer[oldestPart]
 }
 
-// Of returns a stream's history, whether the stream is saved or not.
-func (s *Service) Of(i chunk.Incarnation) *Stream { return &Stream{service: s, incarnation: i} }
+// Of returns a stream's history, whether the stream is saved or not. promised is the last epoch that the
+// node's replica has taken part in, or 0.
+func (s *Service) Of(i chunk.Incarnation, promised chunk.Epoch) *Stream {
+	return &Stream{service: s, incarnation: i, promised: promised}
+}
 
 var unknown catalog.Stream
 
 // known never returns nil.
 func (h *Stream) known() *catalog.Stream {
 	s, last := h.service.config.Stream(h.incarnation), h.last.Load()
+	if s != nil && h.mayBeSaved(s) {
+		assumed := *s
+		assumed.Stored = catalog.Stored{Since: h.promised, First: s.Origin.FirstOffset, Next: s.Origin.FirstOffset}
+		s = &assumed
+	}
 	switch {
 	case s == nil && last == nil:
 		return &unknown
@@ -152,6 +161,13 @@ func (h *Stream) known() *catalog.Stream {
 		h.last.Store(s)
 	}
 	return s
+}
+
+// mayBeSaved reports whether saving may have begun in an epoch that the log knows and the catalog does not.
+// A node that starts without a majority has only the last snapshot of the catalog.
+func (h *Stream) mayBeSaved(s *catalog.Stream) bool {
+	config := &h.service.config
+	return !s.Saved() && s.Epoch < h.promised && (config.Store != nil || config.Bucket() != nil)
 }
 
 // First implements segstore.History. This node's catalog may be behind, so it does not matter where the parts seem to end.
@@ -178,7 +194,7 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	// After a recovery the log may have other messages than the parts, until a cut or a resume has compared them.
 	compared := max(stored.Cut.Epoch, stored.Since) >= s.Recovered
 	saved.Firm = b != nil && stored.Halt == "" && compared && !slices.ContainsFunc(b.Findings, flawed) && h.service.config.Claimed()
-	return saved, !Empty(s, b)
+	return saved, true
 }
 
 // Empty reports whether the bucket has no part of a saved stream. A log that starts later is then older than

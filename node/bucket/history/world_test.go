@@ -82,12 +82,12 @@ func newWorld(t *testing.T, memoryBytes int64) *world {
 			w.warnings = append(w.warnings, message)
 		},
 	})
-	w.history = w.service.Of(incarnation)
+	w.history = w.service.Of(incarnation, 1)
 	return w
 }
 
 func streamWith(first, next chunk.Offset) *catalog.Stream {
-	return &catalog.Stream{Name: "orders", Incarnation: incarnation, Stored: catalog.Stored{Since: 1, First: first, Next: next}}
+	return &catalog.Stream{Name: "orders", Incarnation: incarnation, Epoch: 1, Stored: catalog.Stored{Since: 1, First: first, Next: next}}
 }
 
 func (w *world) request(ctx context.Context) error {
