@@ -35,6 +35,15 @@ type Cursor interface {
 	Rest()
 }
 
+// LackError is the cause of an ErrHistory that waiting does not end. Only the chunks before Next are concerned.
+type LackError struct {
+	Next  chunk.Offset
+	Cause error
+}
+
+func (e *LackError) Error() string { return e.Cause.Error() }
+func (e *LackError) Unwrap() error { return e.Cause }
+
 // Demand says what a Reader wants from its Cursor.
 type Demand struct {
 	From chunk.Offset
@@ -178,6 +187,9 @@ func (r *Reader) enter(h History) {
 	r.forgetPlace()
 	r.cursor = h.Open()
 	r.lsn = 0
+	if p := r.pending; p != nil && p.spec.Kind != AtOffset && p.spec.Kind != AtTimestamp {
+		r.pending = nil // a History's chunks have no epoch, so only the offset tells the start
+	}
 }
 
 // leaveHistory returns to the log if the Reader has reached its start, or the History has nothing for it.

@@ -152,3 +152,17 @@ func TestReader_unreadAndCopy(t *testing.T) {
 		}
 	}
 }
+
+// A Reader at "next" waits above the commit. A new leader replaces that part, and the log's start passes it.
+func TestHistory_takesAPendingReader(t *testing.T) {
+	t.Parallel()
+	_, saved, _ := withHistory(t)
+	r := NewReader(nil, 5)
+	r.pending = &pendingStart{spec: Spec{Kind: Next}, tail: chunk.Tail{Epoch: 9, LSN: 100}}
+	r.enter(saved)
+	v, ok, err := r.Next(0)
+	if !ok || v.Header.BaseOffset != 5 {
+		t.Fatal(v.Header, err)
+	}
+	v.Release()
+}

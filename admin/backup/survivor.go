@@ -158,8 +158,8 @@ func (l local) copyCut(r *admin.Request) (any, error) {
 	return l.answerCut(r, cut), nil
 }
 
-// copyChunks is chunks for any replica, up to its tail. It passes over damage, and over a history that
-// can't be fetched, so the batch may begin after ?from=. An empty batch means that nothing more can be read.
+// copyChunks is chunks for any replica, up to its tail. It passes over damage, and over what the
+// bucket lacks, so the batch may begin after ?from=. An empty batch means that nothing more can be read.
 func (l local) copyChunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {
@@ -172,13 +172,15 @@ func (l local) copyChunks(r *admin.Request) (any, error) {
 	for {
 		batch, err := l.read(r.Context(), from, to, own.Tail.LSN, true)
 		damage, damaged := errors.AsType[*segstore.DamageError](err)
-		unfetched := errors.Is(err, segstore.ErrHistory)
-		if err != nil && !damaged && !unfetched {
-			return nil, err
-		}
-		if unfetched && len(batch.Chunks) == 0 {
-			from = max(l.replica.Stats().Log.First, from+1)
+		lack, lacking := errors.AsType[*segstore.LackError](err)
+		switch {
+		case lacking && len(batch.Chunks) == 0:
+			from = max(lack.Next, from+1)
 			continue
+		case errors.Is(err, segstore.ErrHistory) && len(batch.Chunks) == 0:
+			return nil, fmt.Errorf("%w; a node that starts without bucket.url exports its copy without the history", err)
+		case err != nil && !damaged && !errors.Is(err, segstore.ErrHistory):
+			return nil, err
 		}
 		if damaged && len(batch.Chunks) == 0 {
 			if next, ok := l.replica.PastDamage(from, damage); ok && next < to {

@@ -145,6 +145,10 @@ func TestRead_neverSkips(t *testing.T) {
 				if at != c.gets || !errors.Is(err, segstore.ErrHistory) || !strings.Contains(err.Error(), c.says) || time.Since(began) > 2*patience {
 					w.Errorf("the reader ends at chunk %d after %v: %v", at, time.Since(began), err)
 				}
+				lack, lasts := errors.AsType[*segstore.LackError](err)
+				if lasts == strings.HasPrefix(name, "store") || lasts && (lack.Next == 80) == slices.Contains([]string{"missing to end", "empty list", "no bucket.url"}, name) {
+					w.Errorf("the error tells where to go on by %#v", lack)
+				}
 				if r := w.service.Report(); len(r.Failures) != 1 || !strings.Contains(r.Failures[0], c.says) || len(w.warnings) != 1 {
 					w.Errorf("the node reports %+v, and logs %q", r, w.warnings)
 				}
@@ -237,6 +241,26 @@ func TestRead_throughFailures(t *testing.T) {
 			readers.Go(func() {
 				if at, err := w.expect(w.open(w.chunks[40*i].Start()), 40*i, len(w.chunks), 0); err != nil {
 					t.Errorf("chunk %d: %v", at, err)
+				}
+			})
+		}
+		readers.Wait()
+	})
+}
+
+// A store that hangs takes few requests at a time. The readers in the queue still end in time.
+func TestRead_manyWaitForAStoreThatHangs(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 8*mib, func(w *world) {
+		w.fill(60, 1, 100)
+		w.mustRead(w.open(0), 0, 1) // the first parts are listed, and the others not
+		w.fault.Store(new(func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }))
+		var readers sync.WaitGroup
+		began := time.Now()
+		for i := 1; i < len(w.chunks); i++ {
+			readers.Go(func() {
+				if _, err := w.expect(w.open(w.chunks[i].Start()), i, i+1, 0); !errors.Is(err, errSilent) || time.Since(began) > patience+time.Second {
+					t.Errorf("a reader ends after %v: %v", time.Since(began), err)
 				}
 			})
 		}
@@ -415,7 +439,7 @@ func FuzzPart(f *testing.F) {
 		listed := layout.Part{Stream: incarnation, Next: chunk.CopiedOffsetMax, Seal: layout.Seal{Size: int64(file.Len())}}
 		w.must(w.Put(t.Context(), listed.Key(), file.Bytes()))
 		c := w.service.cache
-		b, err := c.await(c.shelve(label{}, &w.Memory, []layout.Part{listed}, 0), want{}, loadBytes)
+		b, err := c.await(t.Context(), c.shelve(label{}, &w.Memory, []layout.Part{listed}, 0), want{}, loadBytes)
 		if err != nil {
 			if !errors.Is(err, errDamaged) {
 				t.Fatal(err)

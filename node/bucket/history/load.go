@@ -88,7 +88,7 @@ func (l *load) run() {
 	defer c.mu.Unlock()
 	p.loading = nil
 	if err != nil {
-		l.err = fmt.Errorf("%s: %w", rangeOf(p.Part), err)
+		l.err = &rangeError{rangeOf(p.Part), err}
 		p.shelf.quietUntil = time.Now().Add(quietFor)
 	}
 	if errors.Is(err, objects.ErrNotFound) {

@@ -1,12 +1,14 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -14,8 +16,9 @@ import (
 )
 
 const (
-	// patience is how long a reader waits for a store that fails, if it has made attemptsMin by then.
-	patience    = 20 * time.Second
+	// patience is how long a reader waits for a block. The relay of package route waits longer for its source.
+	patience = 20 * time.Second
+	// attemptsMin have failed before the node reports a store that may recover.
 	attemptsMin = 3
 	// The pause between two attempts doubles from pauseMin to pauseMax.
 	pauseMin = 50 * time.Millisecond
@@ -73,35 +76,67 @@ func (h *Stream) ask(w want, q *segstore.Demand, hint *part, bytes int64) *reque
 
 // persist tries until it has the block, or the catalog says that the offset is deleted, or it must give up.
 func (r *request) persist() (*block, error) {
-	service, began := r.stream.service, time.Now()
-	confirming := false // the store has denied the chunk once, and the catalog was read since
+	service := r.stream.service
+	ctx, cancel := context.WithTimeoutCause(service.context, patience, errSilent)
+	defer cancel()
+	var last error
+	asked := false // the catalog can't tell more than it has
 	for attempt, pause := 1, pauseMin; ; attempt++ {
 		s := r.stream.known()
 		if !s.Saved() || r.want.from < s.Stored.First {
 			return nil, nil
 		}
-		b, err := r.try(s)
-		denied := errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, errDamaged)
-		final := err == nil || denied && confirming || errors.Is(err, errNoStore) || attempt >= attemptsMin && time.Since(began) >= patience
+		b, err := r.try(ctx, s)
 		if service.context.Err() != nil {
 			return nil, context.Cause(service.context)
 		}
-		if final || attempt >= attemptsMin && !errors.Is(err, errUnknown) {
+		denied := errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, errDamaged)
+		unknown := errors.Is(err, errUnknown)
+		final := true
+		switch {
+		case err == nil:
+		case (denied || unknown) && asked, errors.Is(err, errNoStore):
+			err = r.lack(err)
+		case ctx.Err() != nil:
+			err = cmp.Or(last, err)
+		default:
+			final = false
+		}
+		if final || attempt >= attemptsMin && !unknown {
 			service.note(s, r.want.from, err)
 		}
 		if final {
 			return b, err
 		}
-		if denied || errors.Is(err, errUnknown) { // the sweep may have deleted what this node still takes for the stream's start
-			confirming = service.catchUp() == nil && denied || errors.Is(err, errDamaged)
+		last = err
+		if denied || unknown { // the sweep may have deleted what this node still takes for the stream's start
+			alone := service.catchUp(ctx) != nil
+			asked = alone || denied
 		}
-		sleep(service.context, pause)
+		sleep(ctx, pause)
 		pause = min(2*pause, pauseMax)
 	}
 }
 
-func (s *Service) catchUp() error {
-	ctx, cancel := context.WithTimeout(s.context, catchUpTimeout)
+// rangeError names the offsets that a failure concerns.
+type rangeError struct {
+	offsets layout.Range
+	cause   error
+}
+
+func (e *rangeError) Error() string { return fmt.Sprintf("%s: %v", e.offsets, e.cause) }
+func (e *rangeError) Unwrap() error { return e.cause }
+
+// lack tells where an export of what is left can go on.
+func (r *request) lack(cause error) error {
+	if e, ok := errors.AsType[*rangeError](cause); ok {
+		return &segstore.LackError{Next: min(e.offsets.Next, r.below), Cause: cause}
+	}
+	return &segstore.LackError{Next: r.below, Cause: cause}
+}
+
+func (s *Service) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return s.config.CatchUp(ctx)
 }
@@ -118,7 +153,7 @@ func (s *Service) folder(stream *catalog.Stream) (objects.Store, error) {
 	}
 }
 
-func (r *request) try(s *catalog.Stream) (*block, error) {
+func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 	service, w := r.stream.service, r.want
 	c := service.cache
 	folder, err := service.folder(s)
@@ -127,7 +162,7 @@ func (r *request) try(s *catalog.Stream) (*block, error) {
 	}
 	if w.since > 0 {
 		older := func(_, after retention.Mark) bool { return after.Time < w.since }
-		last, next, err := c.search(service.context, folder, s.Incarnation, retention.Mark{Offset: w.from}, r.below, older)
+		last, next, err := c.search(ctx, folder, s.Incarnation, retention.Mark{Offset: w.from}, r.below, older)
 		if err != nil {
 			return nil, err
 		}
@@ -145,15 +180,15 @@ func (r *request) try(s *catalog.Stream) (*block, error) {
 	}
 	c.mu.Unlock()
 	if p == nil {
-		if p, err = c.locate(labelOf(s), folder, w.from); err != nil {
+		if p, err = c.locate(ctx, labelOf(s), folder, w.from); err != nil {
 			return nil, err
 		}
 	}
-	return c.await(p, w, r.bytes)
+	return c.await(ctx, p, w, r.bytes)
 }
 
 // await waits for the part's loads, and starts one if they don't bring the block.
-func (c *cache) await(p *part, w want, bytes int64) (*block, error) {
+func (c *cache) await(ctx context.Context, p *part, w want, bytes int64) (*block, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for l := (*load)(nil); ; {
@@ -165,13 +200,19 @@ func (c *cache) await(p *part, w want, bytes int64) (*block, error) {
 		if l != nil && l.err != nil && (l.want == w || !errors.Is(l.err, errDamaged)) {
 			return nil, l.err
 		}
+		if ctx.Err() != nil {
+			return nil, &rangeError{rangeOf(p.Part), context.Cause(ctx)}
+		}
 		if p.loading == nil {
 			c.start(p, w, bytes)
 		}
 		l = p.loading
 		changed := p.changed.Next()
 		c.mu.Unlock()
-		<-changed
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 		c.mu.Lock()
 	}
 }

@@ -119,7 +119,7 @@ func (h *Stream) MarkAt(ctx context.Context, o chunk.Offset) (retention.Mark, er
 	if err != nil {
 		return retention.Mark{}, err
 	}
-	p, err := h.service.cache.locate(labelOf(s), folder, o-1)
+	p, err := h.service.cache.locate(ctx, labelOf(s), folder, o-1)
 	if err != nil {
 		return retention.Mark{}, err
 	}

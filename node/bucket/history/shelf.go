@@ -142,7 +142,7 @@ func (p *part) remember(at place) {
 var errMissing = errors.New("no part in the bucket has it")
 
 // locate returns the part with an offset.
-func (c *cache) locate(l label, folder objects.Store, o chunk.Offset) (*part, error) {
+func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o chunk.Offset) (*part, error) {
 	known := func() *part {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -151,15 +151,15 @@ func (c *cache) locate(l label, folder objects.Store, o chunk.Offset) (*part, er
 	if p := known(); p != nil {
 		return p, nil
 	}
-	if err := enter(c.context, c.requests); err != nil {
-		return nil, err
+	if err := enter(ctx, c.requests); err != nil {
+		return nil, fmt.Errorf("offset %d: %w", o, err)
 	}
 	defer func() { <-c.requests }()
 	if p := known(); p != nil { // another reader has listed it meanwhile
 		return p, nil
 	}
 	for _, limit := range []int{pageKeys, pageKeysMax} {
-		page, more, err := listParts(c.context, folder, l.stream, o, limit)
+		page, more, err := listParts(ctx, folder, l.stream, o, limit)
 		if err != nil {
 			return nil, fmt.Errorf("offset %d: %w", o, err)
 		}
@@ -168,12 +168,12 @@ func (c *cache) locate(l label, folder objects.Store, o chunk.Offset) (*part, er
 		}
 		for _, flaw := range page.Flawed {
 			if p, _ := layout.ParsePart(flaw.Key); p.First <= o {
-				return nil, fmt.Errorf("%s: %w: %s", rangeOf(p), errDamaged, flaw)
+				return nil, &rangeError{rangeOf(p), fmt.Errorf("%w: %s", errDamaged, flaw)}
 			}
 		}
 		if len(page.Parts) > 0 && (!more || limit == pageKeysMax) {
 			first := slices.MinFunc(page.Parts, func(a, b layout.Part) int { return cmp.Compare(a.First, b.First) }).First
-			return nil, fmt.Errorf("%s: %w", layout.Range{First: o, Next: first}, errMissing)
+			return nil, &rangeError{layout.Range{First: o, Next: first}, errMissing}
 		}
 		if !more {
 			break
@@ -206,7 +206,7 @@ func (c *cache) listAhead(s *shelf, o chunk.Offset) {
 	}
 	s.listing = true
 	go func() {
-		_, err := c.locate(s.label, s.folder, o)
+		_, err := c.locate(c.context, s.label, s.folder, o)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		s.listing = false
