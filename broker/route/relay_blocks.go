@@ -24,11 +24,14 @@ type block struct {
 	node    string
 	tried   []string  // the nodes that have failed since the last pause
 	failing time.Time // since when, or zero
-	ahead   int       // how many blocks after it are wanted
-	atTail  bool      // it follows a commit, so the Relay's watchers wait for it
-	waiters map[*cursor]func()
-	blocked []func() // wakes the Readers that wait in Next, and so watch nothing
-	err     error    // why it was given up
+	// historic means that a node has waited for the bucket. fetching is since when the present one does, or zero.
+	historic bool
+	fetching time.Time
+	ahead    int  // how many blocks after it are wanted
+	atTail   bool // it follows a commit, so the Relay's watchers wait for it
+	waiters  map[*cursor]func()
+	blocked  []func() // wakes the Readers that wait in Next, and so watch nothing
+	err      error    // why it was given up
 
 	// From then on.
 	contents

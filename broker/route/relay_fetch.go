@@ -36,6 +36,10 @@ const (
 	tailsInRowMax = 16
 	// readPart says which part of RequestTimeout a node has for a read, so that others can be tried.
 	readPart = 3
+	// fetchingMax is how long one node may wait for the bucket before another is asked.
+	fetchingMax = 2 * time.Second
+	// historicMax replaces RequestTimeout for such a block. It equals the patience of a reader on such a node.
+	historicMax = 20 * time.Second
 )
 
 func (rs *relays) supplier(node string) *supplier {
@@ -114,10 +118,14 @@ func (b *block) pause(cause error) {
 	if b.failing.IsZero() {
 		b.failing = now
 	}
+	patience := r.all.config.RequestTimeout
+	if b.historic {
+		patience = max(patience, historicMax)
+	}
 	r.all.after(retryPause, func() {
 		switch {
 		case b.state == dropped:
-		case time.Since(b.failing) >= r.all.config.RequestTimeout, allOld(r.remoteCandidates(), r.search.failures):
+		case time.Since(b.failing) >= patience, allOld(r.remoteCandidates(), r.search.failures):
 			b.err = fmt.Errorf("no replica supplies offset %d: %w", b.from, unreached(cause))
 			b.used = time.Now()
 			b.drop()
@@ -289,19 +297,40 @@ func (b *block) retry(cause error) {
 	b.state = queued
 	b.inParts = false
 	b.bytes = min(b.bytes, readBytesMax)
-	if errors.Is(cause, ErrPeerBusy) || errors.Is(cause, errFetching) {
+	if errors.Is(cause, ErrPeerBusy) {
 		b.pause(cause)
 		return
 	}
 	if b.failing.IsZero() {
 		b.failing = time.Now()
 	}
+	if errors.Is(cause, errFetching) && b.awaitBucket() {
+		return
+	}
+	b.fetching = time.Time{}
 	b.tried = append(b.tried, b.node)
-	if !errors.Is(cause, errLagging) && !errors.Is(cause, ErrPeerFailed) {
+	if !errors.Is(cause, errLagging) && !errors.Is(cause, ErrPeerFailed) && !errors.Is(cause, errFetching) {
 		r.noteFailure(b.node, cause)
 		r.review()
 	}
 	if b.state != dropped {
 		b.assign()
 	}
+}
+
+// awaitBucket asks the same node again after a moment. It returns false if that node has had its time.
+func (b *block) awaitBucket() bool {
+	b.historic = true
+	if b.fetching.IsZero() {
+		b.fetching = time.Now()
+	}
+	if time.Since(b.fetching) >= fetchingMax {
+		return false
+	}
+	b.relay.all.after(retryPause, func() {
+		if b.state != dropped {
+			b.enqueue()
+		}
+	})
+	return true
 }

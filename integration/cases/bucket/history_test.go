@@ -11,6 +11,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -215,8 +216,10 @@ func TestHistory_bucketFails(t *testing.T) {
 	s.wantWhole(s.Node, "orders", int(start))
 }
 
-// A node without a replica reads from a slow store through another node. So does a replica whose node lacks bucket.url.
+// A node without a replica reads from a slow store through another node. It goes to the second replica if the
+// first can't reach the store. So does a replica whose node lacks bucket.url.
 func TestHistory_throughAnotherNode(t *testing.T) {
+	harness.LongCase(t)
 	t.Parallel()
 	server := objectstest.NewServer(t)
 	c := harness.StartCluster(t, 3, saverFlags(server.Config, smallDisk...)...)
@@ -237,6 +240,23 @@ func TestHistory_throughAnotherNode(t *testing.T) {
 	})
 	s.wantWhole(away, "orders", 0)
 	server.Intercept(nil)
+
+	// Either replica may be the source. The restarts empty the caches.
+	cutOff := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { objectstest.Down(w, r, nil) }))
+	defer cutOff.Close()
+	for _, n := range []*harness.Node{s.Node, follower} {
+		n.Stop()
+		n.AddArgs("--bucket-endpoint", cutOff.URL)
+		c.Restart(n)
+		s.awaitHistory(n, "orders")
+		away.Stop()
+		c.Restart(away)
+		c.Leader("orders")
+		s.wantWhole(away, "orders", 0)
+		n.Stop()
+		n.AddArgs("--bucket-endpoint", server.Config.Endpoint)
+		c.Restart(n)
+	}
 
 	follower.Stop()
 	follower.AddArgs("--bucket-url", "", "--bucket-local-max-bytes", "0")
