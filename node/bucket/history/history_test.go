@@ -406,6 +406,14 @@ func TestSaved_firm(t *testing.T) {
 		"halted":     func(s *catalog.Stream, _ *Config) { s.Stored.Halt = "why" },
 		"recovered":  func(s *catalog.Stream, _ *Config) { s.Recovered = 2 },
 		"no catalog": func(_ *catalog.Stream, c *Config) { c.Bucket = func() *catalog.Bucket { return nil } },
+		"cluster halted": func(_ *catalog.Stream, c *Config) {
+			c.Bucket = func() *catalog.Bucket { return &catalog.Bucket{Halt: "why"} }
+		},
+		"too many findings": func(_ *catalog.Stream, c *Config) {
+			c.Bucket = func() *catalog.Bucket {
+				return &catalog.Bucket{Findings: slices.Repeat([]catalog.SweepFinding{{Stream: incarnation + 1}}, catalog.FindingsMax)}
+			}
+		},
 		"damaged": func(_ *catalog.Stream, c *Config) {
 			c.Bucket = func() *catalog.Bucket {
 				return &catalog.Bucket{Findings: []catalog.SweepFinding{{Stream: incarnation}}}

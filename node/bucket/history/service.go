@@ -190,11 +190,18 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	b, stored := h.service.config.Bucket(), &s.Stored
 	saved := retention.Saved{First: markOf(stored.First, 0, stored.Dropped), Next: markOf(stored.Next, 0, stored.Totals)}
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
-	flawed := func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation }
-	// After a recovery the log may have other messages than the parts, until a cut or a resume has compared them.
-	compared := max(stored.Cut.Epoch, stored.Since) >= s.Recovered
-	saved.Firm = b != nil && stored.Halt == "" && compared && !slices.ContainsFunc(b.Findings, flawed) && h.service.config.Claimed()
+	saved.Firm = b != nil && firm(s, b) && h.service.config.Claimed()
 	return saved, true
+}
+
+// firm reports whether nothing in the catalog casts doubt on a stream's parts.
+func firm(s *catalog.Stream, b *catalog.Bucket) bool {
+	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
+	// The findings of streams come first. If they fill the list, it may lack this stream's.
+	unlisted := len(b.Findings) == catalog.FindingsMax && b.Findings[catalog.FindingsMax-1].Stream != 0
+	// After a recovery the log may have other messages than the parts, until a cut or a resume has compared them.
+	compared := max(s.Stored.Cut.Epoch, s.Stored.Since) >= s.Recovered
+	return b.Halt == "" && s.Stored.Halt == "" && compared && !flawed && !unlisted
 }
 
 // Empty reports whether the bucket has no part of a saved stream. A log that starts later is then older than
