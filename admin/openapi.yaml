@@ -672,6 +672,7 @@ paths:
               properties:
                 dry_run: {type: boolean}
                 damaged: {type: array, items: {type: string}, description: Keys that a verification has named.}
+                accepted: {type: array, items: {type: object}, description: 'The changes of a dry run. If they are given, no stream gives up more.'}
       responses:
         '200':
           description: What changes.

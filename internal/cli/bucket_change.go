@@ -84,6 +84,7 @@ another cluster writes them. An interrupted run can be repeated.`,
 				}
 			}
 			request.DryRun = false
+			request.Accepted = resumed.Changes
 			resumed = bucket.Resumed{}
 			if err := q.Call(cmd.Context(), "POST", bucket.Path+"/resume", request, &resumed); err != nil {
 				return err

@@ -175,6 +175,8 @@ type Resume struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Damaged are keys that a verification has named.
 	Damaged []string `json:"damaged,omitempty"`
+	// Accepted are the changes of a dry run. If they are given, no stream gives up more.
+	Accepted []saving.Change `json:"accepted,omitzero"`
 }
 
 // Resumed says what a resume changes.
@@ -199,7 +201,7 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 
 // resume runs on the metadata's leader, which has watched the claims.
 func (s *Service) resume(r *admin.Request, q Resume) (any, error) {
-	request := &saving.Resume{Dry: q.DryRun, Damaged: q.Damaged}
+	request := &saving.Resume{Dry: q.DryRun, Damaged: q.Damaged, Accepted: q.Accepted}
 	if err := s.awaitQuiet(r.Context(), request); err != nil {
 		return nil, explain(err)
 	}

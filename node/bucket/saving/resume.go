@@ -23,6 +23,8 @@ type Resume struct {
 	Dry bool `json:"dry"`
 	// Damaged are keys that `bucket verify --read` has named. They are read again before they are given up.
 	Damaged []string `json:"damaged,omitempty"`
+	// Accepted, unless nil, is the dry run that the operator has confirmed. No stream gives up more.
+	Accepted []Change `json:"accepted,omitzero"`
 
 	// Ref, URL and Claims are what the metadata's leader has seen. Claims count only in a halt.
 	Ref    catalog.BucketRef `json:"ref"`
@@ -185,7 +187,7 @@ func (s *Service) resumeStream(ctx context.Context, r *Resume, stream *catalog.S
 		return nil, err
 	}
 	for range resumeAttempts {
-		if err = s.mend(ctx, r, stream.Incarnation); !errors.Is(err, catalog.ErrStaleVersion) {
+		if err = s.mend(ctx, r, stream.Incarnation, r.accepted(change)); !errors.Is(err, catalog.ErrStaleVersion) {
 			break
 		}
 	}
@@ -195,8 +197,19 @@ func (s *Service) resumeStream(ctx context.Context, r *Resume, stream *catalog.S
 	return change, err
 }
 
-// mend plans from a new list, because uploads may have gone on until the halt.
-func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation) error {
+// accepted returns the ranges that a stream may give up.
+func (r *Resume) accepted(planned *Change) []layout.Range {
+	if r.Accepted == nil {
+		return planned.GivesUp
+	}
+	if at := slices.IndexFunc(r.Accepted, func(c Change) bool { return c.Stream == planned.Stream }); at >= 0 {
+		return r.Accepted[at].GivesUp
+	}
+	return nil
+}
+
+// mend plans from a new list, because uploads and the local limits may have gone on until the halt.
+func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation, accepted []layout.Range) error {
 	folder := objects.Within(s.config.Store, r.Ref.Cluster)
 	if _, err := s.sameStore(ctx, r); err != nil {
 		return err
@@ -211,6 +224,11 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation) erro
 	stream, plan, err := s.planResume(ctx, i, inventory.Of(i), folder, false)
 	if err != nil {
 		return err
+	}
+	for _, lost := range plan.GivesUp {
+		if !slices.ContainsFunc(accepted, func(a layout.Range) bool { return a.First <= lost.First && lost.Next <= a.Next }) {
+			return fmt.Errorf("by now the resume would give up %s; the stream is halted until you run it again", lost)
+		}
 	}
 	if err := moveAside(ctx, folder, plan.Aside); err != nil {
 		return err
