@@ -1,12 +1,14 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/history"
+	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -22,16 +24,17 @@ const (
 // expirer raises Stored.First up to the log's start, as the limits and trims of the streams that this node
 // leads ask for it. Package saving raises it within the log. A stream whose oldest part stays causes no request.
 type expirer struct {
-	parts *admin.Parts
-	past  *history.Service
+	parts  *admin.Parts
+	past   *history.Service
+	saving *saving.Service
 
 	streams map[chunk.Incarnation]*expiry
 }
 
 // expiry is what the expirer remembers of a stream with a history and limits.
 type expiry struct {
-	retryAt time.Time
-	// void is a trim that names younger messages than it was made for; see retention.Trim.
+	retryAt time.Time // zero unless the last attempt has failed
+	// void is a trim that does not apply, because younger messages have its offsets by now; see retention.Trim.
 	void retention.Trim
 }
 
@@ -71,28 +74,49 @@ func (e *expirer) survey(ctx context.Context) (raises []raise) {
 			continue
 		}
 		r := raise{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
-		if history.Empty(s, view.Bucket()) {
-			r.step.First = replica.LogFirst() // it may be older than its saving, and its readers wait for this step
-		} else if past := replica.Past(); past != nil {
-			state := before[s.Incarnation]
-			if state == nil {
-				state = new(expiry)
-			}
-			e.streams[s.Incarnation] = state
-			r.policy = &past.Policy
-			r.step.First, r.step.Dropped = e.expire(ctx, s, replica, past, state)
+		past, logFirst := replica.Past(), replica.LogFirst()
+		older := history.Empty(s, view.Bucket()) && logFirst > s.Stored.First
+		if past == nil && !older {
+			continue
 		}
-		if r.step.First > s.Stored.First && len(raises) < roundStreamsMax {
+		state := cmp.Or(before[s.Incarnation], new(expiry))
+		e.streams[s.Incarnation] = state
+		if time.Now().Before(state.retryAt) || ctx.Err() != nil || len(raises) == roundStreamsMax {
+			continue
+		}
+		var err error
+		if older { // its readers wait for this step, so it must not wait for the budget of uploads
+			r.step, err = e.saving.StartOf(ctx, s, logFirst)
+		} else {
+			r.policy = &past.Policy
+			r.step.First, r.step.Dropped, err = e.expire(ctx, s, replica, past, state)
+		}
+		if ctx.Err() == nil {
+			e.note(s, state, err)
+		}
+		if r.step.First > s.Stored.First || r.step.Halt != "" && err == nil {
 			raises = append(raises, r)
 		}
 	}
 	return raises
 }
 
+// note logs the first of a stream's failures in a row, and pauses the stream.
+func (e *expirer) note(s *catalog.Stream, state *expiry, err error) {
+	if err == nil {
+		state.retryAt = time.Time{}
+		return
+	}
+	if state.retryAt.IsZero() {
+		e.parts.Log.Warn("a stream's start can't move until the bucket answers", "stream", s.Name, "vhost", s.VHost, "error", err)
+	}
+	state.retryAt = time.Now().Add(min(e.parts.Config.Bucket.Interval, roundTime))
+}
+
 // expire returns where a stream should begin, and the running totals there.
-func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replication.Replica, past *retention.Past, state *expiry) (chunk.Offset, catalog.Totals) {
-	if past.First.Offset != s.Stored.First || time.Now().Before(state.retryAt) || ctx.Err() != nil {
-		return 0, catalog.Totals{}
+func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replication.Replica, past *retention.Past, state *expiry) (chunk.Offset, catalog.Totals, error) {
+	if past.First.Offset != s.Stored.First {
+		return 0, catalog.Totals{}, nil
 	}
 	first, _, err := past.Expiry(replica.Search(ctx))
 	if trim := past.Policy.Trim; trim.Before > first.Offset && trim.Before <= past.Last.Offset && trim != state.void {
@@ -107,19 +131,17 @@ func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replic
 			first = at
 		default:
 			state.void = trim
+			e.parts.Log.Warn("a trim is ignored, because other messages have its offsets by now", "stream", s.Name, "vhost", s.VHost, "before", trim.Before)
 		}
 	}
-	if err != nil {
-		state.retryAt = time.Now().Add(e.parts.Config.Bucket.Interval)
-	}
 	if first.Offset < past.Last.Offset {
-		return first.Offset, catalog.Totals{Bytes: first.Bytes, Messages: first.Messages}
+		return first.Offset, catalog.Totals{Bytes: first.Bytes, Messages: first.Messages}, err
 	}
 	totals, ok := replicaLog{replica}.totalsAt(&s.Stored, first.Offset)
 	if !ok {
-		return 0, totals // the log's start has moved
+		return 0, totals, err // the log's start has moved
 	}
-	return first.Offset, totals
+	return first.Offset, totals, err
 }
 
 // propose leaves out the streams whose limits have changed during the searches.

@@ -88,7 +88,7 @@ func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *h
 func (s *Service) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { s.past.Run(ctx) })
-	group.Go(func() { (&expirer{parts: &s.parts, past: s.past}).run(ctx) })
+	group.Go(func() { (&expirer{parts: &s.parts, past: s.past, saving: s.saving}).run(ctx) })
 	s.saving.Run(ctx)
 	group.Wait()
 	if s.store != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
 )
 
@@ -23,6 +24,22 @@ func TestResume_givesUpOnlyWhatWasAccepted(t *testing.T) {
 		}
 		c.mustResume(Resume{Accepted: c.mustResume(Resume{Dry: true})})
 		if s := c.stored(1); s.First != 12 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+// After a recovery of the cluster, the catalog knows nothing of the parts that precede a log.
+func TestStart_keepsForgottenParts(t *testing.T) {
+	scene(t, 4, func(t *testing.T, c *site, _ *model) {
+		s, _ := c.view().Incarnation(1)
+		c.must(&catalog.ResumeStream{Stream: 1, Epoch: s.Epoch, Next: s.Stored.Next, Stored: catalog.Stored{Since: s.Epoch + 1}})
+		c.pass(3 * c.settings.KeepDeleted)
+		if s := c.stored(1); s.First != 0 || s.Halt == "" {
+			t.Fatalf("%+v", s)
+		}
+		c.mustResume(Resume{})
+		if s := c.stored(1); s.First != 0 || s.Next != 40 {
 			t.Errorf("%+v", s)
 		}
 	})

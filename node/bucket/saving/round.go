@@ -129,8 +129,43 @@ func (r *round) begin(ctx context.Context) error {
 	case stored.First < stored.Next:
 		return r.halt(ctx, fmt.Sprintf("neither the bucket's parts nor the leader's log have %s", layout.Range{First: stored.Next, Next: cut.First}))
 	}
-	// The stream is older than its saving.
-	return cmp.Or(r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, First: cut.First}), errAgain)
+	step, err := startOf(ctx, r.config, r.lease, stream, cut.First)
+	switch {
+	case err != nil:
+		return err
+	case step.Halt != "":
+		return r.halt(ctx, step.Halt)
+	}
+	return cmp.Or(r.record(ctx, step), errAgain)
+}
+
+// StartOf returns the step for a stream whose log starts later than the catalog says, and that has no recorded part.
+// The stream is older than its saving, unless a recovery of the cluster has made the catalog forget its parts.
+func (s *Service) StartOf(ctx context.Context, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
+	if now, exists := s.config.Metadata.View().Incarnation(stream.Incarnation); !exists || now.Stored != stream.Stored {
+		return catalog.StoreStep{}, nil // that change may have moved the log's start
+	}
+	return startOf(ctx, s.config, s.lease, stream, logFirst)
+}
+
+func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
+	i := stream.Incarnation
+	step := catalog.StoreStep{Stream: i, Epoch: stream.Epoch}
+	b, err := l.fresh()
+	if err == nil {
+		b, err = l.permit(ctx, b.Cluster)
+	}
+	if err != nil {
+		return step, err
+	}
+	for o, err := range c.folder(b).List(ctx, layout.PartsOf(i), layout.PartsAfter(i, stream.Stored.Next), 1) {
+		if p, ours := layout.ParsePart(o.Key); err != nil || ours && p.First < logFirst {
+			step.Halt = "the bucket has parts before the log's start that the cluster does not know"
+			return step, err
+		}
+	}
+	step.First = logFirst
+	return step, nil
 }
 
 // takeCut returns a cut together with the catalog's stream at that moment.
