@@ -583,6 +583,7 @@ paths:
                   halt: {type: string, description: Why nothing is written or deleted.}
                   keep_deleted_ms: {type: integer}
                   configured_nodes: {type: array, items: {type: string}, description: The nodes that have a bucket.url.}
+                  deleted_streams: {type: array, items: {type: string}, description: 'The streams that can be undeleted, and that have parts.'}
                   unknown: {type: array, items: {type: string}, description: 'The nodes that did not answer, with the reason.'}
                   streams:
                     type: array
@@ -598,6 +599,7 @@ paths:
                         messages: {type: integer}
                         bytes: {type: integer}
                         history_messages: {type: integer, description: Those that have left the leader's disk.}
+                        history_unknown: {type: boolean, description: No leader has counted them.}
                         saved_at: {type: string, format: date-time, description: The time of the last cut.}
                         unsaved_ms: {type: integer, description: The age of the oldest change that the bucket lacks.}
         default: {$ref: '#/components/responses/Failure'}

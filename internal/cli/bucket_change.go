@@ -175,7 +175,7 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 			bytes += s.Bytes
 		}
 		what := terminal.Sprintf("%s/%s with %s of messages", status.URL, status.Folder, output.Size(bytes))
-		what += onlyThere(status.Streams)
+		what += onlyThere(status)
 		if len(status.Configured) > 0 {
 			what += terminal.Sprintf("; bucket.url is set on %s, so saving begins again in a new folder", strings.Join(status.Configured, ", "))
 		}
@@ -195,16 +195,19 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 }
 
 // onlyThere names the streams that lose messages without the bucket.
-func onlyThere(streams []bucket.StreamStatus) (text string) {
+func onlyThere(status *bucket.Status) (text string) {
 	const namedMax = 5
 	var losses []string
-	for _, s := range streams {
+	for _, s := range status.Streams {
 		switch {
 		case s.HistoryMessages > 0:
 			losses = append(losses, terminal.Sprintf("%s of %s", output.Plural(s.HistoryMessages, "message"), s.Stream))
-		case s.State == bucket.Unknown:
+		case s.HistoryUnknown:
 			losses = append(losses, terminal.Sprintf("perhaps some of %s", s.Stream))
 		}
+	}
+	for _, name := range status.Deleted {
+		losses = append(losses, terminal.Sprintf("perhaps some of the deleted stream %s", name))
 	}
 	if len(losses) > namedMax {
 		losses = append(losses[:namedMax:namedMax], "and those of "+output.Plural(len(losses)-namedMax, "other stream"))

@@ -21,7 +21,9 @@ type Status struct {
 	// Configured are the nodes that have a bucket.url.
 	Configured []string       `json:"configured_nodes"`
 	Streams    []StreamStatus `json:"streams"`
-	Unknown    []string       `json:"unknown"` // the nodes that did not answer, with the reason
+	// Deleted names the streams that can be undeleted, and that have parts.
+	Deleted []string `json:"deleted_streams,omitempty"`
+	Unknown []string `json:"unknown"` // the nodes that did not answer, with the reason
 }
 
 // State says how far a stream is saved.
@@ -54,6 +56,8 @@ type StreamStatus struct {
 	Bytes    uint64 `json:"bytes"`
 	// HistoryMessages are those that have left the leader's disk.
 	HistoryMessages uint64 `json:"history_messages"`
+	// HistoryUnknown means that no leader has counted them.
+	HistoryUnknown bool `json:"history_unknown,omitempty"`
 	// SavedAt is the time of the last cut. UnsavedMS is the age of the oldest change since.
 	SavedAt   time.Time `json:"saved_at,omitzero"`
 	UnsavedMS int64     `json:"unsaved_ms"`
@@ -66,22 +70,19 @@ type unsaved struct {
 	MS     int64             `json:"ms,omitempty"`
 	Late   bool              `json:"late,omitempty"`
 	Reason string            `json:"reason,omitempty"`
-	// An entry with History says nothing else.
-	History uint64 `json:"history,omitempty"`
+	// History is set in an entry of its own, for each stream that the node leads.
+	History *uint64 `json:"history,omitempty"`
 }
 
 func (s *Service) unsaved() []unsaved {
 	node, report := s.parts.Config.NodeName, s.saving.Report()
 	list := []unsaved{{Node: node}}
 	for _, u := range report.Unsaved {
-		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err), 0})
+		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err), nil})
 	}
 	s.parts.Replicas.Running.Replicas(func(r *replication.Replica) {
-		if r.ElectionState().Leads == 0 {
-			return
-		}
-		if n := r.Stats().HistoryMessages; n > 0 {
-			list = append(list, unsaved{Node: node, Stream: r.Incarnation(), History: n})
+		if r.ElectionState().Leads != 0 {
+			list = append(list, unsaved{Node: node, Stream: r.Incarnation(), History: new(r.Stats().HistoryMessages)})
 		}
 	})
 	return list
@@ -114,8 +115,8 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	answered, waiting, history := map[string]bool{}, map[chunk.Incarnation]unsaved{}, map[chunk.Incarnation]uint64{}
 	for _, u := range all.Items {
 		answered[u.Node] = true
-		if u.History > 0 {
-			history[u.Stream] = u.History
+		if u.History != nil {
+			history[u.Stream] = *u.History
 		} else {
 			waiting[u.Stream] = u
 		}
@@ -123,8 +124,15 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	for vhost := range view.VHosts() {
 		for stream := range view.StreamsOf(vhost.Name) {
 			one := statusOf(b, stream, waiting[stream.Incarnation], answered[string(stream.Leader.Node)])
-			one.HistoryMessages = history[stream.Incarnation]
+			messages, counted := history[stream.Incarnation]
+			one.HistoryMessages = messages
+			one.HistoryUnknown = !counted && stream.Stored.First < stream.Stored.Next
 			status.Streams = append(status.Streams, one)
+		}
+	}
+	for _, d := range view.DeletedStreams() {
+		if d.Stream.Stored.First < d.Stream.Stored.Next {
+			status.Deleted = append(status.Deleted, d.Stream.Name)
 		}
 	}
 	return status, nil

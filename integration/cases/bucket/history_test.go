@@ -375,6 +375,7 @@ func TestHistory_otherFeatures(t *testing.T) {
 	}
 	s.run(0, fmt.Sprint("tracking set orders billing @", middle))
 	s.run(0, "stream delete orders --yes")
+	s.run(0, "bucket off --dry-run", "perhaps some of the deleted stream orders")
 	s.run(0, "stream undelete orders")
 	s.want("orders", 0, s.Next["orders"], 299)
 
@@ -453,4 +454,29 @@ func (r *slowReader) finish(t *testing.T, end uint64) {
 	case <-time.After(2 * rig.UsableWithin):
 		t.Fatal("a reader does not reach the end")
 	}
+}
+
+// A stream has lost its majority, and one of its parts is damaged. An export of the survivor lacks only that part.
+// `bucket off` warns of the history, although no leader can count it.
+func TestHistory_withoutALeader(t *testing.T) {
+	harness.LongCase(t)
+	t.Parallel()
+	config := folderStore(t)
+	c := harness.StartCluster(t, 3, saverFlags(config, smallDisk...)...)
+	s := saverOf(t, c.Nodes[0], config)
+	orders := s.create("orders", "initial-cluster-size", "2", "queue-leader-locator", "client-local")
+	s.fill("orders", 4)
+	replicas := s.Describe("orders").Replicas
+	follower := c.Named(replicas[slices.IndexFunc(replicas, func(name string) bool { return name != s.Node.Name })])
+	s.awaitHistory(follower, "orders")
+	part := s.objectsOf(orders).Parts[1]
+	harness.Must(t, s.folder().Put(t.Context(), part.Key(), make([]byte, part.Size)))
+	s.Node.Kill()
+	s.Node = follower
+
+	rig.Eventually(t, "the warning", func() bool {
+		return strings.Contains(s.Node.Run(t, "bucket", "off", "--dry-run").Text(), "perhaps some of orders")
+	})
+	s.run(8, "stream export orders "+filepath.Join(t.TempDir(), "export"),
+		fmt.Sprintf("%d offsets from %d to %d could not be read", part.Next-part.First, part.First, part.Next-1))
 }
