@@ -119,18 +119,17 @@ func searchOf(ctx context.Context, h History) retention.Search {
 	}
 }
 
-// boundLocally drops the units beyond the local limits that the bucket's parts hold. The last committed
-// message stays, so the position "last" and a mirror's place need no request.
+// boundLocally drops the units beyond the local limits that the bucket's parts hold.
 func (r *retainer) boundLocally() error {
 	c := r.core
 	s := &c.stream.Settings
 	saved, ok := c.saved()
 	_, next := c.run.protocol.Commit()
-	// Units that have expired wait for the catalog, whose totals are counted from them.
-	if !ok || !saved.Firm || next == 0 || chunk.Offset(r.expired.Load()) > saved.First.Offset {
+	floor := saved.LocalFloor(next, chunk.Offset(r.expired.Load()))
+	if !ok || floor == 0 {
 		return nil
 	}
-	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: new(min(saved.Next.Offset, next-1))}
+	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: &floor}
 	now, known := c.node.time.TimeForAge(s.LocalAge, c.now)
 	if known {
 		policy.AgeMax = s.LocalAge.Milliseconds()

@@ -31,6 +31,16 @@ type Saved struct {
 	Firm bool
 }
 
+// LocalFloor returns the offset that the local limits must not pass. next follows the last committed message.
+// That message stays, so the position "last" and a mirror's place need no request. Units that the stream's own
+// limits have expired wait for the catalog, whose totals are counted from them.
+func (s *Saved) LocalFloor(next, expired chunk.Offset) chunk.Offset {
+	if !s.Firm || next == 0 || expired > s.First.Offset {
+		return 0
+	}
+	return min(s.Next.Offset, next-1)
+}
+
 // Past describes the messages before a log's start.
 type Past struct {
 	// Last is at the log's start. Its Bytes are too low by what Saved does not know of the log.

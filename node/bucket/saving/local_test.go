@@ -1,13 +1,111 @@
 package saving
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 )
+
+// This file gives the world's nodes the real rule of the local limits, and the real reader of history.
+
+// History is a *history.Stream.
+type History interface {
+	segstore.History
+	Saved() (retention.Saved, bool)
+}
+
+// NewHistory is set by history_test.go.
+var NewHistory func(context.Context, *Config, *Service, func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation) History
+
+// known returns the node's view of a stream, with the model's last recovery.
+func (n *node) known(i chunk.Incarnation) *catalog.Stream {
+	s, exists := n.View().Incarnation(i)
+	if !exists {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	recovered := *s
+	recovered.Recovered = n.logs[i].recovered
+	return &recovered
+}
+
+// savedAtLeaders returns what the leaders of the streams with a local limit know of the bucket.
+func (c *site) savedAtLeaders() map[chunk.Incarnation]retention.Saved {
+	all := map[chunk.Incarnation]retention.Saved{}
+	for s := range c.view().Streams() {
+		if at := slices.Index(nodeIDs, s.Leader.Node); c.logs[s.Incarnation].local > 0 && at >= 0 && at < len(c.nodes) {
+			all[s.Incarnation], _ = c.nodes[at].history(s.Incarnation).Saved()
+		}
+	}
+	return all
+}
+
+// beforeLog does for a cursor what the Reader of a log does.
+type beforeLog struct {
+	segstore.Cursor
+	history History
+	start   chunk.Offset
+}
+
+func (c beforeLog) Next(q *segstore.Demand) (segstore.View, bool, error) {
+	q.From = max(q.From, c.history.First())
+	q.Below = c.start
+	if q.From >= q.Below {
+		return segstore.View{}, false, nil
+	}
+	return c.Cursor.Next(q)
+}
+
+// consume reads a stream on a node, from its beginning up to the log's present start. It pauses after each chunk.
+// It returns an ErrHistory if the bucket fails, and another error if the reader breaks an invariant.
+func (n *node) consume(i chunk.Incarnation, pause time.Duration) error {
+	n.mu.Lock()
+	m := *n.logs[i]
+	n.mu.Unlock()
+	h, start, woken := n.history(i), m.offsetAt(m.start), make(chan struct{}, 1)
+	r := segstore.NewReader(beforeLog{h.Open(), h, start}, 0)
+	defer r.Close()
+	r.Wake = func() { signal(woken) }
+	for due := chunk.Offset(0); due < start; {
+		began := time.Now()
+		v, ok, err := r.Next(0)
+		if waited := time.Since(began); waited > 0 {
+			return fmt.Errorf("invariant 3: the reader has waited %v", waited)
+		}
+		if errors.Is(err, segstore.ErrNotReady) {
+			<-woken
+			continue
+		}
+		s, exists := n.view().Incarnation(i)
+		if err != nil || !exists {
+			return err
+		}
+		at := start
+		if ok {
+			at = v.Header.BaseOffset
+		}
+		if at < due || at > max(due, s.Stored.First) || ok && !bytes.Equal(v.Data, m.chunks[at/2].Data) {
+			return fmt.Errorf("invariant 2: offset %d is due, the stream begins at %d, and the reader gets %d", due, s.Stored.First, at)
+		}
+		v.Release()
+		r.Rest()
+		due = at + 2
+		time.Sleep(pause)
+	}
+	return nil
+}
 
 // The local limit takes a damaged part's messages between the dry run and the operator's answer.
 func TestResume_givesUpOnlyWhatWasAccepted(t *testing.T) {

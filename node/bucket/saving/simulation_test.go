@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -119,7 +120,23 @@ func (s *simulation) work(d time.Duration) {
 		if s.random.IntN(20) == 0 {
 			s.set(func() { s.checkReading(s.pickLocked()) })
 		}
+		if len(c.nodes) > 0 && s.random.IntN(10) == 0 {
+			s.startConsumer(c.nodes[s.random.IntN(3)], s.pick())
+		}
 	}
+}
+
+// startConsumer reads a history slowly, while limits, the sweep and faults go on. It may fail, but must not skip.
+func (s *simulation) startConsumer(n *node, stream *catalog.Stream) {
+	i, pause := stream.Incarnation, time.Duration(s.random.IntN(1000))*time.Millisecond
+	s.group.Go(func() {
+		err := n.consume(i, pause)
+		s.set(func() {
+			if _, diverged := s.diverged[i]; err != nil && !errors.Is(err, segstore.ErrHistory) && !diverged {
+				s.t.Errorf("%s on %s: %v", stream.Name, n.id, err)
+			}
+		})
+	})
 }
 
 func (s *simulation) pickLocked() *catalog.Stream {
@@ -334,7 +351,7 @@ func (s *simulation) checkDeletedPart(part layout.Part) {
 	}
 }
 
-// checkReading reads a stream as a consumer would: from the bucket, and then from the log.
+// checkReading checks that the parts reach up to the log, and have its messages.
 func (s *simulation) checkReading(stream *catalog.Stream) {
 	stored, m := &stream.Stored, s.owner.logs[stream.Incarnation]
 	if _, diverged := s.diverged[stream.Incarnation]; !stream.Saved() || diverged {
@@ -372,7 +389,7 @@ func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Off
 		}
 	}
 	if err != nil {
-		s.t.Errorf("invariant 2: reading %s: %v", stream.Name, err)
+		s.t.Errorf("invariant 1: reading %s: %v", stream.Name, err)
 	}
 }
 
@@ -381,6 +398,11 @@ func (s *simulation) checkEnd() {
 		s.owner.must(&catalog.ExpireDeleted{Streams: []catalog.Expiry{{Deletion: d.Deletion()}}})
 	}
 	s.owner.pass(4 * s.settings.KeepDeleted)
+	for stream := range s.owner.view().Streams() {
+		if err := s.owner.nodes[s.random.IntN(3)].consume(stream.Incarnation, 0); err != nil {
+			s.t.Errorf("the end: reading %s: %v", stream.Name, err)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	view, v := s.owner.state, s.inventory()

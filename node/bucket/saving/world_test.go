@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/node/bucket/objects/objectstest"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // A world runs the real Service and the real catalog in virtual time. Only raft, the logs and the
@@ -165,6 +166,7 @@ func (c *site) restart(index int) {
 	n.service = New(config)
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(c.t.Context())
+	n.history = NewHistory(ctx, &config, n.service, n.known)
 	c.nodes[index] = n
 	c.group.Go(func() { n.service.Run(ctx) })
 }
@@ -205,13 +207,14 @@ func (c *site) pass(d time.Duration) {
 }
 
 func (c *site) settle() {
+	saved := c.savedAtLeaders()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.state.Streams() {
 		if !s.Led() {
 			c.electLocked(s.Incarnation, cmp.Or(s.Preferred, "n1"))
 		} else if s.Saved() {
-			c.logs[s.Incarnation].retain(&s.Stored)
+			c.logs[s.Incarnation].retain(s.Stored.First, saved[s.Incarnation])
 		}
 	}
 }
@@ -275,11 +278,11 @@ func (m *model) boundary(kept int) int {
 	return max(0, len(m.chunks)-kept) / unitChunks * unitChunks
 }
 
-// retain applies the local limit only if the log is known to agree with the parts.
-func (m *model) retain(s *catalog.Stored) {
-	agrees := s.Halt == "" && max(s.Cut.Epoch, s.Since) >= m.recovered
+// retain drops the units below the stream's first offset, and those that the local limit may take.
+func (m *model) retain(first chunk.Offset, saved retention.Saved) {
+	floor := saved.LocalFloor(m.next(), m.offsetAt(m.boundary(m.keep)))
 	for end := m.start + unitChunks; end <= len(m.chunks); end += unitChunks {
-		if at := m.offsetAt(end); at <= s.First || at <= s.Next && agrees && end <= m.boundary(m.local) {
+		if at := m.offsetAt(end); at <= first || at <= floor && end <= m.boundary(m.local) {
 			m.start = end
 		}
 	}
@@ -304,6 +307,7 @@ type node struct {
 	*site
 	id      protocol.NodeID
 	service *Service
+	history func(chunk.Incarnation) History
 	stop    context.CancelFunc
 	ahead   chunk.Timestamp
 	// While the node is cut off, it keeps its view, and its belief about the leader.
