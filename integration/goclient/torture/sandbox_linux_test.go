@@ -109,6 +109,9 @@ func runInside(t *testing.T, spec string) {
 		}
 		clients.Finish()
 	}()
+	if j.Bucket {
+		clients.WatchParts(bucket)
+	}
 	announce := clients.SetNodes
 	if j.Plan.Operator {
 		o := operator.Start(t, j.Plan.Program, j.Plan.Seed, recorder, injector.Cluster.Nodes, operated, bucket)

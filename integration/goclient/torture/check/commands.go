@@ -103,21 +103,22 @@ type logStart struct {
 	first    uint64
 }
 
-// starts lists all first offsets that were seen, in the order of time.
+// starts lists all first offsets that were seen, in the order of time. A log that continues a part is not the stream's start.
 func (s *stream) starts() (list []logStart) {
 	for _, l := range s.leaders {
 		list = append(list, logStart{l.At - sampleAge, l.At, l.Node, l.First})
 	}
-	if s.partBytes > 0 {
-		return list // the files lack what the bucket has; V29 judges them
-	}
 	for _, census := range s.censuses {
 		for _, c := range filter(census.Copies, func(c history.Copy) bool { return !c.Unknown }) {
-			list = append(list, logStart{census.Start, census.End, c.Node, c.First})
+			if !slices.ContainsFunc(census.Parts, func(p history.Copy) bool { return p.First < c.First && c.First <= p.Next }) {
+				list = append(list, logStart{census.Start, census.End, c.Node, c.First})
+			}
 		}
 	}
 	for _, r := range s.replicas {
-		list = append(list, logStart{s.finished, s.finished, r.Node, r.First})
+		if !slices.ContainsFunc(s.parts, func(p *history.Part) bool { return p.First < r.First && r.First <= p.Next }) {
+			list = append(list, logStart{s.finished, s.finished, r.Node, r.First})
+		}
 	}
 	slices.SortStableFunc(list, func(a, b logStart) int { return cmp.Compare(a.to, b.to) })
 	return list

@@ -103,9 +103,15 @@ func (s *stream) exceeds(limits history.Limits, first uint64, at time.Duration) 
 	if limits.AgeMax > 0 && first <= sentBy(at-limits.AgeMax+retention.ClockSlack*time.Millisecond) {
 		return true
 	}
-	// Retention removes whole segments or parts, and the last chunk of a segment may exceed its size.
 	next := sentBy(at)
-	return limits.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes+s.partBytes > limits.BytesMax
+	if limits.BytesMax == 0 || first > next {
+		return false
+	}
+	bytesFrom := func(offset uint64) uint64 { return (next - offset) * (s.MessageBytes + framingBytesMax) }
+	// Retention removes whole segments or parts, and the last chunk of a segment may exceed its size.
+	return bytesFrom(first)+2*s.SegmentBytes > limits.BytesMax || slices.ContainsFunc(s.parts, func(p *history.Part) bool {
+		return p.First < first && first <= p.Next && bytesFrom(p.First) > limits.BytesMax
+	})
 }
 
 // retained is V21.

@@ -14,9 +14,7 @@ import (
 // stream is the part of a history that concerns one lasting stream.
 type stream struct {
 	*history.Stream
-	// partBytes bounds what retention deletes at once in a bucket. It is 0 without one.
-	partBytes uint64
-
+	parts    []*history.Part
 	faults   faults
 	ops      map[history.Kind]ops // in the order of recording
 	leaders  []*history.Leader
@@ -37,9 +35,6 @@ type stream struct {
 	offsets []uint64 // the keys of log, in order
 	end     uint64   // the offset after the longest replica
 }
-
-// partBytesMax is a full part, whose last chunk is the largest.
-const partBytesMax = 9 << 20
 
 // id identifies a message.
 type id struct {
@@ -89,9 +84,7 @@ func entries(list ...*history.Op) iter.Seq2[uint64, entry] {
 
 func indexStream(h *history.History, config *history.Stream) *stream {
 	s := &stream{Stream: config, faults: h.Faults, ops: map[history.Kind]ops{}, messages: map[id]*message{}, log: map[uint64]entry{}}
-	if h.Run.Bucket {
-		s.partBytes = partBytesMax
-	}
+	s.parts = filter(h.Parts, func(p *history.Part) bool { return p.Stream == s.Name })
 	s.leaders = filter(h.Leaders, func(l *history.Leader) bool { return l.Stream == s.Name })
 	s.replicas = filter(h.Replicas, func(r *history.Replica) bool { return r.Stream == s.Name })
 	s.statuses = h.Statuses

@@ -215,3 +215,10 @@ type Verdict struct {
 	Found    int    // the number of violations; Findings holds only the first few
 	Findings []Finding
 }
+
+// Part is an object that was seen in the bucket. Retention deletes all of its messages at once.
+type Part struct {
+	Stream string `json:"stream"`
+	First  uint64 `json:"first"`
+	Next   uint64 `json:"next"`
+}

@@ -30,6 +30,7 @@ type Event struct {
 	Command  *Command  `json:"command,omitempty"`
 	Pause    *Pause    `json:"pause,omitempty"`
 	Census   *Census   `json:"census,omitempty"`
+	Part     *Part     `json:"part,omitempty"`
 }
 
 // History holds the events of a run, in the order in which they were recorded.
@@ -47,6 +48,7 @@ type History struct {
 	Commands   []*Command
 	Pauses     []*Pause
 	Censuses   []*Census
+	Parts      []*Part
 }
 
 // Read loads the history in a run's folder.
@@ -77,6 +79,7 @@ func Read(dir string) (*History, error) {
 		collect(&h.Commands, e.Command)
 		collect(&h.Pauses, e.Pause)
 		collect(&h.Censuses, e.Census)
+		collect(&h.Parts, e.Part)
 	}
 	return h, nil
 }

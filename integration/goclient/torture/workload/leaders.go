@@ -53,6 +53,7 @@ func (w *Workload) sample(n node, stream string) (s admin.Stream, err error) {
 	err = n.get("/api/v1/streams/%2F/"+stream+"?node="+n.name, &s)
 	if err == nil && s.Leads && s.Leader == n.name {
 		w.replicas.Store(stream, s.Replicas)
+		w.names.Store(s.Incarnation, stream)
 		w.recorder.Record(history.Event{Leader: &history.Leader{
 			At: w.recorder.Now(), Stream: stream, Node: n.name, Epoch: s.Epoch, Replicas: s.Replicas,
 			Window: time.Duration(s.WindowMS) * time.Millisecond,

@@ -111,6 +111,7 @@ type Workload struct {
 	nodes    atomic.Pointer[[]node]
 	ids      atomic.Uint32 // numbers producers and sessions
 	replicas sync.Map      // by a stream's name, the nodes that its leader has last listed
+	names    sync.Map      // of the streams, by incarnation
 
 	ctx       context.Context // ends with Stop
 	cancel    context.CancelFunc

@@ -1,0 +1,28 @@
+package workload
+
+import (
+	"path/filepath"
+	"time"
+
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/node/bucket/layout"
+)
+
+// WatchParts records each part in the bucket's folder. The sweep leaves every part there for longer than a pause.
+func (w *Workload) WatchParts(folder string) {
+	w.running.Go(func() {
+		seen := map[string]bool{}
+		for more := true; more; {
+			more = w.sleep(time.Second)
+			files, _ := filepath.Glob(filepath.Join(folder, "*", layout.PartsPrefix, "*", "*")) // the pattern is valid
+			for _, file := range files {
+				incarnation := filepath.Base(filepath.Dir(file))
+				stream, known := w.names.Load(incarnation)
+				if p, ok := layout.ParsePart(layout.PartsPrefix + incarnation + "/" + filepath.Base(file)); ok && known && !seen[file] {
+					seen[file] = true
+					w.recorder.Record(history.Event{Part: &history.Part{Stream: stream.(string), First: uint64(p.First), Next: uint64(p.Next)}})
+				}
+			}
+		}
+	})
+}
