@@ -67,6 +67,7 @@ step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 step bucket-seaweedfs seaweedfs # needs micromamba
+step bucket-amqp env CASES=all go -C integration/goclient test -run '^TestAMQP_historyThousandStarts$' -count 1 -v
 step bucket-duckdb duckdb # needs micromamba
 step bucket-sim go test ./node/bucket/saving -run '^Test(Simulation|Budget)$' -count 1 -timeout 0 -args -seeds 1000 -streams 10000
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds

@@ -14,10 +14,20 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// Ten times the local limit is published. A leader, a follower and a node without a replica serve it from a
-// folder, also after a restart. A start by time is stored as the offset that the bucket has for it.
 func TestAMQP_history(t *testing.T) {
 	t.Parallel()
+	servesHistoryOverAMQP(t, 16)
+}
+
+func TestAMQP_historyThousandStarts(t *testing.T) {
+	harness.LongCase(t)
+	t.Parallel()
+	servesHistoryOverAMQP(t, 1000)
+}
+
+// servesHistoryOverAMQP publishes ten times the local limit. A leader, a follower and a node without a replica serve it
+// from a folder, also after a restart. A start by time is stored as the offset that the bucket has for it.
+func servesHistoryOverAMQP(t *testing.T, starts int) {
 	const parts, partMessages = 4, 330
 	c := harness.StartCluster(t, 3, withAMQP, "--bucket-url", "file://"+t.TempDir(), "--bucket-interval", "500ms", "--bucket-uploads-per-second", "50",
 		"--bucket-local-max-bytes", "128KiB", "--retention-interval", "100ms")
@@ -33,7 +43,7 @@ func TestAMQP_history(t *testing.T) {
 	}
 	rig.Eventually(t, "the local limit", func() bool { return s.Describe("orders").History.Messages > (parts-2)*partMessages })
 
-	check := func(n *harness.Node, starts int) {
+	check := func(n *harness.Node) {
 		channel := openAMQP(t, n)
 		harness.Must(t, channel.Qos(20, 0, false))
 		read := func(arguments amqp091.Table, from, count int) {
@@ -58,14 +68,14 @@ func TestAMQP_history(t *testing.T) {
 			read(amqp091.Table{"x-stream-offset": int64(offset)}, offset, 1)
 			read(amqp091.Table{"x-stream-offset": seconds[part]}, part*partMessages, 1)
 		}
-		reference := fmt.Sprint(n.Name, starts)
+		reference := fmt.Sprint(n.Name, rand.Uint64())
 		read(amqp091.Table{"x-stream-offset": seconds[1], "x-stream-offset-reference": reference}, partMessages, 1)
 		if r := rig.GetJSON[admin.Reference](t, n, "/api/v1/streams/%2F/orders/tracking/"+reference); r.Value != partMessages-1 {
 			t.Errorf("%s has stored %+v", n.Name, r)
 		}
 	}
 	for _, n := range c.Nodes {
-		check(n, 256)
+		check(n)
 	}
 	for _, n := range c.Nodes {
 		n.Kill()
@@ -73,7 +83,7 @@ func TestAMQP_history(t *testing.T) {
 	c.Restart(c.Nodes...)
 	c.Leader("orders")
 	for _, n := range c.Nodes {
-		check(n, 80)
+		check(n)
 	}
 }
 

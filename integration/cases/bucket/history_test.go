@@ -67,6 +67,12 @@ func (s *saver) awaitHistory(n *harness.Node, stream string) (figures admin.Stre
 	return figures
 }
 
+// awaitSomeHistory waits until only the bucket has some of a stream's messages.
+func (s *saver) awaitSomeHistory(stream string) {
+	s.T.Helper()
+	rig.Eventually(s.T, "a history of "+stream, func() bool { return s.Describe(stream).History.Messages > 0 })
+}
+
 // wantWhole reads a stream on a node, and fails unless it has every numbered message from first on.
 func (s *saver) wantWhole(n *harness.Node, stream string, first int) {
 	s.T.Helper()
@@ -113,20 +119,18 @@ func (s *saver) wantStarts(n *harness.Node, all []rig.Message, count int) {
 	}
 }
 
-func TestHistory_fromS3(t *testing.T) {
-	t.Parallel()
-	servesHistory(t, objectstest.NewServer(t).Config)
+func TestHistory_everyNode(t *testing.T) {
+	onBothStores(t, func(t *testing.T, store testStore) { servesHistory(t, store.Config, 16) })
 }
 
-func TestHistory_fromFolder(t *testing.T) {
-	harness.LongCase(t) // TestAMQP_history reads from a folder
-	t.Parallel()
-	servesHistory(t, folderStore(t))
+func TestHistory_thousandStarts(t *testing.T) {
+	harness.LongCase(t)
+	onBothStores(t, func(t *testing.T, store testStore) { servesHistory(t, store.Config, 1000) })
 }
 
 // servesHistory publishes ten times the local limit. A leader, a follower and a node without a replica
 // serve all of it. So do a new replica, and the nodes after a restart.
-func servesHistory(t *testing.T, config objects.Config) {
+func servesHistory(t *testing.T, config objects.Config, starts int) {
 	c := harness.StartCluster(t, 3, saverFlags(config, smallDisk...)...)
 	s := saverOf(t, c.Nodes[0], config)
 	s.create("orders", "initial-cluster-size", "2")
@@ -140,7 +144,7 @@ func servesHistory(t *testing.T, config objects.Config) {
 	all := rig.Messages(t, s.Conn, "orders", 0, uint64(s.Next["orders"]))
 	for _, n := range c.Nodes {
 		s.wantWhole(n, "orders", 0)
-		s.wantStarts(n, all, 256)
+		s.wantStarts(n, all, starts)
 	}
 
 	s.run(0, "replica add orders "+away.Name)
@@ -151,22 +155,22 @@ func servesHistory(t *testing.T, config objects.Config) {
 	c.Restart(c.Nodes...)
 	for _, n := range c.Nodes {
 		s.awaitHistory(n, "orders")
-		s.wantStarts(n, all, 88)
+		s.wantStarts(n, all, starts)
 		s.wantWhole(n, "orders", 0)
 	}
 }
 
-// While the bucket hangs, nothing leaves the disk. A reader of history waits, and delays nobody.
+// While the bucket is down, nothing leaves the disk. A reader of history waits, and delays nobody.
 // Damage and a missing setting end its subscription. Only `bucket off` lets it skip.
-func TestHistory_bucketFails(t *testing.T) {
-	t.Parallel()
-	server := objectstest.NewServer(t)
-	s := startSaver(t, server.Config, smallDisk...)
+func TestHistory_bucketFails(t *testing.T) { onBothStores(t, outlastsTheBucket) }
+
+func outlastsTheBucket(t *testing.T, store testStore) {
+	s := startSaver(t, store.Config, smallDisk...)
 	orders := s.create("orders")
 	s.fill("orders", 2)
 	start := s.awaitHistory(s.Node, "orders").History.NextOffset
 
-	server.Intercept(objectstest.Down)
+	startStore := store.stop(t)
 	down := time.Now()
 	waiting := make(chan error, 1)
 	go func(next int) { waiting <- readWhole(t.Context(), s.Conn, "orders", 0, next) }(s.Next["orders"])
@@ -182,7 +186,7 @@ func TestHistory_bucketFails(t *testing.T) {
 	if blind.Goes.Messages == 0 || !strings.Contains(blind.Units[0].HeldBy, "can't be listed") {
 		t.Errorf("a dry run without the bucket says %+v", blind)
 	}
-	server.Intercept(nil)
+	startStore()
 	harness.Must(t, <-waiting)
 	unreadable.Run("bucket check", "ok")
 	unreadable.Ends()
@@ -196,9 +200,10 @@ func TestHistory_bucketFails(t *testing.T) {
 	wantEnd := func(logged string) {
 		t.Helper()
 		err := readWhole(s.Context(), s.Conn, "orders", 0, s.Next["orders"])
-		if err == nil || errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "is due") || !strings.Contains(s.Node.LogSinceStart(), logged) {
-			t.Errorf("the reader ends with %v, and the log says\n%s", err, s.Node.LogSinceStart())
+		if err == nil || errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "is due") {
+			t.Errorf("the reader ends with %v", err)
 		}
+		rig.Eventually(t, "the log says "+logged, func() bool { return strings.Contains(s.Node.LogSinceStart(), logged) })
 	}
 	damaged := layout.Range{First: part.First, Next: part.Next}.String()
 	wantEnd(damaged + ": the object is damaged")
@@ -287,9 +292,10 @@ func (s *saver) awaitFirst(first uint64) {
 }
 
 // Trims and limits delete in the bucket just what their dry runs name. A stored offset lasts for as long as its message.
-func TestHistory_limits(t *testing.T) {
-	t.Parallel()
-	s := startSaver(t, folderStore(t), append(smallDisk, "--tracking-grace", "1s")...)
+func TestHistory_limits(t *testing.T) { onBothStores(t, limitsHistory) }
+
+func limitsHistory(t *testing.T, store testStore) {
+	s := startSaver(t, store.Config, append(smallDisk, "--tracking-grace", "1s")...)
 	orders := s.create("orders")
 	s.Publish("orders", 10)
 	s.run(0, "tracking set orders billing 7")
@@ -347,10 +353,10 @@ func digestOf(t *testing.T, s *saver, stream string) string {
 
 // The stream is older than its local limit, which is an age. Exports, backups, mirrors, the console and an
 // undelete all have its history.
-func TestHistory_otherFeatures(t *testing.T) {
-	t.Parallel()
-	config := objectstest.NewServer(t).Config
-	s := startSaver(t, config)
+func TestHistory_otherFeatures(t *testing.T) { onBothStores(t, otherFeaturesHaveHistory) }
+
+func otherFeaturesHaveHistory(t *testing.T, store testStore) {
+	s := startSaver(t, store.Config)
 	s.create("orders")
 	s.resend("orders", 300)
 	middle := instant(t)
@@ -363,7 +369,7 @@ func TestHistory_otherFeatures(t *testing.T) {
 	if f := s.awaitHistory(s.Node, "orders"); f.Bytes.User == 0 || digestOf(t, s, "orders") != digest {
 		t.Errorf("the export has changed, or the disk lacks the newest messages: %+v", f.Figures)
 	}
-	s.run(0, "stream show orders", "only in the bucket")
+	s.run(0, "stream describe orders", "only in the bucket")
 	if first, next := s.Stats("orders"); first != 0 || next != s.Next["orders"] || s.awaitSaved("orders").HistoryMessages < 600 {
 		t.Errorf("clients see the offsets from %d up to %d", first, next)
 	}
@@ -395,7 +401,7 @@ func TestHistory_otherFeatures(t *testing.T) {
 	site.Run("mirror create dr --stream orders --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
 	site.Await("orders", mirror.Level, uint64(s.Next["orders"]))
 	copied.Next["orders"] = s.Next["orders"]
-	rig.Eventually(t, "the mirror's history", func() bool { return copied.Describe("orders").History.Messages > 0 })
+	copied.awaitSomeHistory("orders")
 	copied.wantWhole(copied.Node, "orders", 0)
 }
 

@@ -138,20 +138,18 @@ func (s *saver) killAt(call string, words []string) {
 	<-c.Exited()
 }
 
-func TestRestore_fromS3(t *testing.T) {
-	t.Parallel()
-	restoresAfterDisasters(t, objectstest.NewServer(t).Config, 1)
+func TestRestore_afterDisasters(t *testing.T) {
+	onBothStores(t, func(t *testing.T, store testStore) { restoresAfterDisasters(t, store.Config, 1) })
 }
 
-func TestRestore_fromFolder(t *testing.T) {
+func TestRestore_intoThreeNodes(t *testing.T) {
 	harness.LongCase(t)
-	t.Parallel()
-	restoresAfterDisasters(t, folderStore(t), 3)
+	onBothStores(t, func(t *testing.T, store testStore) { restoresAfterDisasters(t, store.Config, 3) })
 }
 
 // restoresAfterDisasters loses a cluster twice. Each new one has the same settings, and so its own folder in the store.
 func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
-	old := startSaver(t, config)
+	old := startSaver(t, config, smallDisk...)
 	orders := old.create("orders", "max-age", "7D")
 	old.run(0, "super create sales --partitions 2")
 	old.run(0, "user add ada --no-password")
@@ -159,13 +157,14 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 	old.awaitSaved("orders")
 	old.resend("orders", 410)
 	old.storeOffset("orders", 7)
+	old.awaitSomeHistory("orders")
 	old.awaitSaved("sales-0")
 	old.awaitSaved("sales-1")
 	old.awaitManifest(3, `"ada"`, `"sales"`)
 	old.restore(config, "", "").Want(3, "is this cluster's own")
 
 	// The first run is killed, and the old cluster saves more before it dies.
-	cluster := harness.StartCluster(t, nodes, saverFlags(config)...)
+	cluster := harness.StartCluster(t, nodes, saverFlags(config, smallDisk...)...)
 	second := saverOf(t, cluster.Nodes[0], config)
 	second.create("early")
 	second.awaitSaved("early")
@@ -190,6 +189,7 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 	// The publisher sends everything again. Each message holds its offset, so a loss or a duplicate would show.
 	second.resend("orders", 500)
 	second.storeOffset("orders", 499)
+	second.awaitSomeHistory("orders")
 	second.want("orders", 0, 500, 499)
 	second.awaitManifest(4, `"ada"`)
 	portrait := func(s *saver) string {
@@ -202,7 +202,7 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 		n.Kill()
 	}
 
-	third := startSaver(t, config)
+	third := startSaver(t, config, smallDisk...)
 	third.restore(config, "", "").Want(2, "several clusters", oldFolder, secondFolder)
 	third.restore(config, secondFolder, "").Want(0, "restored 4 streams, 500 messages")
 	third.restore(config, secondFolder, "").Want(0, "4 streams had been restored before")
@@ -210,18 +210,12 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 		t.Errorf("clients see\n%.300s\nin place of\n%.300s", got, seen)
 	}
 	third.resend("orders", 510)
+	third.awaitSomeHistory("orders")
 	third.want("orders", 0, 510, 499)
 }
 
-func TestRestore_untilFromS3(t *testing.T) {
-	t.Parallel()
-	restoresAnEarlierTime(t, objectstest.NewServer(t).Config)
-}
-
-func TestRestore_untilFromFolder(t *testing.T) {
-	harness.LongCase(t)
-	t.Parallel()
-	restoresAnEarlierTime(t, folderStore(t))
+func TestRestore_until(t *testing.T) {
+	onBothStores(t, func(t *testing.T, store testStore) { restoresAnEarlierTime(t, store.Config) })
 }
 
 // instant returns a time in milliseconds that lies after all earlier events, and before all later ones.
@@ -234,7 +228,7 @@ func instant(t *testing.T) int64 {
 // restoresAnEarlierTime lets a wrong policy cut a busy and a quiet stream, and purges a third.
 func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	beforeSaving := instant(t)
-	s := startSaver(t, config)
+	s := startSaver(t, config, smallDisk...)
 	streams, incarnations := []string{"busy", "quiet", "purged"}, map[string]chunk.Incarnation{}
 	for _, stream := range streams {
 		incarnations[stream] = s.create(stream)
@@ -244,6 +238,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	}
 	for i, stream := range streams {
 		s.storeOffset(stream, 10+i)
+		s.awaitSomeHistory(stream)
 	}
 	s.awaitManifest(3)
 	s.resend("busy", 320) // no cut has these yet
@@ -421,7 +416,7 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 
 // catSample saves a stream with plain messages, properties and sub-batches.
 func catSample(t *testing.T, config objects.Config) *saver {
-	s := startSaver(t, config)
+	s := startSaver(t, config, smallDisk...)
 	s.create("orders")
 	s.fill("orders", 1)
 	s.Node.StartCommand(t, strings.NewReader("one\ntwo\n"), "publish", "orders").Finish().Want(0)
@@ -431,12 +426,14 @@ func catSample(t *testing.T, config objects.Config) *saver {
 	harness.Must(t, p.Drain(s.Context()))
 	s.Next["orders"] += 5
 	s.awaitSaved("orders")
+	s.awaitSomeHistory("orders")
 	return s
 }
 
-func TestCat_printsAsConsume(t *testing.T) {
-	t.Parallel()
-	config := objectstest.NewServer(t).Config
+func TestCat_printsAsConsume(t *testing.T) { onBothStores(t, catPrintsAsConsume) }
+
+func catPrintsAsConsume(t *testing.T, store testStore) {
+	config := store.Config
 	s := catSample(t, config)
 	s.run(0, "super create sales --partitions 2")
 	middle := instant(t)

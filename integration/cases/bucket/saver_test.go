@@ -5,8 +5,12 @@ package bucket
 import (
 	"fmt"
 	"io"
+	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/admin/backup/archive"
@@ -44,6 +48,51 @@ func saverOf(t *testing.T, n *harness.Node, c objects.Config) *saver {
 }
 
 func folderStore(t *testing.T) objects.Config { return objects.Config{URL: "file://" + t.TempDir()} }
+
+// testStore is a store whose requests a test can disturb.
+type testStore struct {
+	objects.Config
+	server  *objectstest.Server // or nil
+	stopped *atomic.Bool        // cuts the way to a real S3 store; or nil
+}
+
+// onBothStores runs a test with a fake S3 server, and with a folder.
+func onBothStores(t *testing.T, test func(*testing.T, testStore)) {
+	t.Parallel()
+	t.Run("s3", func(t *testing.T) {
+		t.Parallel()
+		server := objectstest.NewServer(t)
+		test(t, testStore{Config: server.Config, server: server})
+	})
+	t.Run("folder", func(t *testing.T) {
+		t.Parallel()
+		folder := filepath.Join(t.TempDir(), "mounted")
+		harness.Must(t, os.Mkdir(folder, 0o700))
+		test(t, testStore{Config: objects.Config{URL: "file://" + folder}})
+	})
+}
+
+// stop lets all requests fail until the result is called. A folder is away, as if it was not mounted.
+func (s testStore) stop(t *testing.T) (start func()) {
+	if s.server != nil {
+		s.server.Intercept(objectstest.Down)
+		return func() { s.server.Intercept(nil) }
+	}
+	if s.stopped != nil {
+		s.stopped.Store(true)
+		return func() { s.stopped.Store(false) }
+	}
+	folder := strings.TrimPrefix(s.URL, "file://")
+	harness.Must(t, os.Rename(folder, folder+"-away"))
+	return func() { harness.Must(t, os.Rename(folder+"-away", folder)) }
+}
+
+// intercept concerns only the fake server.
+func (s testStore) intercept(handle func(http.ResponseWriter, *http.Request, http.Handler)) {
+	if s.server != nil {
+		s.server.Intercept(handle)
+	}
+}
 
 // run runs a command, and checks its exit code and parts of its output.
 func (s *saver) run(code int, line string, parts ...string) string {

@@ -160,7 +160,8 @@ func TestSaving_damagedObjects(t *testing.T) {
 	s.wantSaved("orders", orders)
 	s.run(0, "bucket verify --read")
 
-	harness.Must(t, s.folder().Delete(t.Context(), s.objectsOf(orders).Parts[0].Key()))
+	parts := s.objectsOf(orders).Parts // the new ones may overlap the old ones
+	harness.Must(t, s.folder().Delete(t.Context(), parts[slices.IndexFunc(parts, func(p layout.Part) bool { return p.First == 0 })].Key()))
 	remedy := rig.AwaitProblem(t, s.Node, "bucket_damaged")
 	s.run(8, "bucket verify", "lacks offsets 0 to")
 	remedy.Run("bucket resume --yes", "again")
@@ -173,10 +174,10 @@ func TestSaving_damagedObjects(t *testing.T) {
 }
 
 // A copy of a data directory starts beside the original, and then the original is recovered.
-func TestSaving_copyAndRecovery(t *testing.T) {
-	t.Parallel()
-	server := objectstest.NewServer(t)
-	s := startSaver(t, server.Config, "--bucket-keep-deleted", "2s")
+func TestSaving_copyAndRecovery(t *testing.T) { onBothStores(t, copiesChangeNothing) }
+
+func copiesChangeNothing(t *testing.T, store testStore) {
+	s := startSaver(t, store.Config, append(smallDisk, "--bucket-keep-deleted", "2s")...)
 	orders, copied := s.create("orders"), t.TempDir()
 	s.fill("orders", 1)
 	s.Restart(func() {
@@ -185,7 +186,7 @@ func TestSaving_copyAndRecovery(t *testing.T) {
 	})
 	s.fill("orders", 1)
 
-	twin := saverOf(t, harness.StartIn(t, copied, saverFlags(server.Config, "--bucket-keep-deleted", "1s")...), server.Config)
+	twin := saverOf(t, harness.StartIn(t, copied, saverFlags(store.Config, append(smallDisk, "--bucket-keep-deleted", "1s")...)...), store.Config)
 	twin.Publish("orders", 500)
 	rig.AwaitProblem(t, twin.Node, "bucket_halted")
 	twin.run(7, "bucket resume --yes", "another cluster still writes claims")
@@ -197,6 +198,7 @@ func TestSaving_copyAndRecovery(t *testing.T) {
 	twin.Node.Kill()
 	s.wantSaved("orders", orders)
 
+	s.awaitSomeHistory("orders")
 	var before []string
 	s.Restart(func() {
 		s.Node.Stop()
@@ -205,6 +207,7 @@ func TestSaving_copyAndRecovery(t *testing.T) {
 	})
 	remedy := rig.AwaitProblem(t, s.Node, "bucket_halted")
 	s.Publish("orders", 10)
+	s.wantWhole(s.Node, "orders", 0)
 	s.run(0, "bucket resume --dry-run", "nothing was changed") // it takes three intervals
 	if after := s.keys(""); !slices.Equal(after, before) {
 		t.Errorf("the objects have changed from\n%q\nto\n%q", before, after)
@@ -271,20 +274,28 @@ func unreliable(w http.ResponseWriter, r *http.Request, store http.Handler) {
 	}
 }
 
-// Leaders are killed and paused while the store is unreliable. The bucket ends with every confirmed message, once.
-// Slow consumers on all nodes read behind the local limit meanwhile, and miss nothing.
 func TestSaving_leadersFail(t *testing.T) {
-	t.Parallel()
-	server := objectstest.NewServer(t)
-	c := harness.StartCluster(t, 3, saverFlags(server.Config, append(smallDisk, "--bucket-interval", "1s", "--bucket-keep-deleted", "2s")...)...)
-	s, ledger := saverOf(t, c.Nodes[0], server.Config), harness.NewLedger()
+	onBothStores(t, func(t *testing.T, store testStore) { outlastsLeaders(t, store, 0) })
+}
+
+func TestSaving_leadersFailOften(t *testing.T) {
+	harness.LongCase(t)
+	onBothStores(t, func(t *testing.T, store testStore) { outlastsLeaders(t, store, 2) })
+}
+
+// outlastsLeaders kills the stream's leader, then in each round the metadata's and the stream's, and pauses one more.
+// Meanwhile an S3 store is unreliable. The bucket ends with every confirmed message, once.
+// Slow consumers on all nodes read behind the local limit, and miss nothing.
+func outlastsLeaders(t *testing.T, store testStore, rounds int) {
+	c := harness.StartCluster(t, 3, saverFlags(store.Config, append(smallDisk, "--bucket-interval", "1s", "--bucket-keep-deleted", "2s")...)...)
+	s, ledger := saverOf(t, c.Nodes[0], store.Config), harness.NewLedger()
 	orders := s.create("orders")
 	for producer := range uint32(40) {
 		rig.PublishNoted(t, s.Conn, client.PublisherConfig{Stream: "orders"}, ledger, 10+producer, 100, 1000)
 	}
 	s.Next["orders"] = 4000
 	rig.Eventually(t, "a history", func() bool { return s.Describe("orders").History.Messages > 3500 })
-	server.Intercept(unreliable)
+	store.intercept(unreliable)
 	var readers []*slowReader
 	for _, n := range c.Nodes {
 		readers = append(readers, readSlowly(t, n, "orders", ledger))
@@ -307,8 +318,11 @@ func TestSaving_leadersFail(t *testing.T) {
 		})
 	}
 	advance(c.Nodes[0])
-	for _, victim := range []func() *harness.Node{func() *harness.Node { return c.Leader("orders") }, c.MetaLeader} {
-		n := victim()
+	for kill := range 1 + 2*rounds {
+		n := c.Leader("orders")
+		if kill%2 == 1 {
+			n = c.MetaLeader()
+		}
 		traffic.Killed(time.Now())
 		n.Kill()
 		advance(c.Others(n)[0])
@@ -326,7 +340,7 @@ func TestSaving_leadersFail(t *testing.T) {
 	for _, r := range readers {
 		r.finish(t, uint64(s.Next["orders"]))
 	}
-	server.Intercept(nil)
+	store.intercept(nil)
 	s.awaitSaved("orders")
 	o, reading := s.objectsOf(orders), ledger.Read()
 	cut, _ := o.LastCut()

@@ -5,10 +5,13 @@ package bucket
 import (
 	"bytes"
 	"fmt"
+	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,13 +31,27 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 		t.Skip("make long STEP=bucket-seaweedfs runs this test")
 	}
 	plain, secure := startSeaweedFS(t)
-	t.Run("plain", func(t *testing.T) { savesEverything(t, plain) })
-	t.Run("TLS", func(t *testing.T) { savesEverything(t, secure) })
-	disasters, mistakes := secure, plain
-	disasters.URL += "-disasters"
-	mistakes.URL += "-mistakes"
-	t.Run("disasters", func(t *testing.T) { restoresAfterDisasters(t, disasters, 3) })
-	t.Run("until", func(t *testing.T) { restoresAnEarlierTime(t, mistakes) })
+	for way, config := range map[string]objects.Config{"plain": plain, "TLS": secure} {
+		for name, test := range map[string]func(*testing.T, testStore){
+			"saving":    func(t *testing.T, s testStore) { savesEverything(t, s.Config) },
+			"history":   func(t *testing.T, s testStore) { servesHistory(t, s.Config, 1000) },
+			"leaders":   func(t *testing.T, s testStore) { outlastsLeaders(t, s, 1) },
+			"outage":    func(t *testing.T, s testStore) { outlastsTheBucket(t, behindSwitch(t, s.Config)) },
+			"disasters": func(t *testing.T, s testStore) { restoresAfterDisasters(t, s.Config, 3) },
+			"until":     func(t *testing.T, s testStore) { restoresAnEarlierTime(t, s.Config) },
+			"copy":      copiesChangeNothing,
+			"limits":    limitsHistory,
+			"features":  otherFeaturesHaveHistory,
+			"cat":       catPrintsAsConsume,
+		} {
+			own := config
+			own.URL += "/" + name
+			t.Run(way+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				test(t, testStore{Config: own})
+			})
+		}
+	}
 
 	wrong, untrusted := plain, secure
 	wrong.Credentials = rig.WriteFile(t, "wrong", "aws_access_key_id=tester\naws_secret_access_key=wrong")
@@ -67,7 +84,7 @@ func startSeaweedFS(t *testing.T) (plain, secure objects.Config) {
 	keys.Stop() // only its certificate for localhost is needed
 	users := fmt.Sprintf(`{"identities":[{"name":"tester","credentials":[{"accessKey":"tester","secretKey":%q}],"actions":["Admin","Read","Write","List"]}]}`, objectstest.Secret)
 	args := []string{
-		"server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-dir=" + dir, "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=32", "-volume.minFreeSpace=0",
+		"server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-dir=" + dir, "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=64", "-volume.minFreeSpace=0",
 		"-s3", "-s3.port.iceberg=0", "-s3.config=" + rig.WriteFile(t, "users.json", users), "-s3.cert.file=" + keys.File("tls.crt"), "-s3.key.file=" + keys.File("tls.key"),
 		"-s3.localSocket=" + filepath.Join(dir, "s3"), "-filer.localSocket=" + filepath.Join(dir, "filer"),
 	}
@@ -100,4 +117,44 @@ func startSeaweedFS(t *testing.T) (plain, secure objects.Config) {
 	store := objectstest.Open(t, secure)
 	rig.Retry(t, time.Minute, func() error { return objects.Check(t.Context(), store) })
 	return plain, secure
+}
+
+// behindSwitch reaches a store through a relay on loopback, which a test can stop without disturbing the others.
+func behindSwitch(t *testing.T, config objects.Config) testStore {
+	endpoint, err := url.Parse(config.Endpoint)
+	harness.Must(t, err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	harness.Must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	target, stopped := endpoint.Host, new(atomic.Bool)
+	carry := func(to, from net.Conn) {
+		defer to.Close()
+		for buffer := make([]byte, 32<<10); ; {
+			n, err := from.Read(buffer)
+			if err != nil || stopped.Load() {
+				return
+			}
+			if _, err := to.Write(buffer[:n]); err != nil {
+				return
+			}
+		}
+	}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", target)
+			if err != nil {
+				client.Close()
+				continue
+			}
+			go carry(server, client)
+			go carry(client, server)
+		}
+	}()
+	endpoint.Host = listener.Addr().String()
+	config.Endpoint = endpoint.String()
+	return testStore{Config: config, stopped: stopped}
 }
