@@ -47,7 +47,10 @@ func TestFrames_limit(t *testing.T) {
 				}
 				p.write(size[1:])
 				p.wantClose(wire.CodeFrameTooLarge)
-				log.wantLine(t, fmt.Sprintf("it has %d bytes, and the limit is %d", row.limit+1, row.limit), row.from)
+				log.wantLine(t, fmt.Sprintf("frame too large: it has %d bytes, and the limit is %d", row.limit+1, row.limit), row.from)
+				if line := log.lines[0]; strings.Count(line, "frame too large") != 1 {
+					t.Errorf("the log says %q", line)
+				}
 			})
 		})
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -151,7 +152,11 @@ type violation struct {
 	cause error
 }
 
-func (v violation) Error() string { return v.code.String() + ": " + v.cause.Error() }
+func (v violation) Error() string {
+	prefix := v.code.String() + ": "
+	return prefix + strings.TrimPrefix(v.cause.Error(), prefix)
+}
+
 func (v violation) Unwrap() error { return v.cause }
 
 // closeResponse is the start of a Close response: size, key and version. The broker searches for
