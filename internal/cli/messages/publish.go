@@ -259,7 +259,7 @@ func (p *publishRun) took() time.Duration {
 // waitingFor is the watchdog's Poll.
 func (p *publishRun) waitingFor() (counter uint64, what string) {
 	if p.declared() == nil {
-		return 0, fmt.Sprintf("a leader of %s (%s); if the stream is a mirror, it takes no messages", p.stream, p.access.Addr)
+		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
 	}
 	counter = 1 + p.confirmed.Load() + p.refused.Load()
 	for _, out := range p.declared() {
