@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -93,6 +94,11 @@ func (c *Cluster) Entered() bool {
 
 // Up tells whether a node answers, as this one sees it.
 func (c *Cluster) Up(node protocol.NodeID) bool { return node == c.node || c.presence.Up(node) }
+
+// departed reports whether this node is removed, or about to be. The others may cut its links before it hears of its removal.
+func (c *Cluster) departed() bool {
+	return c.members.Removed() || slices.Contains(catalog.Departed(c.View()), c.node)
+}
 
 // Leader returns the leader of the metadata, as far as this node knows.
 func (c *Cluster) Leader() (protocol.NodeID, bool) { return c.raft.Leader() }

@@ -140,10 +140,10 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds(), deleting: config.Deleting}
 	c.life, c.stop = context.WithCancel(context.Background())
 	c.presence = identity.NewPresence(func(node protocol.NodeID, up bool) {
-		if !up {
-			c.log.Warn("a node does not answer; its streams get leaders elsewhere", "node", node)
-		} else {
+		if up {
 			c.log.Info("a node answers again", "node", node)
+		} else if !c.departed() {
+			c.log.Warn("a node does not answer; its streams get leaders elsewhere", "node", node)
 		}
 		c.coordinator.PresenceChanged(node)
 		c.members.Wake()

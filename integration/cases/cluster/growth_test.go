@@ -83,8 +83,10 @@ func growAndShrink(t *testing.T, founders, nodes, streams int, racks ...string) 
 	t.Logf("FIGURE growth from %d to %d nodes: %d replicas are even after %v and %d copies", founders, nodes, 3*streams, took.Round(time.Second), copies())
 
 	remove := []string{"cluster", "remove", "--yes", "--wait"}
+	logged := map[*harness.Node]int{}
 	for _, n := range added {
 		remove = append(remove, n.Name)
+		logged[n] = len(n.Log())
 	}
 	n1.Run(t, remove...).Want(0, "are removed")
 	awaitEven(t, n1, founders, 3*streams)
@@ -92,6 +94,9 @@ func growAndShrink(t *testing.T, founders, nodes, streams int, racks ...string) 
 		rig.AwaitProblem(t, n, "node_removed")
 		if out := n.Run(t, "status"); strings.Contains(out.Out+out.Err, "majority") {
 			t.Errorf("%s misses a majority: %s%s", n.Name, out.Out, out.Err)
+		}
+		if log := n.Log()[logged[n]:]; strings.Contains(log, "a node does not answer") {
+			t.Errorf("%s warns of the nodes that have removed it:\n%s", n.Name, log)
 		}
 		n.Stop()
 	}
