@@ -134,6 +134,8 @@ type remains struct {
 	protocol.Remains
 	// Unusable says why the replica can't lead, and Unknown why it can't be judged now.
 	Unusable, Unknown string
+	// Missing means that the replica has no log yet.
+	Missing bool
 }
 
 func remainsRoute(replicas *LocalReplicas) Route {
@@ -155,6 +157,7 @@ func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (
 	case hosting.FolderMissing(err):
 		out.Aside = true // an empty copy
 		out.Damaged = true
+		out.Missing = true
 	case errors.Is(err, replication.ErrTrackingUnknown):
 		out.Unusable = "its log is incomplete"
 	case err != nil:
@@ -219,7 +222,10 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out Recove
 		plan := s.PlanRecovery(usable)
 		step = plan.Recovery
 		out.From = string(plan.From)
-		next := max(plan.Best.Next, s.Origin.FirstOffset)
+		if len(answers) == 1 && answers[0].Missing {
+			step.FirstOffset = s.FirstAfterLoss()
+		}
+		next := max(plan.Best.Next, s.Origin.FirstOffset, step.FirstOffset)
 		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole)...)) // never null in JSON
 		out.NextOffset = uint64(next)
 		out.ContinuesAt = uint64(max(next, step.Holes.Reached(next).End()))

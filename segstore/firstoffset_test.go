@@ -46,3 +46,15 @@ func TestFirstOffset(t *testing.T) {
 		})
 	}
 }
+
+// A lost log may return after its stream has begun anew at a later offset.
+func TestFirstOffset_leavesAnOlderLog(t *testing.T) {
+	f := newFixture(t, memFS(), "data")
+	f.barrier()
+	f.publish(3, 100)
+	f.sync()
+	next := f.log.Next()
+	f.config.FirstOffset = 5000
+	f.restart()
+	f.wantAll(0, next)
+}

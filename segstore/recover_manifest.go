@@ -120,10 +120,26 @@ func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary
 // the log takes a chunk, and the next recovery repeats a write that a crash has interrupted.
 func (r *recovery) recordFirstOffset() error {
 	first := r.config.FirstOffset
-	if first == 0 || r.segments.state.Start != (manifest.Start{LSN: 1}) {
+	if first == 0 || r.segments.state.Start != (manifest.Start{LSN: 1}) || r.beginsBelow(first) {
 		return nil
 	}
 	return r.record(&manifest.Record{Kind: manifest.KindStart, Start: manifest.Start{LSN: 1, Offset: first}})
+}
+
+// beginsBelow finds a log that was lost, and returns after its stream has begun anew at a later offset.
+func (r *recovery) beginsBelow(o chunk.Offset) bool {
+	for _, name := range r.generations(1) {
+		f, err := r.openFile(name, false)
+		if err != nil {
+			continue
+		}
+		h, _, _, _, err := segfile.NewWalker(f, r.folder.inc, 0, r.files[name], false).Next()
+		_ = f.Close()
+		if err == nil {
+			return h.BaseOffset < o
+		}
+	}
+	return false
 }
 
 func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {

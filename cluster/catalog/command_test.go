@@ -144,7 +144,7 @@ func story() []Body {
 		&ChangeMirror{Stream: 0x2, Step: MirrorPromote, Epoch: 2, LiftMaxAge: true},
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote, Switched: true},
 		&FinishRestore{0xbac, chunk.Holes{{From: 7, To: 1e12}}},
-		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}}}},
+		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}, 5}}},
 		&StartBucket{"s3://old", "c0"},
 		&StopBucket{"c0"},
 		&StartBucket{"s3://b/p", "c1"},

@@ -97,6 +97,15 @@ func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool) ch
 	return holes
 }
 
+// FirstAfterLoss returns where a new log begins if no copy of the old one is left. It follows the bucket's
+// parts, so they stay the stream's history. A restore begins again.
+func (s *Stream) FirstAfterLoss() chunk.Offset {
+	if s.Restoring() {
+		return s.Origin.FirstOffset
+	}
+	return max(s.Origin.FirstOffset, s.Stored.Next)
+}
+
 // Recovery continues one stream from one replica.
 type Recovery struct {
 	Stream chunk.Incarnation `json:"stream"`
@@ -107,6 +116,8 @@ type Recovery struct {
 	GivenUp []protocol.NodeID      `json:"given-up,omitempty"`
 	// Holes, if set, replace those of the stream.
 	Holes *chunk.Holes `json:"holes,omitempty"`
+	// FirstOffset, if set, is where a new log begins; see FirstAfterLoss.
+	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
 }
 
 // RecoverStreams continues many streams independently. The chosen replica becomes the only voter
@@ -143,6 +154,7 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 		}
 		s.continueWith(kept, x.From)
 		s.Recovered = s.Epoch
+		s.Origin.FirstOffset = max(s.Origin.FirstOffset, x.FirstOffset)
 		e.putStream(s)
 		out[i].Epoch = s.Epoch
 	}

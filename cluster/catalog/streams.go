@@ -37,7 +37,8 @@ type NewStream struct {
 // Origin says where a stream begins, and from which backup it is restored.
 type Origin struct {
 	// ID identifies the content, so that an interrupted restore continues only with the same.
-	ID          string       `json:"id"`
+	ID string `json:"id"`
+	// FirstOffset is where a new log begins. The bucket may have earlier messages, from another log.
 	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
 	// Finished is when the restore finished, or 0.
 	Finished chunk.Timestamp `json:"finished,omitempty"`
