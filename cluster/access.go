@@ -17,7 +17,7 @@ func (c *Cluster) CreateVHost(ctx context.Context, user, name string) error {
 func (c *Cluster) DeleteVHost(ctx context.Context, name string, f Finality) error {
 	deletion := &catalog.DeleteVHost{Name: name, KeepMillis: f.keepMillis(c)}
 	if f != ForGood {
-		return c.delete(ctx, deletion)
+		return c.delete(ctx, deletion, f)
 	}
 	if err := c.Current(ctx); err != nil {
 		return err
@@ -29,7 +29,7 @@ func (c *Cluster) DeleteVHost(ctx context.Context, name string, f Finality) erro
 			return err
 		}
 	}
-	if err := c.delete(ctx, deletion); err != nil {
+	if err := c.delete(ctx, deletion, f); err != nil {
 		return err
 	}
 	return c.purgeIn(ctx, name)

@@ -33,8 +33,8 @@ var (
 type Cluster struct {
 	node       protocol.NodeID
 	log        hclog.Logger
-	keepMillis int64                                    // Config.UndeleteWindow
-	deleting   func(context.Context, []*catalog.Stream) // Config.Deleting
+	keepMillis int64                                                    // Config.UndeleteWindow
+	deleting   func(context.Context, []*catalog.Stream, Finality) error // Config.Deleting
 
 	identity     *identity.Store
 	addresses    *identity.AddressBook
@@ -73,7 +73,7 @@ func (c *Cluster) Subscribe(notify func([]catalog.Change)) (cancel func()) {
 
 // Propose applies any command; see metaraft.Raft.Propose.
 func (c *Cluster) Propose(ctx context.Context, body catalog.Body) (catalog.Result, error) {
-	c.announceDeletion(ctx, body)
+	_ = c.announceDeletion(ctx, body, Undoable) // which is never refused
 	return c.raft.Propose(ctx, body)
 }
 

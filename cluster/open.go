@@ -71,8 +71,8 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// UndeleteWindow is how long the streams that are deleted through this node are kept.
 	UndeleteWindow time.Duration
-	// Deleting, if set, runs before this node deletes streams that are saved to the bucket.
-	Deleting func(context.Context, []*catalog.Stream)
+	// Deleting, if set, runs before this node deletes streams that are saved to the bucket. It may refuse a deletion for good.
+	Deleting func(context.Context, []*catalog.Stream, Finality) error
 	Log      hclog.Logger // nil logs nothing
 }
 

@@ -41,25 +41,27 @@ func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string, f Finali
 		return missing(vhost, name)
 	}
 	old := catalog.OldStream{VHost: vhost, Name: name, Incarnation: stream.Incarnation}
-	return c.delete(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)})
+	return c.delete(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)}, f)
 }
 
 // delete carries out a command that deletes streams.
-func (c *Cluster) delete(ctx context.Context, body catalog.Body) error {
-	c.announceDeletion(ctx, body)
+func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) error {
+	if err := c.announceDeletion(ctx, body, f); err != nil {
+		return err
+	}
 	return c.raft.Do(ctx, body)
 }
 
 // announceDeletion tells Config.Deleting which saved streams a command would delete.
-func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body) {
+func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body, f Finality) error {
 	switch body.(type) {
 	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost:
 	default:
-		return
+		return nil
 	}
 	view := c.View()
 	if c.deleting == nil || view.Bucket() == nil {
-		return
+		return nil
 	}
 	var saved []*catalog.Stream
 	_, _, changes := view.Do(catalog.Command{Body: body})
@@ -68,7 +70,7 @@ func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body) {
 			saved = append(saved, x.Before)
 		}
 	}
-	c.deleting(ctx, saved)
+	return c.deleting(ctx, saved, f)
 }
 
 func missing(vhost, name string) error {
@@ -77,7 +79,7 @@ func missing(vhost, name string) error {
 
 // DeleteSuperStream deletes a super stream and its partitions.
 func (c *Cluster) DeleteSuperStream(ctx context.Context, vhost, name string, f Finality) error {
-	return c.delete(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepMillis: f.keepMillis(c)})
+	return c.delete(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepMillis: f.keepMillis(c)}, f)
 }
 
 // Deleted tells whether this process has seen the deletion of a stream.

@@ -40,8 +40,9 @@ func (n *Node) openBucket(context.Context) (err error) {
 }
 
 // saveBeforeDeletion does nothing while the node starts.
-func (n *Node) saveBeforeDeletion(ctx context.Context, streams []*catalog.Stream) {
+func (n *Node) saveBeforeDeletion(ctx context.Context, streams []*catalog.Stream, f cluster.Finality) error {
 	if b := n.startup.bucket.Load(); b != nil {
-		b.SaveFirst(ctx, streams)
+		return b.SaveFirst(ctx, streams, f)
 	}
+	return nil
 }

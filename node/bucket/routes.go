@@ -25,6 +25,7 @@ const Path = "/api/v1/bucket"
 const (
 	unsavedPath = "/peer/bucket"
 	flushPath   = unsavedPath + "/flush"
+	lagsPath    = unsavedPath + "/lags"
 	checkPath   = unsavedPath + "/check"
 	resumePath  = unsavedPath + "/resume"
 	streamsPath = unsavedPath + "/resume-streams"
@@ -52,8 +53,10 @@ func (s *Service) extend(server *admin.Server) {
 		admin.NewRoute(http.MethodGet, unsavedPath, admin.Administrator, func(*admin.Request) (any, error) { return admin.Across[unsaved]{Items: s.unsaved()}, nil }),
 		post(checkPath, func(r *admin.Request) (any, error) { return s.check(r.Context()), nil }),
 		post(flushPath, withBody(func(r *admin.Request, streams []chunk.Incarnation) (any, error) {
-			return struct{}{}, s.saving.Flush(r.Context(), streams)
+			err := s.saving.Flush(r.Context(), streams)
+			return flushed{admin.ErrorText(err), errors.Is(err, saving.ErrStarting)}, nil
 		})),
+		post(lagsPath, func(*admin.Request) (any, error) { return s.saving.Lags(), nil }),
 		post(resumePath, withBody(s.resume)),
 		post(streamsPath, withBody(func(r *admin.Request, q saving.Resume) (any, error) {
 			changes, err := s.saving.ResumeStreams(r.Context(), &q)

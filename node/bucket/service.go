@@ -8,16 +8,20 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/history"
 	"github.com/millrace/millrace/node/bucket/layout"
@@ -79,7 +83,9 @@ func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *h
 		c.Store = store
 		c.URL = store.Location.String()
 	}
-	s := &Service{parts, server.Peers, store, saving.New(c), past}
+	s := &Service{parts: parts, peers: server.Peers, store: store, past: past}
+	c.Lags = s.lags
+	s.saving = saving.New(c)
 	s.extend(server)
 	return s
 }
@@ -119,7 +125,8 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 }
 
 // SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails.
-func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream) {
+// Only a final one is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
+func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cluster.Finality) error {
 	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
 	defer cancel()
 	byLeader := map[string][]chunk.Incarnation{}
@@ -129,14 +136,47 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream) {
 		}
 	}
 	var group sync.WaitGroup
-	defer group.Wait()
+	var early atomic.Bool
 	for node, led := range byLeader {
 		group.Go(func() {
-			if _, err := ask[struct{}](ctx, s.peers, node, flushPath, "", led); err != nil {
-				s.parts.Log.Warn("streams are deleted although the bucket lacks their last changes", "leader", node, "streams", len(led), "error", err)
+			answer, err := ask[flushed](ctx, s.peers, node, flushPath, "", led)
+			if why := cmp.Or(admin.ErrorText(err), answer.Error); answer.Starting && f == cluster.ForGood {
+				early.Store(true)
+			} else if why != "" {
+				s.parts.Log.Warn("streams are deleted although the bucket lacks their last changes", "leader", node, "streams", len(led), "error", why)
 			}
 		})
 	}
+	if group.Wait(); early.Load() {
+		return fmt.Errorf("%w: the bucket lacks the last changes, because saving has not begun since the start; "+
+			"try again in two minutes, or delete without --now", catalog.ErrUnsafe)
+	}
+	return nil
+}
+
+// flushed is a leader's answer to SaveFirst.
+type flushed struct {
+	Error    string `json:"error,omitempty"`
+	Starting bool   `json:"starting,omitempty"`
+}
+
+// lags implements saving.Config.Lags.
+func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
+	var group sync.WaitGroup
+	var mu sync.Mutex
+	for n := range s.parts.Cluster.View().Nodes() {
+		if !s.parts.Cluster.Up(n.ID) {
+			continue
+		}
+		group.Go(func() {
+			lags, _ := ask[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim says less
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, lags...)
+		})
+	}
+	group.Wait()
+	return all
 }
 
 func ask[T any](ctx context.Context, peers *admin.Peers, node, path, user string, body any) (T, error) {

@@ -92,6 +92,9 @@ func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	trimmed, purged := s.create("trimmed"), s.create("purged")
 	s.awaitSaved("trimmed")
 	s.awaitSaved("purged")
+	s.create("idle")
+	s.awaitSaved("idle")
+	s.Publish("idle", 1)
 	s.Units("trimmed", 3)
 	s.Publish("purged", 10)
 
@@ -109,6 +112,15 @@ func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	if got := cat(t, config, "trimmed --last 1").Want(0); got != string(rig.NumberedMessage(s.Next["trimmed"]-1))+"\n" {
 		t.Errorf("after a stop, the last saved message is %.20q", got)
 	}
+
+	// The node now waits for its first claim.
+	s.Restart(func() {})
+	s.Read("trimmed", rig.FromFirst)
+	s.Read("idle", rig.FromFirst)
+	s.run(0, "stream delete idle --now --yes")
+	s.Publish("trimmed", 1)
+	s.run(7, "stream delete trimmed --now --yes", "the bucket lacks the last changes", "without --now")
+	s.run(0, "stream delete trimmed --yes")
 }
 
 // The bucket stops for ten intervals. Clients and limits go on, and all is saved afterwards.

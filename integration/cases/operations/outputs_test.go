@@ -70,7 +70,7 @@ func TestOutputs_bucket(t *testing.T) {
 	prints(t, n, "millrace bucket resume --dry-run", "nothing is halted, and the bucket fits the streams")
 	n.Publish(t, "s", []byte("saved"))
 	rig.Eventually(t, "the message is saved", func() bool { return n.Run(t, "bucket", "cat", url, "s").Out != "" })
-	prints(t, n, "millrace bucket cat "+url+" s", "^saved\n$")
+	prints(t, n, "millrace bucket cat "+url+" s", `^saved\nnote: "s" is complete up to \S+\n$`)
 	prints(t, n, "millrace bucket off --yes", "forgot file://.* saving begins again in a new folder")
 }
 

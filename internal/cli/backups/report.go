@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/restoring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -101,6 +102,8 @@ type clusterReport struct {
 	Refused     []definitions.Entry `json:"refused,omitempty"`             // by the cluster
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
 	Stale       bool                `json:"stale_metadata,omitempty"`      // as in archive.Manifest
+	// Complete is the time up to which a bucket is known to have every change.
+	Complete time.Time `json:"complete_until,omitzero"`
 
 	verb       string
 	fromBucket bool
@@ -163,9 +166,24 @@ func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 		if len(r.Skipped) > 0 {
 			fmt.Fprintf(w, "the backup lacks %d of the cluster's streams and super streams; the notes name them\n", len(r.Skipped))
 		}
-		_, err := terminal.Fprintf(w, "backup %s\n", r.Backup)
+		_, err := terminal.Fprintf(w, "%s\n", r.sourceText())
 		return err
 	})
+}
+
+func (r *clusterReport) sourceText() string {
+	if !r.fromBucket {
+		return "backup " + r.Backup
+	}
+	text := "read from " + r.Backup
+	if r.Complete.IsZero() {
+		return text
+	}
+	text += ", which is complete up to " + restoring.TimeText(chunk.Timestamp(r.Complete.UnixMilli()))
+	if r.incomplete {
+		text += " except as the notes say"
+	}
+	return text
 }
 
 func countKinds(entries []definitions.Entry) string {

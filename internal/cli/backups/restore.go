@@ -32,7 +32,8 @@ Existing users, permissions, policies and limits are kept. Repeat an interrupted
 
 URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
-The command only reads the bucket. It exits with 8 if a stream is incomplete, or was not saved.`,
+The command only reads the bucket. Its last line says up to which time the bucket is known to be
+complete. It exits with 8 if a stream is incomplete, or was not saved.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",

@@ -34,7 +34,7 @@ type bucketFlags struct {
 func addBucketFlags(all *pflag.FlagSet, t *terminal.Terminal) *bucketFlags {
 	b := &bucketFlags{set: pflag.NewFlagSet("", pflag.ContinueOnError)}
 	b.AddFlags(b.set, t)
-	b.set.BoolVar(&b.inexact, "inexact", false, "accept an --until for which a bucket no longer has the stored offsets, limits and definitions")
+	b.set.BoolVar(&b.inexact, "inexact", false, "accept an --until whose exact state a bucket no longer has, or may not have yet")
 	b.set.Uint64Var(&b.from, "from-offset", 0, "leave out the chunks before this offset; for one stream from a bucket")
 	b.set.Uint64Var(&b.before, "before-offset", 0, "leave out the chunks from this offset on; for one stream from a bucket")
 	all.AddFlagSet(b.set)
@@ -107,11 +107,8 @@ func (b *bucketStream) originOf(c *archive.Contents, existing *backup.Stream) st
 // mayLack says what a scan has shown to be missing, or returns "".
 func (b *bucketStream) mayLack(c *archive.Contents) string {
 	var texts []string
-	if b.Basis == restoring.NoCut {
-		texts = append(texts, "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages")
-	}
-	if b.Halt != "" {
-		texts = append(texts, fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", timeText(b.Saved), b.Halt))
+	if doubt := b.Doubt(); doubt != "" {
+		texts = append(texts, doubt)
 	}
 	if b.Lost != nil {
 		texts = append(texts, fmt.Sprintf("it ends before offset %d, because the bucket lacks %s", c.Next, b.Lost))
@@ -164,6 +161,11 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	}
 	if err := r.checkExact(state, flags.inexact); err != nil {
 		return err
+	}
+	if !source.Aside {
+		if err := r.checkComplete(state, flags.inexact || len(query.Begun) > 0); err != nil {
+			return err
+		}
 	}
 	return r.check(ctx, &cluster, existing)
 }
@@ -289,13 +291,17 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 				continue
 			}
 		}
-		r.note("the bucket also has a deleted stream %q in %q, saved %s; --incarnation %s restores it", s.Name, s.VHost, timeText(s.Saved), s.Incarnation)
+		r.note("the bucket also has a deleted stream %q in %q, saved %s; --incarnation %s restores it", s.Name, s.VHost, restoring.TimeText(s.Saved), s.Incarnation)
 	}
 	if others > notesMax {
 		r.note("the bucket has %d more deleted streams; --only NAME shows those of one name", others-notesMax)
 	}
 	for _, d := range state.Damaged {
 		r.note("this run does without an object: %v", d)
+		r.report.incomplete = true
+	}
+	if state.Unclaimed != nil {
+		r.note("%v", state.Unclaimed)
 		r.report.incomplete = true
 	}
 	for _, foreign := range state.Foreign[:min(len(state.Foreign), notesMax)] {
@@ -307,10 +313,6 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 	if state.HasAside {
 		r.note("millrace bucket resume has given up some objects; millrace restore %s --dry-run lists their streams", terminal.ShellWord(source.URL+"/aside"))
 	}
-}
-
-func timeText(t chunk.Timestamp) string {
-	return time.UnixMilli(int64(t)).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
 // checkExact refuses a time whose state the bucket no longer has.
@@ -339,5 +341,40 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 	}
 	return terminal.Fail(terminal.Unsafe, "the bucket does not have %s of that time", strings.Join(what, " and ")).
 		Because("it keeps earlier states for bucket.keep_deleted, and has none from before saving began").
-		Suggest("--until @"+timeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
+		Suggest("--until @"+restoring.TimeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
+}
+
+// checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later --until.
+// Streams with a doubt or a deletion have their own notes.
+func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
+	complete, what := state.Complete, "the definitions"
+	var deleted []*importJob
+	for _, j := range r.jobs {
+		switch p := j.bucket; {
+		case p.Doubt() != "":
+		case p.Deleted:
+			deleted = append(deleted, j)
+		case p.Complete < complete:
+			complete = p.Complete
+			what = fmt.Sprintf("%q", j.name)
+		}
+	}
+	if len(deleted) > 0 {
+		which := fmt.Sprintf("%q", deleted[0].name)
+		if len(deleted) > 1 {
+			which = fmt.Sprintf("%d streams, such as %s", len(deleted), which)
+		}
+		r.note("the bucket may lack the last changes of %s only if saving failed at the deletion; a node's log then warned", which)
+	}
+	if complete == archive.Forever {
+		return nil
+	}
+	r.report.Complete = time.UnixMilli(int64(min(complete, r.until))).UTC()
+	if r.until == archive.Forever || r.until <= complete || accepted {
+		return nil
+	}
+	at := restoring.TimeText(complete)
+	return terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
+		Because("it may lack later changes of "+what+": the cluster had stopped or halted by then, or has not saved them yet").
+		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has", "if the cluster still saves, try again after a bucket.interval")
 }

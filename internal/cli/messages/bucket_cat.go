@@ -43,7 +43,7 @@ only reads the bucket, and needs no node. STREAM may be a super stream, whose pa
 after the other. --incarnation names a stream in place of STREAM, even a deleted one.
 
 The command stops at a gap or a damaged object, names its offsets, and exits with 1. It exits with 8 if
-the bucket has only a part of the stream.`,
+the bucket has only a part of the stream, or is not known to be complete up to --until.`,
 		Example: command.Examples(
 			"millrace bucket cat s3://backups/prod orders", "all that is saved",
 			"millrace bucket cat s3://backups/prod orders --since 7d -o json", "the last week, with properties",
@@ -200,6 +200,9 @@ func (c *cat) print(ctx context.Context, state *restoring.State, name string) (e
 	if plan == nil {
 		return terminal.Fail(terminal.Degraded, "the bucket has no object of %q", name)
 	}
+	if len(plan.Foreign) > 0 {
+		c.out.note("%.200q is not an object of Millrace, and is not read; the stream's keys include %d such", plan.Foreign[0], len(plan.Foreign))
+	}
 	from, since, err := c.seek(ctx, plan, name)
 	if err != nil {
 		return c.damaged(name, err)
@@ -226,10 +229,17 @@ func (c *cat) print(ctx context.Context, state *restoring.State, name string) (e
 		return c.damaged(name, err)
 	case plan.Lost != nil:
 		return terminal.Fail(terminal.Degraded, "the bucket lacks %s of %q", plan.Lost, name).Suggest(goOnAt(plan.Lost.Next))
-	case plan.Halt != "":
-		return terminal.Fail(terminal.Degraded, "the bucket may lack newer messages of %q: %s", name, plan.Halt)
-	case plan.Basis == restoring.NoCut:
-		return terminal.Fail(terminal.Degraded, "the bucket has parts of %q but no cut, so it may lack newer messages", name)
+	case plan.Doubt() != "":
+		return terminal.Fail(terminal.Degraded, "stream %q: %s", name, plan.Doubt())
+	case c.bounds.Until <= plan.Complete, c.source.Aside:
+	case state.Unclaimed != nil:
+		return terminal.Fail(terminal.Degraded, "%w", state.Unclaimed)
+	case plan.Deleted:
+		c.out.note("the bucket may lack the last messages of %q only if saving failed at the deletion; a node's log then warned", name)
+	case c.bounds.Until == archive.Forever:
+		c.out.note("%q is complete up to %s", name, restoring.TimeText(plan.Complete))
+	default:
+		return terminal.Fail(terminal.Degraded, "%q is known to be complete only up to %s", name, restoring.TimeText(plan.Complete))
 	}
 	return nil
 }

@@ -194,22 +194,44 @@ func gapsOf(parts []Part, first, next chunk.Offset) []Range {
 }
 
 // Faults describes what is wrong with a saved stream's objects. before is the stream as it was
-// before the list began, and after as it was when the list had ended.
-func (o *Objects) Faults(before, after *catalog.Stream) (faults []string) {
+// before the list began, and after as it was in view, when the list had ended.
+func (o *Objects) Faults(before, after *catalog.Stream, view *catalog.State) (faults []string) {
 	for _, f := range o.Flawed {
 		faults = append(faults, f.String())
 	}
-	gaps := gapsOf(o.Parts, after.Stored.First, before.Stored.Next)
-	if last, ok := o.LastCut(); ok {
-		gaps = append(gapsOf(o.Parts, last.First, min(last.From, after.Stored.First)), gaps...)
-		if last.Epoch > after.Epoch {
-			faults = append(faults, fmt.Sprintf("%s was not written by this cluster, whose stream is at epoch %d", last.Key(), after.Epoch))
-		}
+	if last, _ := o.LastCut(); last.Epoch > after.Epoch {
+		faults = append(faults, fmt.Sprintf("%s was not written by this cluster, whose stream is at epoch %d", last.Key(), after.Epoch))
 	}
-	for _, gap := range gaps {
+	for _, gap := range gapsOf(o.Parts, after.Stored.First, before.Stored.Next) {
 		faults = append(faults, fmt.Sprintf("the bucket lacks %s", gap))
 	}
+	return append(faults, o.cutFaults(after.Stored.First, view)...)
+}
+
+// cutFaults describes the gaps below an offset that cuts need. It leaves out the cuts that a sweep may be deleting.
+func (o *Objects) cutFaults(below chunk.Offset, view *catalog.State) (faults []string) {
+	kept := o.keptCuts(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
+	for _, gap := range gapsOf(o.Parts, 0, below) {
+		needed := Range{gap.Next, gap.First}
+		for _, c := range kept {
+			if first, next := max(c.First, gap.First), min(c.From, gap.Next); first < next {
+				needed = Range{min(needed.First, first), max(needed.Next, next)}
+			}
+		}
+		if needed.First < needed.Next {
+			faults = append(faults, fmt.Sprintf("the bucket lacks %s, which a restore of an earlier state needs", needed))
+		}
+	}
 	return faults
+}
+
+// keptCuts returns the cuts from the last old one on.
+func (o *Objects) keptCuts(old func(clockMillis int64) bool) []Cut {
+	kept := o.Cuts
+	for len(kept) > 1 && old(kept[1].ClockMillis) {
+		kept = kept[1:]
+	}
+	return kept
 }
 
 // Lacks reports whether a cut that was written before the list is missing, and has no successor.

@@ -43,20 +43,24 @@ type Seal struct {
 
 func (s Seal) text() string { return fmt.Sprintf("%010d-%08x", s.Size, s.Checksum) }
 
-// Part is a stream file with the chunks from First up to Next. Parts may overlap.
+// Part is a stream file with the chunks from First up to Next.
+//
+// Parts may overlap. Of those that hold an offset, a reader takes one with the highest Epoch. An upload
+// may arrive after its stream has lost those messages, and has given their offsets to others.
 type Part struct {
 	Stream      chunk.Incarnation
 	Next, First chunk.Offset
 	Time        chunk.Timestamp // of the last chunk
 	Totals      catalog.Totals  // running totals at Next
 	Digest      chunk.Digest    // the log's running digest at Next
+	Epoch       chunk.Epoch     // of the leader that wrote it
 	Seal
 }
 
 // Key returns the part's key.
 func (p Part) Key() string {
-	return fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%s",
-		PartsOf(p.Stream), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.text())
+	return fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%020d-%s",
+		PartsOf(p.Stream), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.Epoch, p.text())
 }
 
 // PartsOf returns the prefix of a stream's parts.
@@ -124,7 +128,7 @@ func ParsePart(key string) (Part, bool) {
 	f := fieldsOf(strings.Replace(strings.TrimPrefix(key, PartsPrefix), "/", "-", 1))
 	p := Part{
 		Stream: chunk.Incarnation(f.hex()), Next: chunk.Offset(f.count()), First: chunk.Offset(f.count()), Time: chunk.Timestamp(f.millis()),
-		Totals: catalog.Totals{Bytes: f.count(), Messages: f.count()}, Digest: chunk.Digest(f.hex()), Seal: f.seal(),
+		Totals: catalog.Totals{Bytes: f.count(), Messages: f.count()}, Digest: chunk.Digest(f.hex()), Epoch: chunk.Epoch(f.count()), Seal: f.seal(),
 	}
 	return p, p.First < p.Next && p.Key() == key
 }

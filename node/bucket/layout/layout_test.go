@@ -13,7 +13,7 @@ import (
 
 // These keys are the examples of ../FORMAT.md. Later releases must read them.
 const (
-	partKey     = "parts/00000000000000ab/00000000000000000200-00000000000000000100-001772366400000-00000000000000009000-00000000000000000200-00000000000000d1-0000004800-0000c0de"
+	partKey     = "parts/00000000000000ab/00000000000000000200-00000000000000000100-001772366400000-00000000000000009000-00000000000000000200-00000000000000d1-00000000000000000003-0000004800-0000c0de"
 	cutKey      = "cuts/00000000000000ab-00000000000000000003-000000000060000-001772366400000-00000000000000000050-00000000000000000200-00000000000000000207-00000000000000d2-0000000700-0000c0de"
 	manifestKey = "manifests/000000000060000-001772366400000-0000000900-0000c0de"
 	claimKey    = "claims/00000000000000000007-00000000000000ff"
@@ -27,7 +27,7 @@ func TestKeys_golden(t *testing.T) {
 	}
 	got := []any{v.Of(0xab).Parts, v.Of(0xab).Cuts, v.Manifests, v.Claims}
 	want := []any{
-		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, Seal{4800, 0xc0de}}},
+		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}}},
 		[]Cut{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
 		[]catalog.Claim{{Serial: 7, Random: 0xff}},
@@ -191,6 +191,8 @@ func TestSweep(t *testing.T) {
 		{name: "parts are recorded during the list", after: []catalog.Body{step(catalog.StoreStep{Parts: catalog.NewParts{From: 30, Next: 40}})}, deletes: all},
 		{name: "the stream is halted", after: []catalog.Body{step(catalog.StoreStep{Halt: "why"})}, deletes: "manifest, orphan"},
 		{name: "a part is missing", lacks: "last part", deletes: "manifest, orphan", finds: "lacks offsets 20 to 29"},
+		{name: "only an earlier cut needs it", lacks: "second part", deletes: "manifest, orphan", finds: "lacks offsets 10 to 19, which a restore"},
+		{name: "only an expired cut needs it", lacks: "part", deletes: "manifest, cut, orphan"},
 		{name: "a part is cut", cutShort: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
 		{name: "the last cut is missing", lacks: "last cut", deletes: "manifest, orphan"},
 		{name: "a cut is from the future", adds: cut(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},

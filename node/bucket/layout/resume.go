@@ -95,6 +95,9 @@ func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
 	}
 	r.Stored = storedFrom(s, parts, first)
 
+	for _, p := range o.Parts {
+		r.Stored.Since = max(r.Stored.Since, p.Epoch+1)
+	}
 	agreed := r.Stored.Next
 	for _, c := range o.Cuts {
 		r.Stored.Since = max(r.Stored.Since, c.Epoch+1)

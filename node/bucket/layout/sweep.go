@@ -1,6 +1,8 @@
 package layout
 
 import (
+	"fmt"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -67,9 +69,11 @@ func (s *Survey) sound() bool {
 
 // old reports whether an object was written at least bucket.keep_deleted before the list began. Its
 // writer may have read the clock from a claim that was almost stale.
-func (s *Survey) old(clockMillis int64) bool {
-	b := s.Before.Bucket()
-	return b.ClockMillis-clockMillis-b.FreshMillis() >= s.After.BucketKeepMillis()
+func (s *Survey) old(clockMillis int64) bool { return isOld(clockMillis, s.Before, s.After) }
+
+func isOld(clockMillis int64, before, after *catalog.State) bool {
+	b := before.Bucket()
+	return b != nil && b.ClockMillis-clockMillis-b.FreshMillis() >= after.BucketKeepMillis()
 }
 
 func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
@@ -78,7 +82,7 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 		return
 	}
 	o := s.Inventory.Of(after.Incarnation)
-	faults := o.Faults(before, after)
+	faults := o.Faults(before, after, s.After)
 	for _, text := range faults {
 		w.Findings = append(w.Findings, catalog.SweepFinding{Stream: o.Stream, Text: text})
 	}
@@ -90,10 +94,9 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 	if len(faults) > 0 || !cut || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
 		return
 	}
-	kept := o.Cuts
-	for len(kept) > 1 && s.old(kept[1].ClockMillis) {
-		w.Delete = append(w.Delete, kept[0].Key())
-		kept = kept[1:]
+	kept := o.keptCuts(s.old)
+	for _, c := range o.Cuts[:len(o.Cuts)-len(kept)] {
+		w.Delete = append(w.Delete, c.Key())
 	}
 	needed := after.Stored.First
 	for _, c := range kept {
@@ -116,9 +119,7 @@ func (s *Survey) Orphans() []chunk.Incarnation {
 	}
 	return slices.DeleteFunc(s.Inventory.Streams(), func(i chunk.Incarnation) bool {
 		o := s.Inventory.Of(i)
-		newest := o.newestClock()
-		dated := slices.ContainsFunc(s.Inventory.Manifests, func(m Manifest) bool { return m.ClockMillis > newest && s.old(m.ClockMillis) })
-		return known(s.Before, i) || known(s.After, i) || !dated || len(o.Flawed) > 0
+		return known(s.Before, i) || known(s.After, i) || !s.Inventory.dates(o, s.old) || len(o.Flawed) > 0
 	})
 }
 
@@ -133,6 +134,33 @@ func (s *Survey) strays() []string {
 		}
 	}
 	return texts
+}
+
+// DeletedFaults describes what is wrong with the objects of deleted streams. It leaves out the gaps of those that a sweep may be deleting.
+func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
+	for _, i := range v.Streams() {
+		if _, live := view.Incarnation(i); live {
+			continue
+		}
+		o := v.Of(i)
+		var texts []string
+		for _, f := range o.Flawed {
+			texts = append(texts, f.String())
+		}
+		if known(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
+			texts = append(texts, o.cutFaults(math.MaxUint64, view)...)
+		}
+		for _, text := range texts {
+			faults = append(faults, fmt.Sprintf("in the deleted stream %s, which no resume can mend, %s", i, text))
+		}
+	}
+	return faults
+}
+
+// dates reports whether an old manifest is newer than a stream's cuts.
+func (v *Inventory) dates(o *Objects, old func(clockMillis int64) bool) bool {
+	newest := o.newestClock()
+	return slices.ContainsFunc(v.Manifests, func(m Manifest) bool { return m.ClockMillis > newest && old(m.ClockMillis) })
 }
 
 // known reports whether a stream exists, or can be undeleted.

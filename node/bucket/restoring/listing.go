@@ -73,19 +73,30 @@ type piece struct {
 	part  *layout.Part
 	cut   *layout.Cut
 	time  chunk.Timestamp
+	epoch chunk.Epoch
 	aside bool
 	flaw  string
-	// rank says which of several objects with the same offset is read. The lowest wins.
+	// rank says which of several objects with the same offset is read. The lowest wins, and then the highest epoch.
 	rank int
 }
 
 const (
-	rankPart = iota
-	rankChosenCut
-	rankCut
+	rankChosenCut = iota
+	rankOwn
 	rankShared
 	rankFlawed
 )
+
+// compare puts the piece first that is read in place of the other. A part beats a cut of its epoch, because it lasts longer.
+func (p piece) compare(q piece) int {
+	isCut := func(p piece) int {
+		if p.cut != nil {
+			return 1
+		}
+		return 0
+	}
+	return cmp.Or(cmp.Compare(p.rank, q.rank), cmp.Compare(q.epoch, p.epoch), isCut(p)-isCut(q), cmp.Compare(q.Next, p.Next))
+}
 
 func (p *piece) isGap() bool { return p.part == nil && p.cut == nil }
 
@@ -114,20 +125,20 @@ func (p piece) checked(flaws []layout.Flaw, key func() string) piece {
 
 func partsOf(o *layout.Objects, aside bool, rank int) (pieces []piece) {
 	for _, p := range withFlawed(o.Parts, o.Flawed, layout.ParsePart) {
-		one := piece{Range: layout.Range{First: p.First, Next: p.Next}, part: &p, time: p.Time, aside: aside, rank: rank}
+		one := piece{Range: layout.Range{First: p.First, Next: p.Next}, part: &p, time: p.Time, epoch: p.Epoch, aside: aside, rank: rank}
 		pieces = append(pieces, one.checked(o.Flawed, p.Key))
 	}
 	return pieces
 }
 
 func (l *Listing) parts(stream chunk.Incarnation) []piece {
-	return partsOf(l.own.Of(stream), l.aside, rankPart)
+	return partsOf(l.own.Of(stream), l.aside, rankOwn)
 }
 
 func (l *Listing) cuts(stream chunk.Incarnation) (pieces []piece) {
 	o := l.own.Of(stream)
 	for _, c := range withFlawed(o.Cuts, o.Flawed, layout.ParseCut) {
-		one := piece{Range: layout.Range{First: c.From, Next: c.Next}, cut: &c, time: c.Time, aside: l.aside, rank: rankCut}
+		one := piece{Range: layout.Range{First: c.From, Next: c.Next}, cut: &c, time: c.Time, epoch: c.Epoch, aside: l.aside, rank: rankOwn}
 		pieces = append(pieces, one.checked(o.Flawed, c.Key))
 	}
 	return pieces

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -43,9 +44,17 @@ type Plan struct {
 	Saved chunk.Timestamp
 	// Halt is Stream.Halt.
 	Halt string
+	// Complete is the time up to which the bucket is known to have all changes of the stream.
+	Complete chunk.Timestamp
+	// Deleted means that the stream was deleted after Complete. It has not changed since, unless saving it then failed.
+	Deleted bool
+	// Foreign are the keys among the stream's own that Millrace does not write.
+	Foreign []string
 	// Lost is set by Scan. It is a gap after the cut that no later cut needs, and the stream ends
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range
+
+	vanished *saving.Standing
 
 	source *Source
 	bounds Bounds
@@ -152,10 +161,16 @@ func (p *Plan) fromEarlierCut(parts []piece) (end chunk.Offset) {
 		p.vouched = later.First
 		return max(c.Next, later.Next)
 	}
-	if len(parts) > 0 {
-		return max(c.Next, parts[len(parts)-1].Next)
+	// What an earlier leader has uploaded beyond a later one's objects may have been lost.
+	end = c.Next
+	epoch := c.Epoch
+	for _, part := range parts {
+		if part.epoch >= epoch {
+			end = max(c.Next, part.Next)
+			epoch = part.epoch
+		}
 	}
-	return c.Next
+	return end
 }
 
 // fromLaterCut also takes the parts that lead up to the cut's first offset.
@@ -217,9 +232,7 @@ func cover(objects []piece, first, end chunk.Offset) (pieces []piece) {
 		holding = slices.DeleteFunc(holding, func(o piece) bool { return o.Next <= at })
 		best := piece{Range: layout.Range{Next: end}}
 		if len(holding) > 0 {
-			best = slices.MinFunc(holding, func(a, b piece) int {
-				return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(b.Next, a.Next))
-			})
+			best = slices.MinFunc(holding, piece.compare)
 		} else if len(waiting) > 0 {
 			best.Next = waiting[0].First
 		}

@@ -18,9 +18,11 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/node/bucket/objects/objectstest"
+	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -33,6 +35,8 @@ import (
 //	created TIME                of the stream; by default that of its first cut
 //	aside, main                 where the following objects lie
 //	skips FROM TO               of the following cuts
+//	epoch EPOCH                 of the following objects; at first 1
+//	claim TIME COMPLETE         names the last manifest and the last cuts so far
 //	late MILLIS                 is added to the timestamps of the following messages
 //
 // The message at offset n has the timestamp 10n, and the publishing id n+1 of "writer". Only offset 0
@@ -46,12 +50,13 @@ type folder struct {
 	skips  chunk.Holes
 	late   int
 	clock  int64
+	epoch  chunk.Epoch
 
 	created chunk.Timestamp
 }
 
 func write(t *testing.T, script string) *folder {
-	f := &folder{t: t, stream: 1, name: "orders"}
+	f := &folder{t: t, stream: 1, name: "orders", epoch: 1}
 	f.add(script)
 	return f
 }
@@ -67,12 +72,12 @@ func (f *folder) add(script string) {
 		switch words[0] {
 		case "part":
 			data, seal := f.file(offset(0), offset(1), false)
-			f.put(layout.Part{Stream: f.stream, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Seal: seal}.Key(), data)
+			f.put(layout.Part{Stream: f.stream, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Epoch: f.epoch, Seal: seal}.Key(), data)
 		case "cut":
 			f.created = cmp.Or(f.created, chunk.Timestamp(n[0]))
 			f.clock = max(f.clock+1, int64(n[0]))
 			data, seal := f.file(offset(2), offset(3), true)
-			f.put(layout.Cut{Stream: f.stream, Epoch: 1, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
+			f.put(layout.Cut{Stream: f.stream, Epoch: f.epoch, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
 		case "manifest":
 			f.manifest(n[0], words[2:])
 		case "stream":
@@ -87,6 +92,10 @@ func (f *folder) add(script string) {
 			f.prefix = ""
 		case "skips":
 			f.skips = chunk.Holes{{From: offset(0), To: offset(1)}}
+		case "epoch":
+			f.epoch = chunk.Epoch(n[0])
+		case "claim":
+			f.claim(chunk.Timestamp(n[0]), chunk.Timestamp(n[1]))
 		case "late":
 			f.late = n[0]
 		default:
@@ -148,6 +157,18 @@ func (f *folder) manifest(at int, streams []string) {
 	f.must(m.Write(&file))
 	data, seal := sealed(&file)
 	f.put(layout.Manifest{ClockMillis: int64(at), Time: chunk.Timestamp(at), Seal: seal}.Key(), data)
+}
+
+func (f *folder) claim(at, complete chunk.Timestamp) {
+	v, err := saving.List(f.t.Context(), f)
+	f.must(err)
+	m := v.Manifests[len(v.Manifests)-1]
+	s := saving.Statement{Time: at, Manifest: saving.Standing{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
+	s.Streams = map[chunk.Incarnation]saving.Standing{}
+	if c, ok := v.Of(f.stream).LastCut(); ok {
+		s.Streams[f.stream] = saving.Standing{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}
+	}
+	f.put(layout.ClaimKey(catalog.Claim{Serial: uint64(at), Random: 1}), s.Encode())
 }
 
 var everything = Bounds{Until: archive.Forever, Before: NoEnd}
@@ -249,6 +270,88 @@ func TestScan_haltedStream(t *testing.T) {
 			if got := restored(t.Context(), source, Query{Bounds: until(at), Stream: stream}); got != want {
 				t.Errorf("until %d:\n got %s\nwant %s", at, got, want)
 			}
+		}
+	}
+}
+
+// A part of epoch 1 arrives after a recovery has given the offsets from 4 on to the messages of epoch 2.
+func TestScan_leavesOutALateUpload(t *testing.T) {
+	t.Parallel()
+	const late = "manifest 0 orders=1; part 0 4; cut 35 0 4 4; part 4 12; epoch 2; late 1000; "
+	for _, row := range []struct {
+		folder string
+		bounds Bounds
+		next   chunk.Offset
+	}{
+		{"part 4 7; part 7 13; cut 2000 0 13 13", everything, 13},
+		{"cut 2000 0 4 7", everything, 7},
+		{"cut 2000 0 4 7", until(1055), 6},
+		{"part 4 7", everything, 7},
+	} {
+		f := write(t, late+row.folder)
+		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: row.bounds})
+		f.must(err)
+		p, err := state.Plan(t.Context(), state.Streams[0])
+		f.must(err)
+		c, err := p.Scan(t.Context(), func(c *archive.Chunk) error {
+			if c.BaseOffset >= 4 && c.Timestamp < 1000 {
+				return fmt.Errorf("offset %d has a lost message", c.BaseOffset)
+			}
+			return nil
+		})
+		if err != nil || c.Next != row.next {
+			t.Errorf("%s: %+v, %v", row.folder, c, err)
+		}
+	}
+}
+
+func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
+	t.Parallel()
+	const saved = "manifest 0 orders=1; cut 25 0 0 3; manifest 40 orders=1; cut 50 0 0 5; "
+	lose := func(f *folder, key string) { f.must(f.Delete(t.Context(), key)) }
+	flip := func(f *folder, key string) {
+		data, _ := f.Bytes(key)
+		data = bytes.Clone(data)
+		data[len(data)/2] ^= 1
+		f.put(key, data)
+	}
+	for _, row := range []struct {
+		name, folder string
+		until        chunk.Timestamp
+		// harm gets the last key with a prefix.
+		harm   func(*folder, string)
+		prefix string
+		want   string
+	}{
+		{name: "the stream is idle", folder: "claim 90 88", want: "definitions 90, stream 88"},
+		{name: "its uploads fail", folder: "claim 60 58; claim 90 58", want: "definitions 90, stream 58"},
+		{name: "objects are newer than the claim", folder: "claim 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
+		{name: "it was deleted", folder: "stream 2 other; claim 90 88", want: "stream 50 deleted"},
+		{name: "its last cut has vanished", folder: "claim 90 88", harm: lose, prefix: layout.CutsPrefix, want: "stream 25 its last cut has vanished"},
+		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.CutsPrefix, want: "stream 25 ."},
+		{name: "the last manifest has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
+		{name: "the claim has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ClaimsPrefix, want: "definitions 40, stream 50 claims/ is empty"},
+		{name: "the claim is damaged", folder: "claim 90 88", harm: flip, prefix: layout.ClaimsPrefix, want: "0000000000000001 is damaged"},
+	} {
+		f := write(t, saved+row.folder)
+		if keys := f.Keys(row.prefix); row.harm != nil {
+			row.harm(f, keys[len(keys)-1])
+		}
+		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(cmp.Or(row.until, archive.Forever))})
+		got := fmt.Sprint(err)
+		if err == nil {
+			p, err := state.Plan(t.Context(), state.Streams[0])
+			f.must(err)
+			got = fmt.Sprintf("definitions %d, stream %d %s", state.Complete, p.Complete, p.Doubt())
+			if p.Deleted {
+				got += "deleted"
+			}
+			if state.Unclaimed != nil {
+				got += state.Unclaimed.Error()
+			}
+		}
+		if !strings.Contains(got+".", row.want) {
+			t.Errorf("%s:\n got %s\nwant %s", row.name, got, row.want)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 //
 // Find returns the clusters' folders. Source.State says which streams a folder had at a time, and
 // gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
-// plan.go decide from the keys alone. ../FORMAT.md describes the keys.
+// plan.go decide from the keys alone, and complete.go from the last claim. ../FORMAT.md describes the keys.
 //
 // Invariants:
 //   - Nothing is written to the bucket.

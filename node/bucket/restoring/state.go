@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -43,6 +45,10 @@ type State struct {
 	Manifest uint32
 	// Inexact means that the manifest is newer than Bounds.Until.
 	Inexact bool
+	// Complete is the time up to which the bucket is known to have all changes of the definitions.
+	Complete chunk.Timestamp
+	// Unclaimed is set if no claim says what the folder should have.
+	Unclaimed error
 	// Definitions has a queue for each of Streams. Other queues were not saved.
 	Definitions *definitions.File
 	Streams     []Stream
@@ -58,6 +64,7 @@ type State struct {
 
 	source  *Source
 	listing *Listing
+	claim   *saving.Statement
 	query   Query
 	// existed has the streams of the oldest manifest by name, with 0 for an unsaved one. It is nil if that can't be read.
 	existed map[[2]string]chunk.Incarnation
@@ -75,7 +82,6 @@ func (s *Source) State(ctx context.Context, q Query) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	st.Foreign = st.listing.own.Foreign
 	st.HasAside = st.listing.hasAside && !s.Aside
 	key, err := st.loadManifest(ctx)
 	if err != nil {
@@ -118,9 +124,16 @@ func (s *Source) Outline(ctx context.Context, q Query) (*State, error) {
 	return st, err
 }
 
-func (s *Source) newState(ctx context.Context, q Query, prefixes ...string) (*State, error) {
-	l, err := s.list(ctx, prefixes...)
-	return &State{Definitions: new(definitions.File), source: s, listing: l, query: q}, err
+func (s *Source) newState(ctx context.Context, q Query, prefixes ...string) (_ *State, err error) {
+	st := &State{Definitions: new(definitions.File), Complete: archive.Forever, source: s, query: q}
+	if err := st.loadClaim(ctx); err != nil {
+		return nil, err
+	}
+	if st.listing, err = s.list(ctx, prefixes...); err != nil {
+		return nil, err
+	}
+	st.Foreign = st.listing.own.Foreign
+	return st, nil
 }
 
 func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
@@ -158,6 +171,9 @@ func (st *State) loadManifest(ctx context.Context) (layout.Manifest, error) {
 	all, q := st.listing.manifests(), &st.query
 	if len(all) == 0 {
 		return layout.Manifest{}, st.passOver(&Damage{Key: layout.ManifestsPrefix, Why: "is empty, so users, policies and super streams are unknown"})
+	}
+	if err := st.passOver(st.judgeManifests(all[len(all)-1])); err != nil {
+		return layout.Manifest{}, err
 	}
 	at := lastIndex(all, func(m layout.Manifest) bool {
 		return slices.ContainsFunc(q.Begun, func(o Origin) bool { return o.Manifest == m.Checksum })
@@ -312,5 +328,11 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	}
 	p.source = st.source
 	p.Halt = stream.Halt
+	p.judge(st.claim)
+	for _, key := range l.own.Foreign {
+		if strings.HasPrefix(key, layout.CutsOf(i)) || strings.HasPrefix(key, layout.PartsOf(i)) {
+			p.Foreign = append(p.Foreign, key)
+		}
+	}
 	return p, nil
 }

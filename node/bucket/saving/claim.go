@@ -26,6 +26,9 @@ type claimer struct {
 
 	started time.Time
 	drawn   catalog.Claim // the last one that this process has recorded
+	// stated is the content of the last claim that this process has held.
+	stated   *Statement
+	statedIn catalog.Claim
 }
 
 func newClaimer(c *Config, l *lease, u *upkeep) *claimer {
@@ -140,8 +143,12 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 			return nil, err
 		}
 	}
+	statement, err := c.statement(ctx, b)
+	if err != nil {
+		return nil, err
+	}
 	folder := c.config.folder(b)
-	if err := folder.Put(ctx, layout.ClaimKey(c.drawn), []byte(c.config.Metadata.Node()+"\n")); err != nil {
+	if err := folder.Put(ctx, layout.ClaimKey(c.drawn), statement.Encode()); err != nil {
 		return nil, err
 	}
 	if listed, err = listClaims(ctx, folder); err != nil {
@@ -160,6 +167,8 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 	if err := c.config.do(ctx, hold); err != nil {
 		return nil, err
 	}
+	c.stated = statement
+	c.statedIn = c.drawn
 	c.lease.look()
 	c.upkeep.claimed(c.drawn)
 	return listed, nil

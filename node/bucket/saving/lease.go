@@ -42,6 +42,8 @@ type found struct {
 var (
 	errOff     = errors.New("the cluster saves to no bucket")
 	errNoClaim = errors.New("the cluster has no fresh claim in the bucket")
+	// ErrStarting means that the first claim may still come.
+	ErrStarting = fmt.Errorf("%w yet, because it first makes sure that it is no copy", errNoClaim)
 )
 
 func newLease(c *Config) *lease {
@@ -57,15 +59,14 @@ func (l *lease) watch() {
 	l.began = time.Now()
 }
 
-// firstClaimWaitMax covers the first claim at the default interval. A trim that must free a disk waits no longer.
+// firstClaimWaitMax covers the first claim at the default interval. A trim or a deletion that must free a disk waits no longer.
 const firstClaimWaitMax = 2 * time.Minute
 
 // starting reports whether the process still expects its first claim, which takes up to one and a half intervals.
-func (l *lease) starting() bool {
-	b, renewed := l.look()
+func (l *lease) starting(b *catalog.Bucket) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return b != nil && renewed.IsZero() && time.Since(l.began) < min(2*millis(b.IntervalMillis), firstClaimWaitMax)
+	return time.Since(l.began) < min(2*millis(b.IntervalMillis), firstClaimWaitMax)
 }
 
 // look returns the catalog's record, and when this process saw its claim renewed.
@@ -94,6 +95,8 @@ func (l *lease) fresh() (*catalog.Bucket, error) {
 		return nil, fmt.Errorf("saving is halted: %s", b.Halt)
 	case b.URL != l.config.URL:
 		return nil, fmt.Errorf("the cluster saves to %s, and bucket.url of this node is %q", b.URL, l.config.URL)
+	case renewed.IsZero() && l.starting(b):
+		return nil, ErrStarting
 	case renewed.IsZero() || time.Since(renewed) >= millis(b.FreshMillis()):
 		return nil, errNoClaim
 	}

@@ -53,6 +53,7 @@ type job struct {
 
 	saved    mark      // what the bucket has
 	unsaved  time.Time // since when mark differs from it, or zero
+	whole    time.Time // when the bucket last lacked nothing, or zero if that was before this job
 	cutAt    time.Time
 	parted   int64     // the value of Progress.Bytes up to which the data is in parts
 	backlog  bool      // the last round has left full parts
@@ -96,6 +97,7 @@ func newQueue(c *Config, l *lease) *queue {
 }
 
 // Flush saves some streams now, as far as this node leads them. It fails at once after a halt, or without a fresh claim.
+// Errors: ErrStarting, and others.
 func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err error) {
 	done := make(chan error, len(streams))
 	for _, i := range streams {
@@ -108,11 +110,11 @@ func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err e
 	for range streams {
 		select {
 		case failed := <-done:
-			if failed != nil {
+			if failed != nil && !errors.Is(err, ErrStarting) {
 				err = failed
 			}
 		case <-ctx.Done():
-			return ctx.Err()
+			return cmp.Or(err, ctx.Err())
 		}
 	}
 	return err
@@ -143,7 +145,6 @@ func (q *queue) scan(ctx context.Context) {
 		return
 	}
 	_, barred := q.lease.fresh()
-	starting := q.lease.starting()
 	q.due = q.due[:0]
 	var expiries []expiry
 	report := new(Report)
@@ -154,14 +155,17 @@ func (q *queue) scan(ctx context.Context) {
 		}
 		j.seen = true
 		report.SavedBytes += s.Stored.Held().Bytes
-		if j.expires(now, barred, starting) && len(expiries) < expiriesMax {
+		if j.expires(now, barred) && len(expiries) < expiriesMax {
 			q.warnOfLoss(j, barred)
 			expiries = append(expiries, expiry{s, j.log, j.progress.Expired})
 		}
 		if !j.unsaved.IsZero() {
 			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsaved), j.obstacle(barred)})
 		}
-		if barred == nil && q.plan(j, now).due {
+		if !j.whole.IsZero() {
+			report.lags = append(report.lags, Lag{Stream: s.Incarnation, Epoch: j.epoch, at: j.whole})
+		}
+		if (barred == nil || len(j.waiters) > 0) && q.plan(j, now).due {
 			q.due = append(q.due, j)
 		}
 	}
@@ -230,6 +234,9 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 	j.progress = progress
 	if !j.dirty() {
 		j.unsaved = time.Time{}
+		if !s.Restoring() {
+			j.whole = now
+		}
 	} else if j.unsaved.IsZero() {
 		j.unsaved = now
 	}
@@ -255,14 +262,14 @@ func (j *job) obstacle(barred error) error {
 
 // expires reports whether Stored.First should rise now. A trim or a new limit may be a mistake, so it
 // first lets a round save what it deletes. Its patience begins when the process is no longer starting.
-func (j *job) expires(now time.Time, barred error, starting bool) bool {
+func (j *job) expires(now time.Time, barred error) bool {
 	stored := &j.stream.Stored
 	unsaved := j.progress.Expired > max(stored.First, stored.Cut.Next) && j.terms != stored.Cut.Terms
 	if !unsaved || barred != nil && !errors.Is(barred, errNoClaim) || stored.Halt != "" {
 		j.doomed = time.Time{}
 		return j.progress.Expired > stored.First
 	}
-	if j.doomed.IsZero() || starting {
+	if j.doomed.IsZero() || errors.Is(barred, ErrStarting) {
 		j.doomed = now
 		j.hurry()
 	}
@@ -325,9 +332,9 @@ func (q *queue) flush(f flush) {
 	switch {
 	case j == nil || !j.dirty():
 		f.done <- nil
-	case barred != nil || j.stream.Stored.Halt != "":
+	case barred != nil && !errors.Is(barred, ErrStarting) || j.stream.Stored.Halt != "":
 		f.done <- j.obstacle(barred)
-	default:
+	default: // even without a claim, a round finds out that a stream has not changed since the start
 		j.hurry()
 		j.waiters = append(j.waiters, f.done)
 		q.due = slices.Insert(q.due, 0, j)
@@ -392,6 +399,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 	if r.saved {
 		j.saved = e.mark
 		j.unsaved = e.began
+		j.whole = e.began
 		j.paid = false
 		j.warned = 0
 	}
@@ -405,7 +413,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 	if r.saved && r.small > 0 {
 		j.cutAt = e.began
 	}
-	if !errors.Is(r.err, errMoved) {
+	if !errors.Is(r.err, errMoved) && !errors.Is(r.err, ErrStarting) {
 		q.failure.set(ctx, q.config.Logger, "saving streams", r.err)
 	}
 	j.err = r.err

@@ -137,7 +137,7 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 		if err := condemn(ctx, folder, o, r.Damaged); err != nil {
 			return changes, err
 		}
-		if !r.Halted && stream.Stored.Halt == "" && len(o.Faults(old, stream)) == 0 {
+		if !r.Halted && stream.Stored.Halt == "" && len(o.Faults(old, stream, after)) == 0 {
 			continue
 		}
 		change, err := s.resumeStream(ctx, r, stream, o)
@@ -251,7 +251,7 @@ func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout
 		}
 		if err == nil {
 			if p, found := o.Straddler(stream, compared); found {
-				err = shorten(ctx, folder, o, p, compared, dry)
+				err = shorten(ctx, folder, o, p, compared, stream.Epoch, dry)
 			}
 			return stream, layout.PlanResume(stream, o, compared), err
 		}
@@ -263,7 +263,7 @@ func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout
 }
 
 // shorten adds a part with the chunks of p that precede the log's start.
-func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p layout.Part, log *layout.Log, dry bool) error {
+func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p layout.Part, log *layout.Log, epoch chunk.Epoch, dry bool) error {
 	var buffer bytes.Buffer
 	writer, short := archive.NewWriter(&buffer, archive.Version1, p.Stream, p.First), p
 	contents, err := ReadPart(ctx, folder, p, func(c *archive.Chunk) error {
@@ -285,6 +285,7 @@ func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p lay
 		return err
 	}
 	short.Next = log.First
+	short.Epoch = epoch
 	short.Digest = log.Digests[log.First]
 	short.Seal = sealOf(data)
 	o.Insert(short)

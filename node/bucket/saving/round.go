@@ -225,7 +225,7 @@ func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remaind
 	var uploads []upload
 	var failed atomic.Bool
 	from := &r.stream.Stored
-	last := layout.Part{Stream: r.incarnation, Next: from.Next, Totals: from.Totals}
+	last := layout.Part{Stream: r.incarnation, Next: from.Next, Totals: from.Totals, Epoch: r.epoch}
 	for err == nil && remainder == nil && !failed.Load() && (len(uploads) < r.partsMax || last.Next == r.cut.Next) {
 		var u upload
 		if u, remainder, err = r.nextPart(ctx, last, &failed); u.done != nil {

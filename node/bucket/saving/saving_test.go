@@ -1,6 +1,8 @@
 package saving
 
 import (
+	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"maps"
@@ -303,6 +305,106 @@ func TestFlush_afterFailedRounds(t *testing.T) {
 			t.Errorf("after %v: %v, %+v", time.Since(began), err, c.stored(1))
 		}
 	})
+}
+
+// A node that waits for its first claim can still tell a stream that is saved from one that is not.
+func TestFlush_beforeTheFirstClaim(t *testing.T) {
+	slowScene(t, func(t *testing.T, c *site, m *model) {
+		flush := func() error { return c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1}) }
+		c.nodes[1].service.SaveLast(t.Context())
+		c.stop()
+		c.start()
+		c.pass(5 * time.Second)
+		if err := flush(); err != nil {
+			t.Errorf("without a change: %v", err)
+		}
+		c.publish(m, 10)
+		if err := flush(); !errors.Is(err, ErrStarting) {
+			t.Errorf("after a change: %v", err)
+		}
+		c.pass(firstClaimWaitMax)
+		if err := flush(); err != nil || c.stored(1).Cut.Next != 42 {
+			t.Errorf("after the first claim: %v, %+v", err, c.stored(1))
+		}
+	})
+}
+
+func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		want := func(when string, stream, definitions chunk.Timestamp) {
+			t.Helper()
+			s, err := ReadClaim(t.Context(), c.folder(), c.view().Bucket().Held)
+			if err != nil {
+				t.Fatal(err)
+			}
+			near := func(got, want chunk.Timestamp) bool {
+				return got <= want && want-got <= chunk.Timestamp(2*c.settings.Interval.Milliseconds())
+			}
+			if got := s.Streams[1]; !near(got.Complete, stream) || got.Next != 40 || !near(s.Manifest.Complete, definitions) {
+				t.Errorf("%s the claim says %+v, want about %d and %d", when, s, stream, definitions)
+			}
+		}
+		now := c.nodes[0].now
+		c.pass(time.Minute)
+		idle := now()
+		want("while all is idle", idle, idle)
+
+		c.locked(func() { c.noCuts = true })
+		c.publish(m, 10)
+		c.pass(time.Minute)
+		named := now()
+		want("while cuts fail", idle, named)
+
+		c.locked(func() { c.noManifests = true })
+		c.create("unnamed", 2, "n1")
+		c.elect(1, "n3")
+		c.locked(func() { c.leader = "n2" })
+		c.pass(time.Minute)
+		want("under new leaders whose manifests fail too", idle, named)
+	})
+}
+
+func FuzzStatement(f *testing.F) {
+	f.Add((&Statement{Node: "n1", Time: 5, Streams: map[chunk.Incarnation]Standing{7: {1, 2, 3, 4, 5}}}).Encode())
+	f.Fuzz(func(t *testing.T, input []byte) {
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		_, _ = w.Write(input)
+		_ = w.Close()
+		for _, file := range [][]byte{input, packed.Bytes()} {
+			if s, err := decodeStatement(file); err == nil {
+				if again, err := decodeStatement(s.Encode()); err != nil || !maps.Equal(again.Streams, s.Streams) || again.Manifest != s.Manifest {
+					t.Errorf("%+v is read again as %+v: %v", s, again, err)
+				}
+			}
+		}
+	})
+}
+
+func TestVerify_namesWhatEarlierStatesLack(t *testing.T) {
+	for name, after := range map[string]func(*site, *model){
+		"a limit": func(c *site, m *model) { c.lowerLimit(m) },
+		"a deletion": func(c *site, _ *model) {
+			c.must(&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "orders", Incarnation: 1}}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scene(t, 0, func(t *testing.T, c *site, m *model) {
+				after(c, m)
+				c.pass(3 * c.settings.Interval)
+				parts := c.bucket.Keys(layout.PartsPrefix)
+				_ = c.bucket.Delete(t.Context(), parts[2])
+				_ = c.bucket.Put(t.Context(), parts[4], nil)
+				var v Verification
+				err := c.nodes[0].service.VerifyKeys(t.Context(), 0, &v)
+				for _, want := range []string{"lacks offsets 8 to 11", "has 0 bytes instead of"} {
+					if !strings.Contains(fmt.Sprint(v.Findings), want) {
+						t.Errorf("verify finds %+v, want %q: %v", v.Findings, want, err)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestSaveLast(t *testing.T) {

@@ -1,7 +1,7 @@
 // Package saving saves a cluster's streams to a bucket, and deletes what has expired there.
 //
 // Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
-// round.go does it). On the metadata's leader it also renews the claim (claim.go), writes manifests
+// round.go does it). On the metadata's leader it also renews the claim (claim.go, statement.go), writes manifests
 // and sweeps (upkeep.go). resume.go ends a halt. Package layout makes the decisions.
 //
 // The package reaches the metadata, the logs and the store through interfaces, so a simulation runs
@@ -112,7 +112,9 @@ type Config struct {
 	Describe func(*catalog.Stream) *archive.Description
 	// Manifest returns the definitions and the saved streams, without a time.
 	Manifest func(*catalog.State) (*archive.Manifest, error)
-	// Now returns the cluster's time. It only labels manifests.
+	// Lags joins Service.Lags of all nodes that answer before ctx ends.
+	Lags func(ctx context.Context) []Lag
+	// Now returns the cluster's time. It only labels manifests and claims.
 	Now    func() chunk.Timestamp
 	Logger Logger
 }
@@ -242,6 +244,8 @@ type Report struct {
 	Patience time.Duration
 	// Upkeep is the present failure of the claim, the manifests or the sweep, if any.
 	Upkeep error
+
+	lags []Lag
 }
 
 // Unsaved is a stream with changes that the bucket lacks.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,12 +31,17 @@ var (
 // and a copy of the cluster starts. In the end the bucket must have all streams, and nothing else.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
+	var failed atomic.Bool
 	for seed := range *seeds {
 		if testing.Short() && seed >= 4 {
 			break
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+			if failed.Load() && flag.Lookup("test.failfast").Value.String() == "true" {
+				t.Skip("another seed has failed")
+			}
+			defer func() { failed.CompareAndSwap(false, t.Failed()) }()
 			synctest.Test(t, func(t *testing.T) { newSimulation(t, uint64(seed)).run() })
 		})
 	}
@@ -302,6 +308,7 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	}
 	cut, isCut := layout.ParseCut(key)
 	part, isPart := layout.ParsePart(key)
+	claim, isClaim := layout.ParseClaim(key)
 	_, aside := s.bucket.Bytes(c.state.Bucket().Cluster + "/" + layout.AsidePrefix + key)
 	switch {
 	case kind == objects.Put && isCut:
@@ -309,11 +316,33 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 		if contents, err := ReadCut(s.t.Context(), c.folderLocked(), cut, nil); err != nil || contents.Sequences[0].Sequence != uint64(cut.Next) {
 			s.t.Errorf("invariant 5: %s has the sequences %v: %v", key, contents, err)
 		}
+	case kind == objects.Put && isClaim:
+		s.checkClaim(claim)
 	case kind != objects.Delete || aside:
 	case isCut:
 		s.checkDeletedCut(cut)
 	case isPart:
 		s.checkDeletedPart(part)
+	}
+}
+
+// checkClaim compares what a claim says with the logs.
+func (s *simulation) checkClaim(claim catalog.Claim) {
+	statement, err := ReadClaim(s.t.Context(), s.owner.folderLocked(), claim)
+	if err != nil {
+		s.t.Errorf("invariant 6: %v", err)
+		return
+	}
+	now := chunk.Timestamp(time.Now().UnixMilli())
+	for i, stated := range statement.Streams {
+		if _, diverged := s.diverged[i]; diverged || stated.Complete == 0 || stated.Epoch == 0 {
+			continue
+		}
+		complete := now + (stated.Complete-now+s.skew*3/2)%s.skew - s.skew/2 // in true time
+		chunks := s.owner.logs[i].chunks
+		if at := int(stated.Next / 2); at < len(chunks) && chunks[at].Timestamp < complete {
+			s.t.Errorf("invariant 6: a claim says %+v of stream %s, which had more messages by then", stated, i)
+		}
 	}
 }
 
@@ -341,7 +370,8 @@ func (s *simulation) checkDeletedPart(part layout.Part) {
 	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), part.Stream)
 	o := v.Of(part.Stream)
 	stream, live := s.owner.state.Incarnation(part.Stream)
-	needed := !live || part.Next > stream.Stored.First
+	last, _ := o.LastCut() // the stream may have been deleted since the sweep began
+	needed := live && part.Next > stream.Stored.First || !live && part.Next > last.First
 	for i, c := range o.Cuts {
 		expired := slices.ContainsFunc(o.Cuts[i+1:], func(later layout.Cut) bool { return time.Since(s.sent[later.Key()]) >= s.settings.KeepDeleted })
 		needed = needed || !expired && c.First < part.Next && part.First < c.From
@@ -366,8 +396,8 @@ func (s *simulation) checkReading(stream *catalog.Stream) {
 func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Offset, cut *layout.Cut) {
 	ctx, folder, m := s.t.Context(), s.owner.folderLocked(), s.owner.logs[stream.Incarnation]
 	v, _ := ListStream(ctx, folder, stream.Incarnation)
-	parts, gaps := layout.Cover(v.Of(stream.Incarnation).Parts, first, next)
-	if len(gaps) > 0 {
+	parts := v.Of(stream.Incarnation).Parts
+	if _, gaps := layout.Cover(parts, first, next); len(gaps) > 0 {
 		s.t.Errorf("invariant 1: the bucket lacks %v of %s", gaps, stream.Name)
 		return
 	}
@@ -378,9 +408,16 @@ func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Off
 		return nil
 	}
 	var err error
-	for _, p := range parts {
-		_, failed := ReadPart(ctx, folder, p, visit)
+	for first < next {
+		var best layout.Part
+		for _, p := range parts {
+			if p.First <= first && first < p.Next && p.Epoch > best.Epoch {
+				best = p
+			}
+		}
+		_, failed := ReadPart(ctx, folder, best, visit)
 		err = errors.Join(err, failed)
+		first = best.Next
 	}
 	if cut != nil {
 		contents, failed := ReadCut(ctx, folder, *cut, visit)

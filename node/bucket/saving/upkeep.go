@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/bucket/layout"
 	"github.com/millrace/millrace/node/bucket/objects"
@@ -33,7 +34,7 @@ type upkeep struct {
 
 // written describes the newest manifest. It is zero unless this node has written that one.
 type written struct {
-	key string
+	layout.Manifest
 	sum [sha256.Size]byte
 }
 
@@ -136,39 +137,55 @@ func (u *upkeep) selectStreams(ctx context.Context) error {
 // they come from, so a late upload does not look newer than it is.
 func (u *upkeep) writeManifest(ctx context.Context) error {
 	claim, last := u.last()
+	now := max(u.config.Now(), 0)
 	view := u.config.Metadata.View()
 	b := view.Bucket()
 	if b == nil || b.Held != claim {
 		return nil
 	}
-	manifest, err := u.config.Manifest(view)
-	if err != nil {
+	manifest, sum, err := u.manifestOf(view)
+	if err != nil || sum == last.sum {
 		return err
 	}
-	var file bytes.Buffer
-	if err := manifest.Write(&file); err != nil {
-		return err
-	}
-	sum := sha256.Sum256(file.Bytes())
-	if sum == last.sum {
-		return nil
-	}
-	now := max(u.config.Now(), 0)
 	manifest.Time = time.UnixMilli(int64(now)).UTC()
-	file.Reset()
+	var file bytes.Buffer
 	if err := manifest.Write(&file); err != nil {
 		return err
 	}
 	if _, err := u.lease.permit(ctx, b.Cluster); err != nil {
 		return err
 	}
-	key := layout.Manifest{ClockMillis: b.ClockMillis, Time: now, Seal: sealOf(file.Bytes())}.Key()
+	key := layout.Manifest{ClockMillis: b.ClockMillis, Time: now, Seal: sealOf(file.Bytes())}
 	u.setWritten(written{}) // an upload that fails may still arrive
-	if err := u.config.folder(b).Put(ctx, key, file.Bytes()); err != nil {
+	if err := u.config.folder(b).Put(ctx, key.Key(), file.Bytes()); err != nil {
 		return err
 	}
 	u.setWritten(written{key, sum})
 	return nil
+}
+
+// manifestOf returns a manifest without a time, and its hash.
+func (u *upkeep) manifestOf(view *catalog.State) (_ *archive.Manifest, sum [sha256.Size]byte, _ error) {
+	manifest, err := u.config.Manifest(view)
+	if err != nil {
+		return nil, sum, err
+	}
+	var file bytes.Buffer
+	err = manifest.Write(&file)
+	return manifest, sha256.Sum256(file.Bytes()), err
+}
+
+// standing returns what the next claim says about the manifests. held is what the held one says.
+func (u *upkeep) standing(view *catalog.State, held Standing, now chunk.Timestamp) Standing {
+	claim, last := u.last()
+	if b := view.Bucket(); b == nil || b.Held != claim || last == (written{}) {
+		return held
+	}
+	s := Standing{ClockMillis: last.ClockMillis, Time: last.Time, Complete: held.Complete}
+	if _, sum, err := u.manifestOf(view); err == nil && sum == last.sum {
+		s.Complete = now
+	}
+	return s
 }
 
 func (u *upkeep) sweeps(ctx context.Context) {
@@ -231,7 +248,7 @@ func (u *upkeep) sweep(ctx context.Context) (clean bool, err error) {
 	if !ok {
 		return false, nil // the claimer reports what is wrong with the claims
 	}
-	if m := s.Inventory.Manifests; w.Manifest || len(m) == 0 || m[len(m)-1].Key() != last.key {
+	if m := s.Inventory.Manifests; w.Manifest || len(m) == 0 || m[len(m)-1] != last.Manifest {
 		u.rewriteIf(last)
 	}
 	if err := u.note(ctx, s.After.Bucket(), &w); err != nil {

@@ -74,7 +74,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 		}
 		v.Streams++
 		o := inventory.Of(stream.Incarnation)
-		faults := o.Faults(old, stream)
+		faults := o.Faults(old, stream, after)
 		if o.Lacks(old.Stored.Cut) {
 			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
 		}
@@ -84,6 +84,9 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	}
 	if only == 0 && v.Streams > 0 && len(inventory.Manifests) == 0 {
 		v.Findings = append(v.Findings, Finding{Text: "the bucket has no manifest yet, or has lost it; one is written after the next sweep"})
+	}
+	for _, text := range layout.DeletedFaults(inventory, after) {
+		v.Findings = append(v.Findings, Finding{Text: text})
 	}
 	for i, text := range inventory.Strays() {
 		v.Findings = append(v.Findings, Finding{Text: text, Foreign: i >= len(inventory.Flawed)})

@@ -71,7 +71,9 @@ type site struct {
 	state  *catalog.State
 	leader protocol.NodeID
 	nodes  []*node
-	logs   map[chunk.Incarnation]*model
+	// running has the same nodes, for other goroutines than the test's.
+	running map[protocol.NodeID]*node
+	logs    map[chunk.Incarnation]*model
 }
 
 var nodeIDs = []protocol.NodeID{"n1", "n2", "n3"}
@@ -122,6 +124,7 @@ func (c *site) must(body catalog.Body) {
 
 func (c *site) start() {
 	c.nodes = make([]*node, len(nodeIDs))
+	c.locked(func() { c.running = map[protocol.NodeID]*node{} })
 	for i := range nodeIDs {
 		c.restart(i)
 	}
@@ -161,6 +164,7 @@ func (c *site) restart(index int) {
 		}
 		return m, nil
 	}
+	config.Lags = n.lags
 	config.Now = n.now
 	config.Logger = n
 	n.service = New(config)
@@ -168,6 +172,7 @@ func (c *site) restart(index int) {
 	ctx, n.stop = context.WithCancel(c.t.Context())
 	n.history = NewHistory(ctx, &config, n.service, n.known)
 	c.nodes[index] = n
+	c.locked(func() { c.running[n.id] = n })
 	c.group.Go(func() { n.service.Run(ctx) })
 }
 
@@ -316,6 +321,16 @@ type node struct {
 }
 
 func (n *node) now() chunk.Timestamp { return chunk.Timestamp(time.Now().UnixMilli()) + n.ahead }
+
+// lags lets even a node answer that is cut off from the metadata.
+func (n *node) lags(context.Context) (all []Lag) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, other := range n.running {
+		all = append(all, other.service.Lags()...)
+	}
+	return all
+}
 
 func (n *node) Info(message string, args ...any) { n.Warn(message, args...) }
 
