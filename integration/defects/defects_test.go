@@ -22,7 +22,7 @@ var (
 )
 
 // TestDefects builds each defect that -defects asks for and runs the tests that must
-// notice it. Each defect must fit the code in any case.
+// notice it. Each defect must fit the code in any case, and those of the bucket are always tried.
 func TestDefects(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -47,7 +47,7 @@ func TestDefects(t *testing.T) {
 		d.Tests = slices.DeleteFunc(d.Tests, func(test string) bool { return strings.HasPrefix(test, "torture ") })
 		for _, test := range d.Tests {
 			key := d.Name + ": " + test
-			if *try == "" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.Tests) > 1 {
+			if *try == "" && test != "bucket" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.Tests) > 1 {
 				continue
 			}
 			begin := time.Now()
@@ -95,6 +95,8 @@ func notice(root, overlay, test string) (string, error) {
 			return seen, nil
 		}
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
+	case "bucket":
+		return failure(`invariant \d: `, "node/bucket/saving", "-run", "^TestSimulation$", "-parallel=1", ".")
 	case "package":
 		return failure(failed, name, ".")
 	case "differential":
