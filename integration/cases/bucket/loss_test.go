@@ -90,7 +90,7 @@ func TestRestore_afterAHalt(t *testing.T) {
 func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	t.Parallel()
 	config := folderStore(t)
-	s := startSaver(t, config)
+	s := startSaver(t, config, smallDisk...)
 	orders := s.create("orders")
 	s.fill("orders", 2)
 	s.Publish("orders", 3)
@@ -127,6 +127,10 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	}
 	rig.Eventually(t, "a manifest without the halt", func() bool { return cat(t, config, "orders --last 1").Code == 0 })
 	wantLines(t, cat(t, config, "orders").Want(0, "after the hole"), parted+1)
+	wantLines(t, s.run(0, "consume orders --offset first", "after the hole"), parted+1)
+	if got := s.Describe("orders"); got.FirstOffset != 0 || got.Messages != uint64(parted+1) {
+		t.Errorf("the stream has %+v", got)
+	}
 }
 
 func (s *saver) awaitManifestHalt() {
@@ -144,7 +148,7 @@ func TestRestore_whatClusterRecoverDropped(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
 	config := folderStore(t)
-	c := harness.StartCluster(t, 3, saverFlags(config, "--bucket-keep-deleted", "1s")...)
+	c := harness.StartCluster(t, 3, append(saverFlags(config, smallDisk...), "--bucket-keep-deleted", "1s")...)
 	s := saverOf(t, c.Nodes[0], config)
 	dropped := s.create("dropped", "initial-cluster-size", "1")
 	s = saverOf(t, c.Leader("dropped"), config)

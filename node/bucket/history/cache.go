@@ -139,7 +139,7 @@ func (c *cache) readAhead(b *block, bytes int64, below chunk.Offset) {
 		if at == p.Next {
 			p = c.shelves[shelf.label].holding(at)
 			if p == nil {
-				c.listAhead(shelf, at)
+				c.listAhead(shelf, at, below)
 				return
 			}
 			position = 0

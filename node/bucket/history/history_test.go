@@ -75,6 +75,35 @@ func TestRead_fromEveryStart(t *testing.T) {
 	})
 }
 
+// An upload arrives after a recovery has given its offsets to later messages. A reader lists it before those are in a part.
+func TestRead_leavesOutALateUpload(t *testing.T) {
+	t.Parallel()
+	for _, kept := range []int{1, pageKeys - 1, pageKeys + spareKeys - 1} { // the late part may end a page
+		inWorld(t, 8*mib, func(w *world) {
+			w.fill(kept, 2, 10)
+			w.fill(1, 4, 10)
+			w.chunks = w.chunks[:2*kept]
+			w.known.Store(streamWith(0, w.next()))
+			w.mustRead(w.open(0), 0, len(w.chunks))
+
+			w.epoch++
+			w.add(8, 20)
+			later := w.chunks[2*kept:]
+			for i := range later {
+				later[i].Timestamp += 1000
+			}
+			w.save(2*kept, len(w.chunks))
+			w.mustRead(w.open(0), 0, len(w.chunks))
+			time.Sleep(2 * unusedFor)
+			w.service.cache.expire()
+			w.mustRead(w.open(0), 0, len(w.chunks))
+			r := w.open(0)
+			r.SkipOlder(later[0].Timestamp)
+			w.mustRead(r, 2*kept, len(w.chunks))
+		})
+	}
+}
+
 func TestRead_stepsBack(t *testing.T) {
 	t.Parallel()
 	inWorld(t, 8*mib, func(w *world) {

@@ -180,7 +180,7 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 	}
 	c.mu.Unlock()
 	if p == nil {
-		if p, err = c.locate(ctx, labelOf(s), folder, w.from); err != nil {
+		if p, err = c.locate(ctx, labelOf(s), folder, w.from, r.below); err != nil {
 			return nil, err
 		}
 	}

@@ -60,6 +60,7 @@ func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.I
 }
 
 // listAll is listParts with the flawed parts in their places, because their keys still tell what they held.
+// It leaves out the spare parts, and those whose end a higher epoch has written anew.
 func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ []layout.Part, more bool, _ error) {
 	page, more, err := listParts(ctx, folder, stream, o, limit)
 	if err != nil {
@@ -69,7 +70,13 @@ func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation
 		p, _ := layout.ParsePart(flaw.Key)
 		page.Insert(p)
 	}
-	return page.Parts, more, nil
+	var parts []layout.Part
+	for _, p := range page.Parts[:min(len(page.Parts), limit)] {
+		if holder, _ := layout.Holder(page.Parts, p.Next-1); holder.Epoch == p.Epoch {
+			parts = append(parts, p)
+		}
+	}
+	return parts, more || len(page.Parts) > limit, nil
 }
 
 func endOf(p layout.Part) retention.Mark { return markOf(p.Next, p.Time, p.Totals) }
@@ -119,7 +126,7 @@ func (h *Stream) MarkAt(ctx context.Context, o chunk.Offset) (retention.Mark, er
 	if err != nil {
 		return retention.Mark{}, err
 	}
-	p, err := h.service.cache.locate(ctx, labelOf(s), folder, o-1)
+	p, err := h.service.cache.locate(ctx, labelOf(s), folder, o-1, o)
 	if err != nil {
 		return retention.Mark{}, err
 	}

@@ -20,7 +20,9 @@ import (
 const (
 	// pageKeys are listed at once. Only overlaps of very small parts need pageKeysMax.
 	pageKeys    = 32
-	pageKeysMax = 1000
+	pageKeysMax = 1000 - spareKeys
+	// spareKeys more are listed, because a late upload sorts before the longer part that outranks it.
+	spareKeys = 8
 	// listedMax parts may be added before those without blocks are forgotten. So the memory does not grow with a history.
 	listedMax = 1024
 	// placesMax bounds the remembered places of a part.
@@ -79,17 +81,17 @@ func (s *shelf) after(o chunk.Offset) int {
 	return at
 }
 
-// holding returns a part with an offset, or nil. s may be nil. Parts may overlap, so the first after the offset need not hold it.
-func (s *shelf) holding(o chunk.Offset) *part {
+// holding returns the part of the highest epoch with an offset, or nil. s may be nil. Parts may overlap, so the first after the offset need not hold it.
+func (s *shelf) holding(o chunk.Offset) (best *part) {
 	if s == nil {
 		return nil
 	}
 	for _, p := range s.parts[s.after(o):] {
-		if p.First <= o {
-			return p
+		if p.First <= o && (best == nil || p.Epoch > best.Epoch) {
+			best = p
 		}
 	}
-	return nil
+	return best
 }
 
 func (s *shelf) add(listed layout.Part) {
@@ -141,8 +143,8 @@ func (p *part) remember(at place) {
 // errMissing means that the store has answered, and has no sound part with an offset.
 var errMissing = errors.New("no part in the bucket has it")
 
-// locate returns the part with an offset.
-func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o chunk.Offset) (*part, error) {
+// locate returns the part with an offset. The log starts at or after below.
+func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, below chunk.Offset) (*part, error) {
 	known := func() *part {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -163,7 +165,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o chu
 		if err != nil {
 			return nil, fmt.Errorf("offset %d: %w", o, err)
 		}
-		if p := c.shelve(l, folder, page.Parts, o); p != nil {
+		if p := c.shelve(l, folder, settled(page.Parts, more, o, below), o); p != nil {
 			return p, nil
 		}
 		for _, flaw := range page.Flawed {
@@ -180,6 +182,18 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o chu
 		}
 	}
 	return nil, fmt.Errorf("offset %d: %w", o, errMissing)
+}
+
+// settled leaves out the parts of a page that an unlisted one may outrank later: those at the end of a full
+// page, and those that reach into the log. The part to read for an offset stays.
+func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
+	holder, _ := layout.Holder(parts, o)
+	for i, p := range parts {
+		if p == holder || p.Next <= below && (!more || i < len(parts)-spareKeys) {
+			kept = append(kept, p)
+		}
+	}
+	return kept
 }
 
 func rangeOf(p layout.Part) layout.Range { return layout.Range{First: p.First, Next: p.Next} }
@@ -200,13 +214,13 @@ func (c *cache) shelve(l label, folder objects.Store, parts []layout.Part, o chu
 }
 
 // listAhead looks for a part that a reader will need. The caller holds the lock.
-func (c *cache) listAhead(s *shelf, o chunk.Offset) {
+func (c *cache) listAhead(s *shelf, o, below chunk.Offset) {
 	if s.listing {
 		return
 	}
 	s.listing = true
 	go func() {
-		_, err := c.locate(c.context, s.label, s.folder, o)
+		_, err := c.locate(c.context, s.label, s.folder, o, below)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		s.listing = false
@@ -216,12 +230,13 @@ func (c *cache) listAhead(s *shelf, o chunk.Offset) {
 	}()
 }
 
-// listParts returns the first parts that end after an offset. more is false if no others follow.
+// listParts returns the first parts that end after an offset, and up to spareKeys more. more is false if no others follow.
 func listParts(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ *layout.Objects, more bool, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, silenceMax, errSilent)
 	defer cancel()
 	var page layout.Inventory
 	count := 0
+	limit += spareKeys
 	for object, err := range folder.List(ctx, layout.PartsOf(stream), layout.PartsAfter(stream, o), limit) {
 		if err != nil {
 			return nil, false, err

@@ -39,6 +39,7 @@ type world struct {
 
 	chunks []archive.Chunk
 	parts  []layout.Part
+	epoch  chunk.Epoch // of new parts
 	// known is the node's catalog, and agreed that of the majority, or nil if they are the same.
 	known, agreed atomic.Pointer[catalog.Stream]
 	// fault may fail a request, or wait.
@@ -138,7 +139,7 @@ func (w *world) add(count, size int) {
 func (w *world) save(from, to int) {
 	var file bytes.Buffer
 	last := &w.chunks[to-1]
-	p := layout.Part{Stream: incarnation, First: w.chunks[from].Start(), Next: last.Next(), Time: last.Timestamp}
+	p := layout.Part{Stream: incarnation, First: w.chunks[from].Start(), Next: last.Next(), Time: last.Timestamp, Epoch: w.epoch}
 	p.Totals = catalog.Totals{Bytes: uint64(to * (chunk.ClientHeaderLength + len(last.Data))), Messages: uint64(2 * to)} // for chunks of one size
 	writer := archive.NewWriter(&file, archive.Version2, incarnation, p.First)
 	for i := from; i < to; i++ {

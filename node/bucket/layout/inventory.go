@@ -188,6 +188,17 @@ func Cover(parts []Part, first, next chunk.Offset) (chosen []Part, gaps []Range)
 	return chosen, gaps
 }
 
+// Holder returns the part from which an offset is read: the first one of the highest epoch that has it.
+func Holder(parts []Part, o chunk.Offset) (best Part, found bool) {
+	for _, p := range parts {
+		if p.First <= o && o < p.Next && (!found || p.Epoch > best.Epoch) {
+			best = p
+			found = true
+		}
+	}
+	return best, found
+}
+
 func gapsOf(parts []Part, first, next chunk.Offset) []Range {
 	_, gaps := Cover(parts, first, next)
 	return gaps

@@ -409,12 +409,7 @@ func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Off
 	}
 	var err error
 	for first < next {
-		var best layout.Part
-		for _, p := range parts {
-			if p.First <= first && first < p.Next && p.Epoch > best.Epoch {
-				best = p
-			}
-		}
+		best, _ := layout.Holder(parts, first)
 		_, failed := ReadPart(ctx, folder, best, visit)
 		err = errors.Join(err, failed)
 		first = best.Next
