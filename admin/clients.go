@@ -186,7 +186,9 @@ func (c *Clients) Close(r *Request) (any, error) {
 	case !c.broker.CloseConnection(name, "closed by "+r.User):
 		return nil, fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
-	r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connection", Name: name})
+	if !r.fromPeer || r.URL.RawQuery != oneOfMany {
+		r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connection", Name: name})
+	}
 	return nil, nil
 }
 

@@ -6,7 +6,11 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/cluster/catalog"
 )
+
+// oneOfMany is the query by which CloseAllOf tells a node that it records the whole itself.
+const oneOfMany = "one_of_many=true"
 
 // CloseAllOf closes a user's connections on all nodes. It fails if some may still be open.
 func (c *Clients) CloseAllOf(r *Request, user string) error {
@@ -17,11 +21,17 @@ func (c *Clients) CloseAllOf(r *Request, user string) error {
 	if err != nil {
 		return err
 	}
+	closed := 0
+	defer func() {
+		if closed > 0 {
+			r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connections of user", Name: user, Details: fmt.Sprint(closed, " in all")})
+		}
+	}()
 	for _, conn := range all.Items {
 		if conn.User != user {
 			continue
 		}
-		request := &PeerRequest{Method: "DELETE", Target: connectionsPath + "/" + router.Escape(conn.Name), User: r.User}
+		request := &PeerRequest{Method: "DELETE", Target: connectionsPath + "/" + router.Escape(conn.Name) + "?" + oneOfMany, User: r.User}
 		answer, err := c.peers.send(r.Context(), conn.Node, request)
 		if err != nil {
 			return err
@@ -29,6 +39,7 @@ func (c *Clients) CloseAllOf(r *Request, user string) error {
 		if answer.Status >= http.StatusMultipleChoices && answer.Status != http.StatusNotFound { // it may have ended by itself
 			return fmt.Errorf("node %s has not closed %q: %s", conn.Node, conn.Name, answer.Body)
 		}
+		closed++
 	}
 	if len(all.Unknown) > 0 {
 		return fmt.Errorf("%w: %s; the connections on the others are closed", ErrSilent, strings.Join(all.Unknown, "; "))

@@ -58,27 +58,33 @@ type EventList struct {
 	Completeness
 }
 
-// eventBytes is the most memory that one event of an answer takes.
-const eventBytes = 2 << 10
+const (
+	eventsMax = int64(len(catalog.EventClasses) * catalog.EventsMax)
+	// eventBytes is the memory that an event with long texts takes in an answer.
+	eventBytes = 2 << 10
+)
 
 func listEvents(r *Request) (any, error) {
 	since, err := r.count("since_ms", 0)
 	if err != nil {
 		return nil, err
 	}
-	limit, err := r.count("limit", int64(len(catalog.EventClasses)*catalog.EventsMax))
+	limit, err := r.count("limit", eventsMax)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.Reserve(int(min(limit, eventsMax)) * eventBytes); err != nil {
 		return nil, err
 	}
 	query, list := r.URL.Query(), r.Events()
 	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
 	list.Events = slices.DeleteFunc(list.Events, func(e Event) bool {
-		other := query.Has("name") && !(catalog.Deed{Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
+		other := query.Has("name") && !(catalog.Deed{Class: catalog.EventClass(e.Class), Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
 		return other || excludes("user", e.User) || excludes("vhost", e.VHost) || e.Time.UnixMilli() < since
 	})
 	list.Earlier = int(max(int64(len(list.Events))-limit, 0))
 	list.Events = list.Events[list.Earlier:]
-	return list, r.Reserve(len(list.Events) * eventBytes)
+	return list, nil
 }
 
 // count reads a query parameter that is a whole number from 0 on.
@@ -125,8 +131,8 @@ func (r *Request) recordOfStream(class catalog.EventClass, action, details strin
 	r.Record(catalog.Deed{Class: class, Action: action, VHost: r.PathValue("vhost"), Name: r.PathValue("stream"), Details: details})
 }
 
-// LogExport logs that the user has read secrets or messages in bulk. That is no change, so it is no event.
-func (r *Request) LogExport(message string, pairs ...any) {
+// Log logs what no event holds, such as an export, together with the user.
+func (r *Request) Log(message string, pairs ...any) {
 	r.log.Info(message, append(pairs, "by", r.User)...)
 }
 

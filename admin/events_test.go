@@ -24,12 +24,12 @@ var recordedBy = map[string][]string{
 		"POST users", "DELETE users", "PUT users/password", "PUT users/tags", "PUT users/limits", "DELETE users/limits",
 		"PUT permissions", "DELETE permissions", "PUT topic-permissions", "DELETE topic-permissions",
 		"POST cluster/balance", "POST cluster/replicas", "POST cluster/recover-streams", "DELETE cluster/members",
-		"PUT cluster/members/drain", "DELETE cluster/members/drain", "POST bucket/off",
+		"PUT cluster/members/drain", "DELETE cluster/members/drain", "POST bucket/off", "POST bucket/resume",
 		"POST mirrors/create", "POST mirrors/delete", "POST mirrors/resume", "POST mirrors/promote", "POST mirrors/switch", "POST mirrors/demote",
 	},
 	"Request.Record": {
 		"PUT streams/tracking", "DELETE streams/tracking", "POST streams/tracking/copy", "POST streams/tracking/expire",
-		"POST streams/retention/run", "POST streams/repair", "DELETE connections", "POST cluster/transfer", "POST bucket/resume",
+		"POST streams/retention/run", "POST streams/repair", "DELETE connections", "POST cluster/transfer",
 	},
 	"nobody, because nothing changes": {"POST streams/verify", "POST cluster/join", "POST bucket/check", "POST bucket/verify"},
 }
@@ -152,6 +152,46 @@ root deleted a stored offset of stream “s” reference “NAME”
 				t.Errorf("through %s: %+v", name, e)
 			}
 		}
+	}
+}
+
+func TestEvents_outsideTheCatalog(t *testing.T) {
+	h := newFixture(t)
+	h.create("/", "s", nil)
+	_, first := h.connect("plain", "/", "")
+	for range 2 {
+		h.connect("plain", "/", "")
+	}
+	server, stream := h.server(), "/api/v1/streams/%2F/s"
+	server.Extend(NewRoute("DELETE", "/all", Tenant, func(r *Request) (any, error) { return nil, server.Clients.CloseAllOf(r, "plain") }))
+	do := func(method, path string, body any) {
+		t.Helper()
+		if res, text := call(t, server.Handler(), "root", method, path, body); res.StatusCode >= 300 {
+			t.Fatal(path, text)
+		}
+	}
+	do("PUT", stream+"/tracking/a", SetOffset{Offset: new(uint64(7))})
+	do("POST", stream+"/tracking/copy", CopyOffset{From: "a", To: "b", DryRun: true})
+	do("POST", stream+"/tracking/copy", CopyOffset{From: "a", To: "b"})
+	h.until("both offsets are old", func() bool {
+		return len(ask[[]Reference](h, "POST", stream+"/tracking/expire", ExpireOffsets{OlderThanMS: 1, DryRun: true})) == 2
+	})
+	do("POST", stream+"/tracking/expire", ExpireOffsets{OlderThanMS: 1})
+	do("POST", stream+"/retention/run", nil)
+	do("POST", "/api/v1/cluster/transfer?to=n1", nil)
+	do("DELETE", connectionsPath+"/"+router.Escape(first), nil)
+	h.until("the connection has ended", func() bool { return len(ask[Across[Connection]](h, "GET", connectionsPath, nil).Items) == 2 })
+	do("DELETE", "/all", nil)
+	if got := h.changes("root", ""); got != `root created stream “s”
+root set a stored offset of stream “s” reference “a” to 7
+root set a stored offset of stream “s” reference “b” to 7
+root deleted old stored offsets of stream “s” 2 in all: “a”, “b”
+root ran the retention of stream “s”
+root moved the leadership of the metadata to n1
+root closed the connection “`+first+`”
+root closed the connections of user “plain” 2 in all
+` {
+		t.Error(got)
 	}
 }
 

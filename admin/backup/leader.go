@@ -97,7 +97,7 @@ func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 			"%q has more references than one node can pass to another", s.Name)
 	}
 	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
-		r.LogExport("export started", "stream", s.Name, "vhost", s.VHost)
+		r.Log("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body)
 }

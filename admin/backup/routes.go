@@ -179,7 +179,7 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 		}
 	}
 	if r.Query("for") != "mirror" || s.mirrorCuts.first(r.User, 0) {
-		r.LogExport("definitions exported with the hashes of passwords")
+		r.Log("definitions exported with the hashes of passwords")
 	}
 	return all, nil
 }

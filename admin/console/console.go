@@ -108,8 +108,9 @@ func (c *Console) listEvents(r *admin.Request) (any, error) {
 		// Nodes before 0.4 send their changes, and only administrators may see all of those.
 		return e.Kind == eventChange && !r.IsAdministrator
 	})
-	changes := r.Events()
+	var changes admin.EventList
 	if !r.FromPeer() { // every node has all changes
+		changes = r.Events()
 		all.Items = append(all.Items, latestChanges(changes.Events, r.Query("node"))...)
 	}
 	slices.SortStableFunc(all.Items, func(a, b event) int { return b.Time.Compare(a.Time) })

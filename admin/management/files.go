@@ -29,7 +29,7 @@ func export(r *admin.Request) (any, error) {
 	if v, ok := r.View.VHost(r.PathValue("vhost")); ok {
 		return definitions.ExportVHost(r.View, v), nil
 	}
-	r.LogExport("definitions exported with the hashes of passwords")
+	r.Log("definitions exported with the hashes of passwords")
 	return definitions.Export(r.View), nil
 }
 

@@ -3,19 +3,23 @@ package management
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/admin"
 )
 
-// The catalog records the changes below these paths, and Clients.Close the end of a connection.
-// Publishing and feature flags change nothing. A call below another path needs such a decision.
+// The catalog records the changes of these calls, except that package admin records closed connections,
+// and that publishing and feature flags change nothing. A new call needs such a decision.
 func TestRoutes_haveADecisionAboutTheirRecord(t *testing.T) {
-	decided := regexp.MustCompile(`^/api/(definitions|queues|exchanges|bindings|stream/super-streams|vhosts|users|(topic-)?permissions|` +
-		`(vhost|user)-limits|(operator-)?policies|rebalance|(stream/)?connections|feature-flags)(/|$)`)
+	decided := strings.Fields(`definitions definitions/* queues/*/* exchanges/*/* stream/super-streams/*/* rebalance/queues
+		bindings/*/e/*/q/* bindings/*/e/*/q/*/* bindings/*/e/*/e/* bindings/*/e/*/e/*/* policies/*/* operator-policies/*/*
+		vhosts/* vhosts/*/deletion/protection vhost-limits/*/* users/* user-limits/*/* permissions/*/* topic-permissions/*/* topic-permissions/*/*/*
+		connections/* connections/username/* stream/connections/*/* exchanges/*/*/publish feature-flags/*/enable`)
 	for _, r := range routes(&backend{Server: &admin.Server{}}, files{}) {
-		if r.Method != "GET" && !decided.MatchString(r.Path) {
+		path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.TrimPrefix(r.Path, "/api/"), "*")
+		if r.Method != "GET" && !slices.Contains(decided, path) {
 			t.Errorf("nobody has decided who records %s %s", r.Method, r.Path)
 		}
 	}

@@ -50,7 +50,7 @@ const (
 	DeletionEvent EventClass = "deletion" // messages were deleted or given up
 	AccessEvent   EventClass = "access"   // users and permissions
 	SettingEvent  EventClass = "setting"  // limits, policies, stored offsets, mirrors and nodes
-	RoutineEvent  EventClass = "routine"  // declarations, bindings, leaders and replicas
+	RoutineEvent  EventClass = "routine"  // declarations, bindings, leaders, replicas and scratch streams
 )
 
 // EventClasses lists the classes. A snapshot depends on their order.
@@ -58,7 +58,8 @@ var EventClasses = [...]EventClass{DeletionEvent, AccessEvent, SettingEvent, Rou
 
 func (c EventClass) index() int { return slices.Index(EventClasses[:], c) }
 
-// Bounds of the record. Only counts decide what is dropped, so the wording may differ between releases.
+// Bounds of the record. Only counts decide what is dropped. So releases may word a command's events
+// differently, but another number or class of them needs a new version.
 const (
 	// EventsMax bounds the events of one class.
 	EventsMax = 1_000
@@ -107,8 +108,9 @@ func (s *State) Foresee(c Command) []Event {
 
 // events returns what a command has done between two states. They have no Serial yet.
 func (c Command) events(before, after *State) (list []Event) {
-	t := telling{before: before, after: after}
+	t := telling{before: before, after: after, at: c.At}
 	t.tell(c.Body)
+	t.tellSpent(c.Body)
 	for _, d := range joined(t.deeds) {
 		e := Event{At: c.At, By: c.By.bounded(), Deed: d.Bounded()}
 		for _, s := range []*State{before, after} {
@@ -220,7 +222,8 @@ func plainText(text string, bytesMax int) string {
 // Quoted marks a name in the details of a deed, so that Concerns finds it.
 func Quoted(name string) string { return "“" + name + "”" }
 
-// Concerns reports whether the deed is about a name, or mentions it.
+// Concerns reports whether the deed is about a name, or mentions it. A deletion whose list of
+// streams is cut short may concern any name.
 func (d Deed) Concerns(name string) bool {
-	return d.Name == name || strings.Contains(d.Details, Quoted(name))
+	return d.Name == name || strings.Contains(d.Details, Quoted(name)) || d.Class == DeletionEvent && strings.HasSuffix(d.Details, "…")
 }

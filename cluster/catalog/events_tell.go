@@ -16,6 +16,7 @@ import (
 // whole command, which may hold a secret.
 type telling struct {
 	before, after *State
+	at            chunk.Timestamp
 	deeds         []Deed
 }
 
@@ -26,11 +27,9 @@ func (t *telling) tell(body Body) bool {
 		t.add(c.Deed.Class.index() >= 0, c.Deed)
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
-		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource,
+		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource, *RenameStream,
 		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams:
 		// These are the cluster's own, even if a user's request leads to one.
-	case *ResumeBucket, *ResumeStream:
-		// These are steps of a resume, which records itself as a whole.
 	default:
 		return t.tellLives(body) || t.tellStreams(body) || t.tellExchanges(body) || t.tellAccess(body) || t.tellCluster(body)
 	}
@@ -47,11 +46,7 @@ func (t *telling) tellLives(body Body) bool {
 		}
 	case *DeleteStreams:
 		for _, o := range c.Streams {
-			if c.Unled {
-				t.stream(o.Incarnation, RoutineEvent, "gave up creating stream", "")
-			} else {
-				t.stream(o.Incarnation, DeletionEvent, "deleted stream", finality(c.KeepMillis))
-			}
+			t.stream(o.Incarnation, t.deletionOf(o.VHost, o.Name), either(c.Unled, "gave up creating stream", "deleted stream"), when(!c.Unled, finality(c.KeepMillis)))
 		}
 	case *CreateSuperStream:
 		if x, created := appeared(t.before.SuperStream, t.after.SuperStream, c.VHost, c.Name); created {
@@ -65,10 +60,11 @@ func (t *telling) tellLives(body Body) bool {
 		case c.KeepStreams:
 			t.add(true, Deed{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
 		default:
-			t.add(true, Deed{DeletionEvent, "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
+			t.add(true, Deed{t.deletionOf(c.VHost, x.Streams()...), "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
 		}
 	case *CreateVHost:
 		t.vhost(c.Name, SettingEvent, "created virtual host", "")
+		t.permission(c.Name, c.Owner)
 	case *DeleteVHost:
 		var names []string
 		for s := range t.before.StreamsOf(c.Name) {
@@ -96,6 +92,36 @@ func (t *telling) tellLives(body Body) bool {
 	return true
 }
 
+// scratchMillis is the age below which a stream's deletion is routine. Test suites create and delete
+// thousands of streams, often as the user whose real deletions they would push out.
+const scratchMillis = 10 * 60 * 1000
+
+// deletionOf returns the class for the deletion of streams. A copy has messages that are older than itself.
+func (t *telling) deletionOf(vhost string, names ...string) EventClass {
+	for _, name := range names {
+		s, ok := t.before.Stream(vhost, name)
+		if ok && (t.at-s.Created >= scratchMillis || s.Origin.ID != "" || s.Mirrored()) {
+			return DeletionEvent
+		}
+	}
+	return RoutineEvent
+}
+
+// tellSpent adds the auto-delete exchanges that have gone with their last binding. Those of a deleted
+// virtual host need no mention.
+func (t *telling) tellSpent(body Body) {
+	if _, all := body.(*DeleteVHost); all || t.after.exchanges.len() >= t.before.exchanges.len() || len(t.deeds) == 0 {
+		return
+	}
+	cause := t.deeds[0]
+	for _, x := range within(t.before.exchanges, cause.VHost) {
+		if _, named := body.(*DeleteExchange); x.Traits.AutoDelete && !(named && x.Name == cause.Name) {
+			_, stays := t.after.Exchange(x.VHost, x.Name)
+			t.add(!stays, Deed{RoutineEvent, "deleted exchange", x.VHost, x.Name, "it was auto-delete, and has lost its last binding"})
+		}
+	}
+}
+
 // tellStreams covers the commands that change streams.
 func (t *telling) tellStreams(body Body) bool {
 	switch c := body.(type) {
@@ -116,11 +142,15 @@ func (t *telling) tellStreams(body Body) bool {
 		}
 	case *FinishRestore:
 		t.stream(c.Stream, RoutineEvent, "restored stream", "")
-	case *RenameStream:
-		t.stream(c.Stream, SettingEvent, "renamed stream", "from "+Quoted(c.From))
+	case *ResumeStream:
+		t.stream(c.Stream, SettingEvent, "resumed saving stream", "")
 	case *ChangeMirror:
 		if action := mirrorActions[c.Step]; action != "" {
-			t.stream(c.Stream, SettingEvent, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
+			class := SettingEvent
+			if c.Step == MirrorAcceptGap {
+				class = DeletionEvent
+			}
+			t.stream(c.Stream, class, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
 		}
 	case *TransferLeaders:
 		for _, x := range c.Transfers {
@@ -238,7 +268,8 @@ func (t *telling) tellCluster(body Body) bool {
 			}
 		}
 	case *CreateFeed: // the URLs of its source stay out, because one may hold a login
-		t.feed(c.Feed.Name, "created feed", either(c.Feed.All, "for the whole cluster", "for virtual host "+Quoted(c.Feed.VHost)))
+		t.feed(c.Feed.Name, "created feed", listed(
+			either(c.Feed.All, "for the whole cluster", "for virtual host "+Quoted(c.Feed.VHost)), when(c.Feed.Replace, "which may rename streams")))
 	case *DeleteFeed:
 		t.feed(c.Name, "deleted feed", "")
 	case *StepSwitch:
@@ -253,6 +284,8 @@ func (t *telling) tellCluster(body Body) bool {
 		t.add(true, Deed{Class: SettingEvent, Action: "began to balance the replicas"})
 	case *EndBalance:
 		t.add(t.before.balancing != t.after.balancing, Deed{Class: SettingEvent, Action: "stopped balancing the replicas"})
+	case *ResumeBucket:
+		t.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, t), Deed{Class: SettingEvent, Action: "resumed saving to the bucket"})
 	case *StopBucket:
 		t.add(t.before.bucket != nil && t.after.bucket == nil, Deed{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
 	default:
@@ -357,18 +390,19 @@ func joined(deeds []Deed) (list []Deed) {
 	if len(deeds) <= separateMax {
 		return deeds
 	}
-	others := map[string][]string{}
+	first, others := map[string]int{}, map[int][]string{} // by index in list
 	for _, d := range deeds {
-		k := key(d.VHost, d.Action)
-		if names, seen := others[k]; seen {
-			others[k] = append(names, d.Name)
+		k := key(d.VHost, string(d.Class), d.Action)
+		if i, seen := first[k]; seen {
+			others[i] = append(others[i], d.Name)
+			list[i].Details = when(list[i].Details == d.Details, d.Details)
 		} else {
-			others[k] = nil
+			first[k] = len(list)
 			list = append(list, d)
 		}
 	}
 	for i, d := range list {
-		if names := others[key(d.VHost, d.Action)]; len(names) > 0 {
+		if names := others[i]; len(names) > 0 {
 			list[i].Details = listed(d.Details, fmt.Sprintf("and %d more: %s", len(names), namesText(names)))
 		}
 	}

@@ -149,12 +149,43 @@ func TestEvents_ofManyStreams(t *testing.T) {
 		s := w.stream(fmt.Sprint("s", i), "n1")
 		deletion.Streams = append(deletion.Streams, OldStream{"/", s.Name, s.Incarnation})
 	}
+	w.now += scratchMillis
 	events := w.as("ada", deletion)
-	if len(events) != 1 || !events[0].Concerns("s0") || !events[0].Concerns("s7") || !strings.HasPrefix(events[0].Details, "and 199 more") {
+	if len(events) != 1 || events[0].Name != "s0" || !events[0].Concerns("s199") || !strings.HasPrefix(events[0].Details, "and 199 more") {
 		t.Errorf("%d events, from %+v", len(events), events[0])
 	}
 	if slices.ContainsFunc(w.state.DeletedStreams(), func(d *Deleted) bool { return d.By != "ada" }) {
 		t.Error("a deleted stream lacks its user")
+	}
+}
+
+// Scratch streams push out no real deletion, even of the same user.
+func TestEvents_ofScratchStreams(t *testing.T) {
+	w := recordingWorld(t)
+	remove := func(s *Stream) { w.as("ada", &DeleteStreams{Streams: []OldStream{{"/", s.Name, s.Incarnation}}}) }
+	orders := w.stream("orders", "n1")
+	w.now += scratchMillis
+	remove(orders)
+	for range EventsMax + 1 {
+		remove(w.stream("scratch", "n1"))
+	}
+	if events := slices.Collect(w.state.Events()); events[0].Name != "orders" || events[0].Class != DeletionEvent {
+		t.Errorf("the oldest event is %+v", events[0])
+	}
+}
+
+func TestEvents_ofAutoDeleteExchanges(t *testing.T) {
+	w := recordingWorld(t)
+	s := w.stream("s", "n1")
+	for _, name := range []string{"spent", "unused"} {
+		w.ok(&DeclareExchange{"/", name, Traits{Type: Topic, AutoDelete: true}})
+	}
+	w.ok(&Bind{"/", "spent", Binding{To: "s"}})
+	if events := w.as("ada", &DeleteStreams{Streams: []OldStream{{"/", "s", s.Incarnation}}}); len(events) != 2 || events[1].Name != "spent" {
+		t.Errorf("the deletion of the stream has %d events", len(events))
+	}
+	if events := w.as("ada", &DeleteExchange{VHost: "/", Name: "unused"}); len(events) != 1 {
+		t.Errorf("the deletion of an exchange has %d events", len(events))
 	}
 }
 

@@ -48,17 +48,22 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			answers[i] = m.broken
 			continue
 		}
-		if m.logEvent != nil && log.Index > m.logged {
-			for e := range next.EventsAfter(m.state) {
-				m.logEvent(e)
-			}
-		}
+		m.logEvents(next, log.Index)
 		m.state = next
 		changes = append(changes, changed...)
 		answers[i] = result
 	}
 	m.publish(changes)
 	return answers
+}
+
+// logEvents logs what the next state adds.
+func (m *machine) logEvents(next *catalog.State, index uint64) {
+	if m.logEvent != nil && index > m.logged {
+		for e := range next.EventsAfter(m.state) {
+			m.logEvent(e)
+		}
+	}
 }
 
 func (m *machine) publish(changes []catalog.Change) {
@@ -99,6 +104,9 @@ func (m *machine) Restore(r io.ReadCloser) error {
 		return err
 	}
 	before := m.state
+	if before.Version() > 0 { // the node has lagged; a start logs no old events
+		m.logEvents(next, index)
+	}
 	m.state, m.applied = next, index
 	if m.published == 0 {
 		m.publish(catalog.Diff(before, next))

@@ -53,7 +53,7 @@ type Config struct {
 	// Format3, if set, tells whether earlier releases refuse the data directory.
 	Format3 func() bool
 	Log     hclog.Logger
-	// LogEvent gets each change that a user makes, once. It runs on raft's goroutine.
+	// LogEvent gets users' changes, except those that the store had at the start. It runs on raft's goroutine.
 	LogEvent func(*catalog.Event)
 }
 

@@ -50,7 +50,7 @@ var layers = []layer{
 	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "internal/hosting", "internal/admission/...", "internal/declare", "internal/disks", "internal/fields", "internal/usertext"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
-	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/catalog", "admin/...", "internal/disks"},
+	{path: "node/mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "internal/disks"},
 		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
 	{path: "node/bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "node/config", "internal/usertext", "internal/wait"},
 		libraries: []string{"node/bucket/objects/..."},

@@ -19,7 +19,8 @@ func eventsCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "events [NAME]", Short: "list who changed what", Args: command.Arguments(0, 1),
 		Long: `Lists the changes that users have made, oldest first. NAME is that of a stream, exchange,
-policy, user or node. PORT says how the user was connected: stream, amqp, http or management.`,
+policy, user or node. PORT says how the user was connected: stream, amqp, http or management.
+It is file for a password that was reset through the data directory.`,
 		Example: command.Examples("millrace events", "the latest changes", "millrace events orders", "who created, changed or deleted it",
 			"millrace events --by ada --since 2d", ""),
 	}

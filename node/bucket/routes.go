@@ -195,11 +195,7 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 	if !known {
 		return nil, cluster.ErrUnavailable
 	}
-	resumed, err := ask[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
-	if err == nil && !q.DryRun && (resumed.Halted || len(resumed.Changes) > 0) {
-		r.Record(catalog.Deed{Class: catalog.SettingEvent, Action: "resumed saving to the bucket", Details: fmt.Sprint("changes: ", len(resumed.Changes))})
-	}
-	return resumed, err
+	return ask[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
 }
 
 // resume runs on the metadata's leader, which has watched the claims.

@@ -90,6 +90,9 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
 		o.Warning = m.Warning
 		o.Error = m.Error
+		if m.Error == "" && !q.DryRun {
+			r.Log("mirror promoted", "stream", stream.Name, "vhost", stream.VHost, "next_offset", m.Next, "continues_at", o.ContinuesAt, "force", q.Force)
+		}
 	}
 	if q.DryRun || p.feed == nil || p.named() {
 		return outcomes, nil

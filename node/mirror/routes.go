@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -95,10 +96,10 @@ func (s *Service) extend(server *admin.Server) {
 	server.ExtendPeers(
 		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
 		change(readPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
-			return struct{}{}, s.readFeed(r.Context(), q.Feed, false)
+			return struct{}{}, s.readFeed(asCluster(r), q.Feed, false)
 		})),
 		change(acceptPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
-			return struct{}{}, s.readFeed(r.Context(), q.Feed, true)
+			return struct{}{}, s.readFeed(asCluster(r), q.Feed, true)
 		})),
 		change(comparePath, s.atLeader((*worker).compareFor)),
 		change(levelPath, s.atLeader((*worker).awaitLevel)),
@@ -107,6 +108,10 @@ func (s *Service) extend(server *admin.Server) {
 		change(promotePath, s.atLeader((*worker).promote)),
 	)
 }
+
+// asCluster returns the context for reading a feed. What the feed copies is not the doing of the user
+// who has hurried it.
+func asCluster(r *admin.Request) context.Context { return actor.With(r.Context(), catalog.Actor{}) }
 
 // withBody passes a handler the decoded body and a current view, once all members know mirrors.
 func withBody[B any](s *Service, handle func(*admin.Request, B) (any, error)) admin.Handler {
@@ -190,6 +195,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err := propose(ctx, &s.parts, command); err != nil {
 		return nil, err
 	}
+	r.Log("feed created", "feed", f.Name, "from", strings.Join(f.Source.HTTP, ","))
 	if err := s.readAtLeader(r, f.Name); err != nil {
 		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
 	}
@@ -314,8 +320,11 @@ func (s *Service) acceptDeletions(r *admin.Request, feed string) error {
 	if err != nil || len(report.Feeds[0].Deletions) == 0 {
 		return err
 	}
+	if err := s.askMetadataLeader(r, acceptPath, feed); err != nil {
+		return err
+	}
 	r.Record(catalog.Deed{Class: catalog.SettingEvent, Action: "accepted the deletions of feed", Name: feed})
-	return s.askMetadataLeader(r, acceptPath, feed)
+	return nil
 }
 
 // haltWithin covers the pause before the second attempt, after which a worker records its halt.

@@ -3,14 +3,12 @@
 package backups
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/integration/rig"
 )
 
 // A super stream that lacks a partition would route hashed keys to other partitions.
@@ -83,14 +81,11 @@ func TestRestore_bindsPartitionsBeforeUsersReturn(t *testing.T) {
 	o.run("user delete ada --yes")
 	o.run("super delete sales --yes")
 	o.run("restore --skip-existing", folder)
-	rig.Retry(t, patience, func() error {
-		if !strings.Contains(o.Log(), "kind=user") || strings.Count(o.Log(), "kind=binding") < 2 {
-			return errors.New("the audit log lacks the user or a binding")
-		}
-		return nil
-	})
-	_, later, _ := strings.Cut(o.Log(), "kind=user")
-	same(t, "bindings after the user", strings.Count(later, "kind=binding"), 0)
+	_, restore, _ := strings.Cut(o.run("events"), "deleted super stream")
+	earlier, later, found := strings.Cut(restore, "created user “ada”")
+	same(t, "the user is back", found, true)
+	same(t, "bindings before the user", strings.Count(earlier, "added a binding"), 2)
+	same(t, "bindings after the user", strings.Count(later, "added a binding"), 0)
 }
 
 // A second restore does not roll a stream back, so its summary must not claim that.

@@ -261,7 +261,7 @@ func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	w := newSwitchWorld(t)
 	w.b.Run("policy set cap . --vhost one --operator --max-bytes 1GB --yes")
 	w.b.Expect(7, "it keeps less than its source", "mirror switch dr")
-	if strings.Contains(w.a.Log(), "stream demoted") {
+	if strings.Contains(w.a.Log(), "demoted stream:") {
 		t.Error("the switch has stopped publishers before it refused")
 	}
 	// Stored offsets can be compared only when the source is still.

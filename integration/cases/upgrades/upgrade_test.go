@@ -99,9 +99,10 @@ func changeUnrecorded(t *testing.T, upgraded, old *harness.Node) {
 	rig.WantCommand(t, upgraded, "stream create unrecorded", 0, "")
 	rig.WantCommand(t, upgraded, "stream delete unrecorded --yes", 0, "")
 	rig.WantCommand(t, upgraded, "events", 0, "changes are recorded once all nodes run 0.4")
-	for _, action := range []string{"created", "deleted"} {
-		line := regexp.MustCompile(action + ` stream: name=unrecorded .*by=guest address=`)
-		rig.Eventually(t, "the log has "+line.String(), func() bool { return len(line.FindAllString(upgraded.Log(), -1)) == 1 })
+	line := regexp.MustCompile(`(created|deleted) stream: name=unrecorded .*by=guest address=`)
+	rig.Eventually(t, "the log has the deletion", func() bool { return strings.Contains(upgraded.Log(), "deleted stream: name=unrecorded") })
+	if lines := line.FindAllString(upgraded.Log(), -1); len(lines) != 2 {
+		t.Errorf("the log has %q", lines)
 	}
 	rig.WantCommand(t, old, "stream list", 0, "")
 }
