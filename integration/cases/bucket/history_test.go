@@ -483,6 +483,6 @@ func TestHistory_withoutALeader(t *testing.T) {
 	rig.Eventually(t, "the warning", func() bool {
 		return strings.Contains(s.Node.Run(t, "bucket", "off", "--dry-run").Text(), "perhaps some of orders")
 	})
-	s.run(8, "stream export orders "+filepath.Join(t.TempDir(), "export"),
+	s.run(8, "stream export orders "+filepath.Join(t.TempDir(), "export")+" --timeout 10s",
 		fmt.Sprintf("%d offsets from %d to %d could not be read", part.Next-part.First, part.First, part.Next-1))
 }
