@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -20,7 +21,8 @@ import (
 const (
 	// pageCountMax bounds the messages of a page.
 	pageCountMax = 100
-	// searchTime bounds the search for one page. The next page continues it.
+	// searchTime ends the search for one page, and the next page continues it. A step backwards
+	// that has begun may take as long again.
 	searchTime = time.Second
 	// bucketTime bounds the wait for the bucket, within the time in which another node expects the page.
 	bucketTime = leaderTimeout - searchTime/2
@@ -33,7 +35,8 @@ const (
 // browseQuery selects messages.
 type browseQuery struct {
 	From     segstore.Spec
-	Backward bool // take the last messages before From.Offset
+	Backward bool         // take the last messages before From.Offset
+	After    chunk.Offset // a search backwards ends at this offset
 	Count    int
 	Filter   Filter
 	BytesMax int // of each body, and of its properties
@@ -47,6 +50,11 @@ type MessagePage struct {
 	End      uint64    `json:"end"`   // the offset after the last committed message
 	Older    uint64    `json:"older"` // messages before From, whether they match or not
 	Newer    uint64    `json:"newer"` // messages from Next on
+	// Searched counts the messages from From to Next-1, whether they match or not.
+	Searched uint64 `json:"searched"`
+	// ReachedMS is the time to which the search has come, or 0. No later page in the same direction
+	// has a message that comes before it. The browser merges partitions by it.
+	ReachedMS int64 `json:"reached_ms,omitempty"`
 }
 
 // readPage returns one page of messages.
@@ -62,9 +70,13 @@ func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) 
 		err = s.read(ctx, q.From)
 		page = s.page
 	}
+	if page.From < page.Next {
+		err = nil // the next page meets a lasting failure again, and this one keeps its work
+	}
 	page.End = uint64(stats.Next)
 	page.Older = replica.Count(stats.First, min(chunk.Offset(page.From), stats.Next))
 	page.Newer = replica.Count(max(chunk.Offset(page.Next), stats.First), stats.Next)
+	page.Searched = replica.Count(min(chunk.Offset(page.From), stats.Next), min(chunk.Offset(page.Next), stats.Next))
 	return page, err
 }
 
@@ -75,6 +87,7 @@ type scan struct {
 	query    browseQuery
 	until    uint64 // the end of the range
 	deadline time.Time
+	firstMS  int64 // the time of the range's first chunk
 	page     MessagePage
 	unpacker compress.Unpacker
 
@@ -86,19 +99,27 @@ func (s *scan) readBackward(ctx context.Context, first, before chunk.Offset) (Me
 	page := MessagePage{Messages: []Message{}, From: uint64(before), Next: uint64(before)}
 	deadline := s.deadline
 	s.deadline = deadline.Add(leaderTimeout) // the first window must end, or the next page would start at the same place
-	for size := uint64(s.query.Count); s.query.Count > 0 && before > first; size = min(4*size, windowMax) {
+	first = max(first, s.query.After)
+	for size := uint64(s.query.Count); s.query.Count > 0 && before > first; size = min(2*size, windowMax) {
 		from := stepBack(s.replica.Count, first, before, size)
 		s.until = uint64(before)
+		s.firstMS = 0
 		if err := s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: from}); err != nil || s.late() {
 			return page, err
 		}
 		page.Messages, page.From = append(s.page.Messages, page.Messages...), uint64(from)
+		page.ReachedMS = s.firstMS
 		s.query.Count -= len(s.page.Messages)
 		// A sub-batch that can't be shown may begin before the window.
 		if len(page.Messages) > 0 && (s.query.Count == 0 || page.Messages[0].Offset < page.From) {
 			page.From = page.Messages[0].Offset
+			page.ReachedMS = page.Messages[0].TimestampMS
 		}
-		before, s.deadline = chunk.Offset(page.From), deadline
+		if time.Now().After(deadline) {
+			break
+		}
+		before = chunk.Offset(page.From)
+		s.deadline = deadline.Add(searchTime) // the next window is about as large as all before it
 	}
 	return page, nil
 }
@@ -166,6 +187,8 @@ func (s *scan) keep(m Message) {
 
 func (s *scan) addChunk(view *segstore.View) error {
 	entries, at := view.Header.EntriesIn(view.Data), int64(view.Header.Timestamp)
+	s.firstMS = cmp.Or(s.firstMS, at)
+	s.page.ReachedMS = at
 	for entries.Next() {
 		entry := entries.Entry()
 		end := uint64(entry.Offset) + uint64(entry.Records)

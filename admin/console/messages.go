@@ -52,17 +52,18 @@ func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replic
 
 // queryOf reads ?count=, the filters ?match=, ?field= and ?property=, and one of the positions
 // ?offset=, ?time= and ?before=. Without a position, a request gets the last messages that
-// match. ?whole=true asks for a single message, however large.
+// match. ?after= ends a search backwards early. ?whole=true asks for a single message, however large.
 func queryOf(r *admin.Request) (browseQuery, error) {
 	count, err := strconv.Atoi(cmp.Or(r.Query("count"), "10"))
 	if err != nil || count < 1 || count > pageCountMax {
 		return browseQuery{}, fmt.Errorf("%w: count must be 1 to %d", admin.ErrBadQuery, pageCountMax)
 	}
 	position, err := strconv.ParseUint(cmp.Or(r.Query("offset"), r.Query("time"), r.Query("before"), "0"), 10, 63)
-	if err != nil {
+	after, afterErr := strconv.ParseUint(cmp.Or(r.Query("after"), "0"), 10, 63)
+	if err != nil || afterErr != nil {
 		return browseQuery{}, fmt.Errorf("%w: offset and time must be whole numbers from 0 on", admin.ErrBadQuery)
 	}
-	q := browseQuery{From: segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(position)}, Count: count, BytesMax: shownBytesMax}
+	q := browseQuery{From: segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(position)}, After: chunk.Offset(after), Count: count, BytesMax: shownBytesMax}
 	switch {
 	case r.Query("offset") != "":
 	case r.Query("time") != "":

@@ -45,6 +45,8 @@ func TestMessages_pages(t *testing.T) {
 		"before=5&count=2":         "3:b 4:c next 5",
 		"before=8&count=3":         "4:c 5:d 6:! next 8",
 		"before=0":                 "next 0",
+		"before=6&after=4":         "4:c 5:d next 6",
+		"after=9":                  "next 9",
 		"offset=2&whole=true":      "2:x next 3",
 	} {
 		var page console.MessagePage
@@ -63,7 +65,7 @@ func TestMessages_pages(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", query, got, want)
 		}
 	}
-	for _, query := range []string{"count=0", "count=101", "field=a==", "property=.", "before=x", "offset=-1", "time=noon", "offset=99999999999999999999"} {
+	for _, query := range []string{"count=0", "count=101", "field=a==", "property=.", "before=x", "after=x", "offset=-1", "time=noon", "offset=99999999999999999999"} {
 		withPassword(t, n, "guest", "guest").want(400, "GET", path+query)
 	}
 }
@@ -73,10 +75,10 @@ func TestMessages_holes(t *testing.T) {
 	t.Parallel()
 	const far = 1 << 40
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
-	source.Replace("s", osiristest.Chunk{Offset: 7, Entries: osiristest.Messages("a", "b", "c")})
+	source.Replace("s", osiristest.Chunk{Offset: 7, Timestamp: 1000, Entries: osiristest.Messages("a", "b", "c")})
 	site.Run("mirror create old", source.Flags...)
 	site.Await("s", "level", 10)
-	source.Replace("s", osiristest.Chunk{Offset: far, Entries: osiristest.Messages("d", "e")})
+	source.Replace("s", osiristest.Chunk{Offset: far, Timestamp: 2000, Entries: osiristest.Messages("d", "e")})
 	rig.Eventually(t, "the mirror halts", func() bool { return strings.Contains(site.Log(), "a mirror stops") })
 	site.Run("mirror resume old --stream s --accept-gap")
 	site.Await("s", "level", far+2)
@@ -92,6 +94,17 @@ func TestMessages_holes(t *testing.T) {
 		}
 		if got := fmt.Sprintf("%d %s %d", page.Older, bodies, page.Newer); got != want {
 			t.Errorf("%s: got %q, want %q", query, got, want)
+		}
+		if page.Older+page.Searched+page.Newer != 5 {
+			t.Errorf("%s: the counts don't add up in %+v", query, page)
+		}
+	}
+	// A page has the time at which it has stopped, even without a match.
+	for query, want := range map[string]int64{"count=2": 2000, "count=3": 1000, "match=x": 1000, "match=x&after=1000": 2000, "offset=0&count=3": 1000, "offset=0&match=x": 2000} {
+		var page console.MessagePage
+		harness.Must(t, site.Call("GET", "/console/stream/messages?vhost=/&stream=s&"+query, nil, &page))
+		if page.ReachedMS != want {
+			t.Errorf("%s: the search has reached %d, want %d", query, page.ReachedMS, want)
 		}
 	}
 	if err := site.Call("POST", "/console/stream/messages?vhost=/&stream=s", console.NewMessage{}, nil); err == nil || !strings.Contains(err.Error(), "mirror") {
