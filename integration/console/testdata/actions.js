@@ -8,7 +8,7 @@ const commands = [];
 export const shownCommands = () => commands;
 
 // act runs the action behind a button. "ends" is the text of a dialog that stays open.
-async function act(opener, command, { fill = {}, choose = {}, tick, warns, confirm, ends } = {}) {
+export async function act(opener, command, { fill = {}, choose = {}, tick, warns, confirm, ends } = {}) {
   await opener.press("Enter");
   for (const [label, value] of Object.entries(fill)) await dialog.getByLabel(label, { exact: true }).fill(value);
   for (const [label, value] of Object.entries(choose)) await dialog.getByLabel(label, { exact: true }).selectOption(value);

@@ -32,7 +32,7 @@ const message = (hasText) => page.locator(".message", { hasText });
 const offsets = () => page.locator(".message > summary b").allInnerTexts();
 
 /** @param {import("playwright-core").Locator} opener */
-async function saved(opener) {
+export async function saved(opener) {
   const [download] = await Promise.all([page.waitForEvent("download"), opener.press("Enter")]);
   return [download.suggestedFilename(), readFileSync(await download.path(), "utf8")];
 }

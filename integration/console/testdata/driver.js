@@ -4,8 +4,10 @@ import * as actions from "./actions.js";
 import * as basics from "./browser.js";
 import * as controls from "./controls.js";
 import * as pages from "./pages.js";
+import * as search from "./search.js";
+import * as topics from "./topics.js";
 
-const steps = { ...basics, ...pages, ...controls, ...actions };
+const steps = { ...basics, ...pages, ...controls, ...actions, ...search, ...topics };
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, ...args] = JSON.parse(line);
   try {

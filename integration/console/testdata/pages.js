@@ -17,11 +17,12 @@ const pages = async () => [
   ["super-streams", "invoices", "1.43×", "amq.topic"],
   ["exchange?name=amq.topic", "order.#"],
   ["super-stream?name=invoices", "invoices-asia"],
+  ["super-messages?name=invoices", "invoices-asia", "25 messages"],
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],
   ["bucket", "The cluster saves to no bucket"],
   ["consumers", "billing", "waiting", "is active"],
-  ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active"],
+  ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active", "has not stored its offset"],
   ["connections", /worker-2.{0,70}orders/],
   ["nodes", "n3", "Open descriptors"],
   ["users", "administrator"],
@@ -38,7 +39,7 @@ async function checkText() {
   }));
 }
 
-async function audit(name) {
+export async function audit(name) {
   await checkText();
   if (!await page.evaluate(() => "axe" in window)) await page.evaluate(axe.source);
   for (const [colorScheme, width] of looks.reverse()) { // the current look goes first
@@ -52,7 +53,9 @@ async function audit(name) {
       return [...serious.map((v) => `${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`), ...wide.map((e) => `too wide: ${e.innerText.slice(0, 40)}`)];
     });
     faults.push(...found.map((fault) => `${name}, ${colorScheme}, ${width} px: ${fault}`));
-    if (shots) await page.screenshot({ path: `${shots}/${name}-${colorScheme}-${width}.png`, fullPage: !["dialog", "publish"].includes(name) });
+    if (!shots) continue;
+    await page.evaluate(() => scrollTo(0, 0));
+    await page.screenshot({ path: `${shots}/${name}-${colorScheme}-${width}.png`, fullPage: await page.locator("dialog").count() === 0 });
   }
 }
 

@@ -13,8 +13,8 @@ import { Consumer } from "./views/consumer.js";
 import { Consumers } from "./views/consumers.js";
 import { Events } from "./views/events.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
-import { Messages } from "./views/messages.js";
-import { Mirrors } from "./views/mirrors.js";
+import { Messages, SuperMessages } from "./views/messages.js";
+import { Audit, Mirrors } from "./views/mirrors.js";
 import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
 import { Policies } from "./views/policies.js";
@@ -35,9 +35,11 @@ const views = [
   { path: "chunks", title: "Chunks", View: Chunks, parent: "streams" },
   { path: "super-streams", title: "Super streams", View: SuperStreams },
   { path: "super-stream", title: "Super stream", View: SuperStream, parent: "super-streams" },
+  { path: "super-messages", title: "Messages", View: SuperMessages, parent: "super-streams" },
   { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
+  { path: "audit", title: "Audit", View: Audit, parent: "mirrors", right: "administrator" },
   { path: "bucket", title: "Bucket", View: Bucket, right: "administrator" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },

@@ -1,6 +1,6 @@
 // Actions on stored offsets and groups.
 import { call, get, url } from "../lib/api.js";
-import { command, count, fromBase64 } from "../lib/format.js";
+import { command, count, counted, fromBase64, some } from "../lib/format.js";
 
 /**
  * Returns a reference for an address, as bytes if it is not UTF-8.
@@ -29,6 +29,17 @@ async function edgeNote({ vhost, stream }, offset) {
   return offset >= next ? ` The next message gets offset ${count(next)}, so the consumer will skip new messages.` : "";
 }
 
+/**
+ * Warns of a consumer that would undo a change.
+ * @param {{vhost: string, reference: string, reference_base64?: string}} reader
+ * @param {string[]} streams
+ */
+async function connectedNote({ vhost, reference, reference_base64: raw }, streams) {
+  const { items } = await get("/api/v1/consumers").catch(() => ({ items: [] }));
+  const connected = items.some((c) => c.vhost === vhost && c.reference === reference && c.reference_base64 === raw && streams.includes(c.stream));
+  return connected ? " The consumer is connected, and its next store undoes this change. Stop it first." : "";
+}
+
 export const setOffset = (reader) => ({
   label: "Set offset",
   title: `Set the offset of ${reader.reference} on ${reader.stream}`,
@@ -48,7 +59,7 @@ export const setOffset = (reader) => ({
     if (before == null) return { text: `This stores the offset ${count(value)}.` };
     const effect = value > before ? "skip the messages in between" : "read the messages in between again";
     const text = `This moves the offset from ${count(before)} to ${count(value)}. The consumer will ${effect}.`;
-    return { text: text + await edgeNote(reader, value), confirm: reader.reference };
+    return { text: text + await edgeNote(reader, value) + await connectedNote(reader, [reader.stream]), confirm: reader.reference };
   },
   run: (v) => call("PUT", pathOf(reader), positionOf(v.to)),
 });
@@ -64,6 +75,89 @@ export const deleteOffset = (reader) => ({
     return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
   },
   run: () => call("DELETE", pathOf(reader)),
+});
+
+/** @typedef {{vhost: string, stream: string, partitions: string[], reference: string, reference_base64?: string}} SuperReader stream names the super stream */
+
+/**
+ * Sends a request about a consumer to every partition.
+ * @param {SuperReader} reader
+ * @param {(path: string) => Promise<any>} request
+ * @returns {Promise<{answers: any[], failures: string[]}>}
+ */
+async function askPartitions(reader, request) {
+  const outcomes = await Promise.all(reader.partitions.map((stream) => request(pathOf({ ...reader, stream }))
+    .then((answer) => ({ answer }), (error) => ({ failure: `${stream}: ${error.message}` }))));
+  return { answers: outcomes.map((o) => o.answer), failures: outcomes.map((o) => o.failure).filter(Boolean) };
+}
+
+/** Runs a dry run. Every partition must pass it. @type {(reader: SuperReader, request: (path: string) => Promise<any>) => Promise<any[]>} */
+async function tryPartitions(reader, request) {
+  const { answers, failures } = await askPartitions(reader, request);
+  if (failures.length > 0) throw new Error(`Nothing is changed, because the check fails in ${counted(failures.length, "partition")}. ${some(failures)}`);
+  return answers;
+}
+
+/** Makes a change, and names the partitions that lack it. @type {(reader: SuperReader, request: (path: string) => Promise<any>) => Promise<void>} */
+async function changePartitions(reader, request) {
+  const { answers, failures } = await askPartitions(reader, request);
+  if (failures.length === 0) return;
+  const message = `${count(answers.length - failures.length)} of ${counted(answers.length, "partition")} confirmed the change. These did not: ${some(failures)}`;
+  throw Object.assign(new Error(message), { advice: "repeat the action before you start the consumer", partly: true });
+}
+
+/** @param {Error & {code?: string}} error */
+const unlessMissing = (error) => (error.code === "reference_missing" ? undefined : Promise.reject(error));
+
+/** @param {string} text */
+function sharedPositionOf(text) {
+  if (/^(first|last|next|@.*)$/.test(text)) return positionOf(text);
+  throw new Error("Enter first, last, next, or a time such as @2026-01-31T08:00:00Z. Each partition has its own offsets.");
+}
+
+/** @param {{before?: number, value: number, removed?: boolean, from_start?: boolean}} move of a dry run */
+function effectOf({ before, value, removed, from_start: fromStart }) {
+  if (removed) return before == null ? "stays at the start" : `from ${count(before)} to the start`;
+  if (before === value) return `stays at ${count(value)}`;
+  const from = before == null ? (fromStart ? "the start" : "no offset") : count(before);
+  return `from ${from} to ${count(value)}`;
+}
+
+/** @param {SuperReader} reader */
+export const setOffsets = (reader) => ({
+  label: "Set offsets",
+  title: `Set the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
+  fields: [{ key: "to", label: "New position", required: true, hint: "first, last, next or @TIME. Stop the consumer first, or it overwrites the offsets." }],
+  command: (v) => commandFor("tracking set", reader, v.to || "POSITION"),
+  async preview(v) {
+    if (!v.to) return {};
+    const position = sharedPositionOf(v.to);
+    const moves = await tryPartitions(reader, (path) => call("PUT", path, { ...position, dry_run: true }));
+    const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1)).length;
+    const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before)).length;
+    const sentences = [
+      `${some(moves.map((m, i) => `${reader.partitions[i]} ${effectOf(m)}`))}.`,
+      skips > 0 && `The consumer will skip messages in ${counted(skips, "partition")}.`,
+      repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
+      moves.some((m) => m.removed) && "At the start it has no stored offset, and reads offset 0 if it starts at first when it finds none.",
+    ];
+    return { text: sentences.filter(Boolean).join(" ") + await connectedNote(reader, reader.partitions), confirm: reader.reference };
+  },
+  run: (v) => changePartitions(reader, (path) => call("PUT", path, sharedPositionOf(v.to))),
+});
+
+/** @param {SuperReader} reader */
+export const deleteOffsets = (reader) => ({
+  label: "Delete",
+  title: `Delete the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
+  danger: true,
+  command: () => commandFor("tracking delete", reader),
+  async preview() {
+    const stored = (await tryPartitions(reader, (path) => get(path).catch(unlessMissing))).filter(Boolean);
+    const text = `This deletes the offsets in ${counted(stored.length, "partition")}. The consumer loses its position.`;
+    return { text: text + await connectedNote(reader, reader.partitions), confirm: reader.reference };
+  },
+  run: () => changePartitions(reader, (path) => call("DELETE", path).catch(unlessMissing)),
 });
 
 export const activateGroup = ({ vhost, stream, name }) => ({

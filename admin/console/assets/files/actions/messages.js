@@ -1,12 +1,13 @@
 // Publishing and saving messages.
 import { call, get, url } from "../lib/api.js";
 import { save } from "../lib/download.js";
-import { command, fromBase64, visible } from "../lib/format.js";
+import { command, fromBase64, some, visible } from "../lib/format.js";
 import { go } from "../lib/route.js";
 
 /** @typedef {{vhost: string, stream: string}} Place */
 /**
  * @typedef {object} Message
+ * @property {string} stream
  * @property {number} offset
  * @property {number} timestamp_ms
  * @property {number} bytes
@@ -31,31 +32,68 @@ function pairOf(line) {
   return [key, value];
 }
 
+const messageFields = [
+  { key: "body", label: "Body", rows: 7, hint: "Every consumer of the stream gets it, and you can't take it back." },
+  { key: "properties", label: "Properties", rows: 2, hint: "One KEY=VALUE on each line, such as content_type=application/json or region=eu." },
+  { key: "filter", label: "Filter value", hint: "For consumers that subscribe with a filter." },
+];
+
+/**
+ * @param {Place} at
+ * @param {Record<string, string>} values of messageFields
+ */
+const send = (at, { body, properties, filter }) => call("POST", messagesPath(at), { body, filter, properties: linesOf(properties).map(pairOf) });
+
 /** @param {Place} at */
 export const publish = (at) => ({
   label: "Publish",
   title: `Publish a message to ${at.stream}`,
   right: "user", // the node checks the permission
-  fields: [
-    { key: "body", label: "Body", rows: 7, hint: "Every consumer of the stream gets it, and you can't take it back." },
-    { key: "properties", label: "Properties", rows: 2, hint: "One KEY=VALUE on each line, such as content_type=application/json or region=eu." },
-    { key: "filter", label: "Filter value", hint: "For consumers that subscribe with a filter." },
-  ],
+  fields: messageFields,
   command: (v) => command("publish", [at.stream], { properties: linesOf(v.properties), filter: v.filter, vhost: at.vhost }),
   async run(v) {
-    await call("POST", messagesPath(at), { ...v, properties: linesOf(v.properties).map(pairOf) });
+    await send(at, v);
     go("messages", at);
   },
 });
 
+/** @param {{vhost: string, name: string}} at a super stream */
+export function publishByKey({ vhost, name }) {
+  const routingOf = (v) => (v.routing === "automatic" ? undefined : v.routing);
+  async function route(v) {
+    const { routing, partitions } = await get(url("/api/v1/super-stream/route", { vhost, super: name, key: v.key, routing: routingOf(v) }));
+    if (partitions.length === 0) throw new Error(`No partition has the binding key "${v.key}". Choose hash if its publishers hash their keys.`);
+    if (partitions.length > 1) throw new Error(`The key "${v.key}" is bound to several partitions: ${some(partitions)}. Publish to each on its own page.`);
+    return { stream: partitions[0], by: routing === "hash" ? "its hash" : "its binding" };
+  }
+  return {
+    label: "Publish",
+    title: `Publish a message to ${name}`,
+    right: "user", // the node checks the permission for the partition
+    fields: [
+      { key: "key", label: "Routing key", required: true },
+      { key: "routing", label: "Routing", options: ["automatic", "hash", "key"], hint: "Automatic hashes the key if the partitions are numbered." },
+      ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 4 } : field)),
+    ],
+    command: (v) => command("publish", [name], { "routing-key": v.key, routing: routingOf(v), properties: linesOf(v.properties), filter: v.filter, vhost }),
+    preview: async (v) => (v.key ? route(v).then(({ stream, by }) => ({ text: `The key leads to ${stream}, by ${by}.` })) : {}),
+    async run(v) {
+      const { stream } = await route(v);
+      await send({ vhost, stream }, v);
+      go("super-messages", { vhost, name });
+      return { note: `The partition ${stream} has confirmed the message.` };
+    },
+  };
+}
+
 /**
  * Returns a message with all that the list has left out.
- * @param {Place} at
+ * @param {{vhost: string}} at
  * @param {Message} m
  * @returns {Promise<Message>}
  */
-async function whole(at, m) {
-  const [found] = m.truncated ? (await get(messagesPath({ ...at, offset: m.offset, whole: true }))).messages : [m];
+async function whole({ vhost }, m) {
+  const [found] = m.truncated ? (await get(messagesPath({ vhost, stream: m.stream, offset: m.offset, whole: true }))).messages : [m];
   if (found?.offset !== m.offset || found.truncated) throw new Error(`The message at offset ${m.offset} can't be read in full. Retention may have deleted it.`);
   return found;
 }
@@ -78,22 +116,24 @@ const compact = (json) => json.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");
 /**
  * Returns a message as one line of JSON.
  * @param {Message} m
+ * @param {string} [stream]
  */
-function lineOf({ offset, timestamp_ms, problem, binary, value, body = "", properties = "{}" }) {
+function lineOf({ offset, timestamp_ms, problem, binary, value, body = "", properties = "{}" }, stream) {
   const text = binary ? "" : new TextDecoder("utf-8", { ignoreBOM: true }).decode(fromBase64(body));
   const content = value ? `{"body_value":${compact(text)}}` : JSON.stringify(binary ? { body_base64: body } : { body: text });
-  const objects = [JSON.stringify({ offset, timestamp_ms }), compact(properties), problem ? JSON.stringify({ problem }) : content];
+  const objects = [JSON.stringify({ stream, offset, timestamp_ms }), compact(properties), problem ? JSON.stringify({ problem }) : content];
   const members = objects.map((object) => object.slice(1, -1)).filter(Boolean);
   return `${visible(`{${members.join(",")}}`)}\n`;
 }
 
 /**
- * Saves one line of JSON for each message.
- * @param {Place} at
+ * Saves one line of JSON for each message. The lines of a super stream name their partitions.
+ * @param {{vhost: string, stream?: string, name?: string}} at a stream, or the name of a super stream
  * @param {Message[]} messages
  */
 export async function saveMessages(at, messages) {
   const lines = [];
-  for (const listed of messages) lines.push(lineOf(await whole(at, listed)));
-  save(`${at.stream}-${messages[0].offset}-${messages.at(-1).offset}.ndjson`, lines);
+  for (const listed of messages) lines.push(lineOf(await whole(at, listed), at.name && listed.stream));
+  const by = at.name ? "timestamp_ms" : "offset";
+  save(`${at.name ?? at.stream}-${messages[0][by]}-${messages.at(-1)[by]}.ndjson`, lines);
 }

@@ -1,6 +1,7 @@
 // Actions on feeds and mirrors. A forced promotion is left to the command line.
 import { call } from "../lib/api.js";
-import { command, counted } from "../lib/format.js";
+import { command, counted, some } from "../lib/format.js";
+import { go } from "../lib/route.js";
 
 /**
  * @typedef {object} Mirror An entry of /api/v1/mirrors.
@@ -28,31 +29,58 @@ async function change(verb, request) {
 /**
  * @typedef {object} Finding An entry of a promotion's report.
  * @property {string} verdict
+ * @property {string} kind
+ * @property {string} [vhost]
  * @property {string} [stream]
  * @property {string} text
+ * @property {string} [accept] the flag with which a promotion goes on in spite of it
+ * @property {boolean} [lift_helps]
  */
+/** @typedef {{streams: object[], findings: Finding[], compared_at?: string}} Report */
+
+/**
+ * Compares a feed's mirrors with their source, and promotes nothing.
+ * @param {{feed: string}} request
+ * @returns {Promise<Report>}
+ */
+export const audit = (request) => call("POST", "/api/v1/mirrors/promote?report=true", { ...request, dry_run: true });
+
+/** @param {Finding} f */
+export const flagsFor = (f) => [f.lift_helps && "--lift-max-age", f.accept].filter(Boolean);
 
 /** @param {Finding[]} findings */
-function listed(findings) {
-  const shown = findings.slice(0, 5).map((f) => `${f.stream ? `${f.stream}: ` : ""}${f.text}`);
-  if (findings.length > shown.length) shown.push(`--dry-run lists ${findings.length - shown.length} more`);
-  return shown.length ? `Findings: ${shown.join("; ")}.` : "";
-}
+const listed = (findings) => (findings.length > 0 ? `Findings: ${some(findings.map((f) => `${f.stream ? `${f.stream}: ` : ""}${f.text}`))}.` : "");
 
-/** @param {string} feed */
-export const promoteFeed = (feed) => ({
-  label: "Promote",
-  title: `Promote the mirrors of ${feed}`,
-  command: () => command("mirror promote", [feed]),
-  async preview() {
-    /** @type {{streams: object[], findings: Finding[]}} */
-    const { streams, findings } = await call("POST", "/api/v1/mirrors/promote?report=true", { feed, dry_run: true });
-    const refusals = findings.filter((f) => f.verdict === "refuses");
-    if (refusals.length) throw new Error(`The audit refuses. ${listed(refusals)}`);
-    return { text: `The source has stopped changing. This opens ${counted(streams.length, "stream")} to publishers, and ends the feed. ${listed(findings)}`, confirm: feed };
-  },
-  run: () => change("promote", { feed }),
-});
+/**
+ * @param {string} feed
+ * @param {Finding[]} [seen] by the user, who may then accept them
+ */
+export function promoteFeed(feed, seen = []) {
+  const offered = [...new Set(seen.flatMap(flagsFor))].filter((flag) => flag !== "--force");
+  const request = ({ flags = [] }) => ({
+    feed,
+    lift_max_age: flags.includes("--lift-max-age"),
+    shorten_retention: flags.includes("--shorten-retention"),
+    accept: flags.filter((flag) => flag.startsWith("--accept ")).map((flag) => flag.split(" ")[1]),
+  });
+  return {
+    label: "Promote",
+    title: `Promote the mirrors of ${feed}`,
+    fields: offered.length > 0 ? [{ key: "flags", label: "Go on in spite of the findings", type: "checkboxes", options: offered, value: [] }] : [],
+    command(v) {
+      const q = request(v);
+      return command("mirror promote", [feed], { accept: q.accept, "lift-max-age": q.lift_max_age, "shorten-retention": q.shorten_retention });
+    },
+    async preview(v) {
+      const { streams, findings } = await audit(request(v));
+      const refusals = findings.filter((f) => f.verdict === "refuses");
+      const advice = seen.length > 0 ? undefined : "Audit, beside the feed, lists all findings and lets you accept them";
+      if (refusals.length) throw Object.assign(new Error(`The audit refuses. ${listed(refusals)}`), { advice });
+      return { text: `The source has stopped changing. This opens ${counted(streams.length, "stream")} to publishers, and ends the feed. ${listed(findings)}`, confirm: feed };
+    },
+    run: (v) => change("promote", request(v)).then(() => go("mirrors")),
+  };
+}
 
 /** @param {Mirror} mirror */
 export function resumeMirror({ feed, vhost, stream, state, reason }) {

@@ -30,7 +30,9 @@ export async function call(method, path, body, headers) {
   const isJSON = response.headers.get("Content-Type") === "application/json";
   const answer = await (isJSON ? response.json() : response.text());
   if (response.ok) return answer;
-  const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), { advice: answer.try, status: response.status });
+  const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), {
+    advice: answer.try, code: answer.code, status: response.status,
+  });
   if (response.status === 401 && session.get()?.token === token) {
     signOutReason.set(error);
     session.set(null);

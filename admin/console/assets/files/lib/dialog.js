@@ -6,7 +6,8 @@
 //   fields         [{ key, label, value, hint, type, options, rows, required }]
 //   command(v)     the same action on the command line; v holds the values of the fields
 //   preview(v)     a dry run that resolves to { text, confirm }; the user must type confirm
-//   run(v)         makes the change, and may resolve to { report } for the user
+//   run(v)         makes the change, and may resolve to { report } for the dialog, or { note } for the page;
+//                  its error has the field partly if some of the change is made
 import { session } from "./api.js";
 import { visible } from "./format.js";
 import { html, store, useLayoutEffect, useRef, useState } from "./html.js";
@@ -19,10 +20,12 @@ const opened = store(null);
 const done = store(null);
 addEventListener("hashchange", () => opened.set(null));
 
+/** @param {{right?: string}} action */
+export const mayRun = (action) => Boolean(session.get()?.[action.right ?? "administrator"]) && !session.get().read_only;
+
 // actionButton returns nothing for a user who may not run the action.
 export function actionButton(action, kind = action.danger ? "danger" : "") {
-  const user = session.get();
-  if (!user?.[action.right ?? "administrator"] || user.read_only) return null;
+  if (!mayRun(action)) return null;
   return html`<button class=${kind} title=${action.title} onClick=${() => opened.set(action)}>${action.label}</button>`;
 }
 
@@ -64,9 +67,11 @@ function usePreview(action, values) {
   return { ...preview, ready: !action.preview || (preview.values === values && !preview.error) };
 }
 
-function announce(action) {
-  done.set(action);
-  setTimeout(() => done.get() === action && done.set(null), doneShownMs);
+/** @param {string} text */
+function announce(text) {
+  const note = { text };
+  done.set(note);
+  setTimeout(() => done.get() === note && done.set(null), doneShownMs);
 }
 
 function Form({ action, close }) {
@@ -82,14 +87,15 @@ function Form({ action, close }) {
     if (!allowed) return;
     setOutcome({ running: true });
     try {
-      const report = (await action.run(values))?.report;
+      const { report, note } = await action.run(values) ?? {};
       setOutcome({ report });
       refresh();
       if (report) return;
-      announce(action);
+      announce(note ?? `Done: ${action.title}`);
       close();
     } catch (error) {
       setOutcome({ error });
+      if (error.partly) refresh();
     }
   }
   return html`
@@ -128,5 +134,5 @@ export function Dialogs() {
   const [action, finished] = [opened.use(), done.use()];
   return html`
     ${action && html`<${Dialog} key=${action} action=${action} />`}
-    <div class="toast" role="status">${finished && html`<p class="notice good">Done: ${finished.title}</p>`}</div>`;
+    <div class="toast" role="status">${finished && html`<p class="notice good">${finished.text}</p>`}</div>`;
 }

@@ -13,6 +13,8 @@ export const visible = (text) => text.replace(hidden, (c) => `\\u${hex(c.codePoi
 
 export const count = orDash(whole.format);
 export const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+/** @param {string[]} texts of which the first five are shown */
+export const some = (texts) => [...texts.slice(0, 5), texts.length > 5 && `and ${count(texts.length - 5)} more`].filter(Boolean).join("; ");
 export const rate = orDash((n) => `${count(n)}/s`);
 
 export const bytes = orDash((n) => {

@@ -6,7 +6,8 @@ import { store, useLayoutEffect, useState } from "./html.js";
 export const paused = store(false);
 // silences has an entry { why: "NODE: reason" } for each node that is missing from an answer on the screen.
 export const silences = store([]);
-const generation = store(0);
+// generation counts the calls of refresh.
+export const generation = store(0);
 
 // refresh reloads all data on the screen now.
 export const refresh = () => generation.set(generation.get() + 1);

@@ -28,6 +28,12 @@ export const Heading = ({ title, note, children }) => html`
     <div class="buttons">${children}</div>
   </div>`;
 
+/** @param {{label: string, tabs: Record<string, string>, at: object, current: string}} props tabs maps views to titles */
+export const Tabs = ({ label, tabs, at, current }) => html`
+  <nav class="tabs" aria-label=${label}>
+    ${Object.entries(tabs).map(([view, title]) => html`<a href=${href(view, at)} aria-current=${view === current ? "page" : undefined}>${title}</a>`)}
+  </nav>`;
+
 export const Failure = ({ error }) => error && html`
   <p class="notice critical" role="alert">${error.message}${error.advice && html`<br />Try: ${error.advice}`}</p>`;
 

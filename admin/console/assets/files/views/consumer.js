@@ -9,6 +9,7 @@ import { useLive } from "../lib/live.js";
 import { badge, Card, Facts, Heading, Loaded, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { Table } from "../lib/table.js";
+import { causeOf } from "./cause.js";
 import { Groups, keyOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
 
 const trendSeconds = 60;
@@ -27,8 +28,17 @@ function trend(lag, points = []) {
   return slope > 0 ? `It falls behind by ${rate(slope)}.` : `It catches up by ${rate(-slope)}, and is level in about ${period((1000 * lag) / -slope)}.`;
 }
 
-/** @param {{at: {vhost: string, stream: string}, params: Record<string, string>}} props */
-export function Consumer({ at, params }) {
+/** @param {{user: {monitor: boolean}, reader: object, consumers: {items: object[], unknown?: string[]}}} props */
+function Cause({ user, reader, consumers }) {
+  const ofStream = consumers.items.filter((c) => c.vhost === reader.vhost && c.stream === reader.stream);
+  const { own = [], others = [] } = Object.groupBy(ofStream, (c) => (keyOf(c) === keyOf(reader) ? "own" : "others"));
+  const silent = (consumers.unknown ?? []).map((why) => why.split(":")[0]);
+  const cause = causeOf(reader, { own, others, seesAll: user.monitor, silent });
+  return cause && html`<p class="card cause"><b>${cause[0]}</b> <span class="muted">${cause[1]}</span></p>`;
+}
+
+/** @param {{user: {monitor: boolean}, at: {vhost: string, stream: string}, params: Record<string, string>}} props */
+export function Consumer({ user, at, params }) {
   const who = { ...at, reference: params.name ?? "", reference_base64: params.base64 };
   const query = { ...at, reference: referenceOf(who) };
   const stored = useLive(url("/api/v1/stream/reference", { ...query, unstored: true }));
@@ -47,6 +57,7 @@ export function Consumer({ at, params }) {
       </span>
       ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: hasOffset ? r.value + 1 : 0, count: 10 })}>Its next messages</a>`}
     </div>
+    ${consumers.data && !consumers.error && html`<${Cause} user=${user} reader=${reader} consumers=${consumers.data} />`}
     <${Facts} kind="tiles" list=${[
       ["Lag", count(r.lag_messages)],
       ["Lag in time", period(r.lag_ms)],
@@ -58,7 +69,7 @@ export function Consumer({ at, params }) {
       <${Chart} title="Messages per second" from=${history} lines=${{ published: "Published" }} />
     </div>
     <${Card} title="Subscriptions" from=${consumers}>${() => html`
-      <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(2)} empty="No subscription has this name. A consumer may also subscribe without one." />`}
+      <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(2)} empty="No subscription with this name is known." />`}
     <//>
     ${groups.length > 0 && html`<${Card} title="Group"><${Groups} groups=${groups} /><//>`}`;
   return html`

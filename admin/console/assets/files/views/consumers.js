@@ -6,6 +6,7 @@ import { useLive } from "../lib/live.js";
 import { badge, Card, consumerLink, Heading, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
+import { isRelayed } from "./cause.js";
 
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
 /** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
@@ -68,7 +69,8 @@ export const subscriptionColumns = [
   referenceColumn,
   connectionColumn,
   text("Node", (c) => c.node),
-  text("Source", (c) => c.source, undefined, "The node whose replica the consumer reads"),
+  text("Reads from", (c) => (isRelayed(c) ? `${c.source} relayed` : c.source), (_, c) => html`${c.source ?? "–"} ${isRelayed(c) && badge("plain", "relayed")}`,
+    "The node whose replica the consumer reads. Its own node relays the messages if it has no replica to read."),
   number("Delivered", (c) => c.consumed),
   number("Lag", (c) => c.lag_messages, count, "Messages that the node has not sent yet"),
   number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive; with AMQP, messages"),

@@ -1,7 +1,7 @@
 // The line at the top of every page. It shows the node's own list of problems and adds no
 // judgement, so it agrees with millrace status and the metrics.
 import { count, counted } from "../lib/format.js";
-import { html } from "../lib/html.js";
+import { html, useState } from "../lib/html.js";
 import { silences, useLive } from "../lib/live.js";
 import { badge } from "../lib/parts.js";
 
@@ -20,10 +20,23 @@ function Silence() {
   return nodes.length > 0 && html`<p class="silence" title=${reasons.join("; ")}>No data from ${nodes.join(", ")}, so this page may be incomplete.</p>`;
 }
 
+/**
+ * A phone lists the problems only on request, so that they leave room for the page.
+ * @param {{problems: Problem[]}} props
+ */
+function Problems({ problems }) {
+  const [open, setOpen] = useState(false);
+  const advice = problems.filter((p) => p.level === "advice").length;
+  const label = problems.length > advice ? counted(problems.length - advice, "problem") : "Advice";
+  return html`
+    <button class="fold" aria-expanded=${String(open)} onClick=${() => setOpen(!open)}>${label}</button>
+    <ul>${problems.map(item)}</ul>`;
+}
+
 const banner = (level, verdict, text, problems = []) => html`
   <div id="health" class="notice ${level}" role="status">
     <p>${badge(level, verdict)} ${text}</p>
-    ${problems.length > 0 && html`<ul>${problems.map(item)}</ul>`}
+    ${problems.length > 0 && html`<${Problems} problems=${problems} />`}
     <${Silence} />
   </div>`;
 
@@ -35,7 +48,8 @@ export function ClusterHealth() {
   if (!data) return banner("plain", "Checking…");
   const problems = data.problem_details;
   const up = data.members.filter((m) => m.state === "up").length;
-  const text = `${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated`;
+  const text = html`
+    <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated</span>`;
   const listed = [...problems, ...(data.advice ?? [])];
   if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, listed);
   return problems.length > 0 ? banner("warning", "Degraded", text, listed) : banner("good", "Healthy", text, listed);

@@ -9,7 +9,6 @@ import { parseTree, Tree } from "../lib/tree.js";
 /** @typedef {import("../actions/messages.js").Message} Message */
 /** @typedef {(kind: "field" | "property", path: string[], source: string) => void} Pick */
 
-const rowBytes = 16;
 const previewLength = 240;
 const groups = ["application_properties", "annotations"];
 const clock = new Intl.DateTimeFormat(undefined, {
@@ -21,6 +20,7 @@ const hexOf = (body) => Array.from(body, (byte) => hex(byte)).join(" ");
 
 /** @param {Uint8Array} body */
 function hexDump(body) {
+  const rowBytes = matchMedia("(max-width: 860px)").matches ? 8 : 16;
   const rows = [];
   for (let at = 0; at < body.length; at += rowBytes) {
     const row = body.subarray(at, at + rowBytes);
@@ -32,9 +32,10 @@ function hexDump(body) {
 /**
  * Keeps line breaks and tabs, which html would spell out.
  * @param {string} content
+ * @param {boolean} [isDump] its lines must not wrap
  */
-const block = (content) => html`
-  <pre tabindex="0">${content.replaceAll("\t", "    ").split(/\r?\n/).map((line) => [line, html`<br />`])}</pre>`;
+const block = (content, isDump) => html`
+  <pre tabindex="0" class=${isDump ? "dump" : ""}>${content.replaceAll("\t", "    ").split(/\r?\n/).map((line) => [line, html`<br />`])}</pre>`;
 
 /** @param {{at: object, message: Message, body: Uint8Array, pick: Pick}} props */
 function Content({ at, message: m, body, pick }) {
@@ -55,15 +56,15 @@ function Content({ at, message: m, body, pick }) {
       </div>
       <${Failure} error=${error} />
       <div class="parts">
-        <div><small>Body</small>${tree && !raw ? html`<${Tree} node=${tree} pick=${(...value) => pick("field", ...value)} />` : block(text)}</div>
+        <div><small>Body</small>${tree && !raw ? html`<${Tree} node=${tree} pick=${(...value) => pick("field", ...value)} />` : block(text, m.binary)}</div>
         ${m.properties && html`
           <div><small>Properties</small>${properties ? html`<${Tree} node=${properties} pick=${pickProperty} />` : block(m.properties)}</div>`}
       </div>
     </div>`;
 }
 
-/** @param {{at: object, message: Message, pick: Pick}} props */
-export function MessageRow({ at, message: m, pick }) {
+/** @param {{at: object, message: Message, pick: Pick, named: boolean}} props named shows the message's stream */
+export function MessageRow({ at, message: m, pick, named }) {
   const [open, setOpen] = useState(false);
   const body = useMemo(() => fromBase64(m.body ?? ""), [m.body]);
   const start = body.subarray(0, previewLength);
@@ -71,6 +72,7 @@ export function MessageRow({ at, message: m, pick }) {
   return html`
     <details class="message" onToggle=${(e) => setOpen(e.target.open)}>
       <summary>
+        ${named && html`<span class="partition" title="Partition ${m.stream}">${m.stream}</span>`}
         <b>${count(m.offset)}</b><time title=${new Date(m.timestamp_ms).toISOString()}>${clock.format(m.timestamp_ms)}</time>
         <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>empty</small>`}</code>
         <small>${bytes(m.bytes)}</small>

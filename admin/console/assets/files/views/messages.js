@@ -1,25 +1,31 @@
-// A page of messages, newest first. The list changes only when the user asks for it.
-import { messagesPath, publish, saveMessages } from "../actions/messages.js";
+// A page of messages of a stream or a super stream, newest first. The list changes only when the user asks for it.
+import { messagesPath, publish, publishByKey, saveMessages } from "../actions/messages.js";
+import { get, url } from "../lib/api.js";
 import { actionButton } from "../lib/dialog.js";
-import { command, count, counted } from "../lib/format.js";
+import { command, count, counted, some, sum } from "../lib/format.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
-import { refresh, useLive } from "../lib/live.js";
+import { generation, paused, refresh, useLive } from "../lib/live.js";
 import { Command, Failure, Loaded } from "../lib/parts.js";
 import { go, href } from "../lib/route.js";
+import { defaultCount, isFiltered, isLatest, startSearch } from "../lib/search.js";
 import { MessageRow } from "./message.js";
 import { StreamHeading } from "./stream.js";
+import { partitionsOf, SuperHeading } from "./superstreams.js";
 
-/** @typedef {import("../actions/messages.js").Place} Place */
-/** @typedef {Partial<Record<"match" | "field" | "property" | "offset" | "time" | "before" | "count", string>>} Query */
-/** @typedef {{messages: import("../actions/messages.js").Message[], from: number, next: number, end: number, older: number, newer: number}} Page */
+/** @typedef {import("../lib/search.js").Query} Query */
+/** @typedef {import("../lib/search.js").Result} Result */
+/**
+ * @typedef {object} Topic A stream or a super stream.
+ * @property {string} view
+ * @property {{vhost: string, stream?: string, name?: string}} at its address in that view
+ * @property {{name: string, next_offset: number}[]} [partitions]
+ */
 
-const pageCount = "25";
+const followMs = 2000;
 const nowhere = { offset: undefined, time: undefined, before: undefined };
 
-/** @param {Query} q */
-const isFiltered = (q) => Boolean(q.match || q.field || q.property);
-/** @param {Query} q */
-const isLatest = (q) => !q.offset && !q.time && !q.before;
+/** @param {Record<string, string>} params @returns {Query} */
+const queryOf = ({ match, field, property, offset, time, before, count: wanted }) => ({ match, field, property, offset, time, before, count: wanted });
 
 /**
  * Converts Unix milliseconds for an input of the type datetime-local.
@@ -32,93 +38,213 @@ function localTime(ms) {
 
 /**
  * Shows the messages of a query, and loads them again if they are shown already.
- * @param {Place & Query} params
+ * @param {Topic} topic
+ * @param {Query} query
  */
-function show(params) {
-  if (href("messages", params) === location.hash) refresh();
-  else go("messages", params);
+function show({ view, at }, query) {
+  if (href(view, { ...at, ...query }) === location.hash) refresh();
+  else go(view, { ...at, ...query });
 }
 
-/** @param {{at: Place, query: Query}} props */
-function Search({ at, query }) {
-  const [form, setForm] = useState({ ...query, before: undefined, time: localTime(query.time) });
+/**
+ * A phone shows the form only on request, and else its conditions.
+ * @param {{topic: Topic, query: Query}} props
+ */
+function Form({ topic, query }) {
+  const [form, setForm] = useState({ ...query, offset: topic.partitions ? undefined : query.offset, before: undefined, time: localTime(query.time) });
+  const [open, setOpen] = useState(false);
   const bind = (key, cleared) => ({ value: form[key] ?? "", onInput: (e) => setForm({ ...form, ...cleared, [key]: e.target.value }) });
   function submit(event) {
     event.preventDefault();
-    show({ ...at, ...form, time: form.time && Date.parse(form.time) });
+    setOpen(false);
+    show(topic, { ...form, time: form.time && Date.parse(form.time) });
   }
   return html`
+    <button class="fold" aria-expanded=${String(open)} onClick=${() => setOpen(!open)}>
+      Search <code>${[query.match, query.field, query.property].filter(Boolean).join(" ")}</code>
+    </button>
     <form class="search" onSubmit=${submit}>
       <label class="field">Containing<input type="search" ...${bind("match")} /></label>
       <label class="field conditions">JSON field<input type="search" placeholder="status=paid total>9" ...${bind("field")} /></label>
       <label class="field">Property<input type="search" placeholder="region=eu" ...${bind("property")} /></label>
-      <label class="field">From offset<input type="number" min="0" ...${bind("offset", { time: "" })} /></label>
+      ${!topic.partitions && html`<label class="field">From offset<input type="number" min="0" ...${bind("offset", { time: "" })} /></label>`}
       <label class="field">From time<input type="datetime-local" step="1" ...${bind("time", { offset: "" })} /></label>
-      <label class="field">Count<input type="number" min="1" max="100" placeholder=${pageCount} ...${bind("count")} /></label>
+      <label class="field">Count<input type="number" min="1" max="100" placeholder=${defaultCount} ...${bind("count")} /></label>
       <button class="primary">Show</button>
     </form>`;
 }
 
+/** @param {Result} result */
+const isWhole = ({ state, older, newer }) => state === "done" && !older.more && !newer.more;
+
 /**
- * Says what a page covers. A search may stop early, so it says how far it has come.
- * @param {Query} query
- * @param {Page} page
+ * Counts the messages that a search has read. The total is known once every stream has answered.
+ * @param {Result} result
  */
-function coverage(query, { messages, from, next, older, newer }) {
-  if (!isFiltered(query)) return `${counted(messages.length, "message")}, newest first`;
-  const range = older + newer === 0 || next <= from ? "" : ` in offsets ${count(from)} to ${count(next - 1)}`;
-  return `${count(messages.length)} found${range || (older + newer === 0 ? " in the whole stream" : "")}, newest first`;
+function progressOf({ lanes }) {
+  const read = sum(lanes, (lane) => lane.searched);
+  return { read, total: lanes.some((lane) => lane.began === undefined) ? undefined : read + sum(lanes, (lane) => lane.left) };
 }
 
-/** @param {{at: Place, query: Query, page: Page}} props */
-function List({ at, query, page }) {
+/**
+ * Says what a page covers.
+ * @param {Topic} topic
+ * @param {Query} query
+ * @param {Result} result
+ */
+function coverage({ partitions }, query, result) {
+  const { messages, state, older, newer } = result;
+  if (!isFiltered(query)) return `${counted(messages.length, "message")}, newest first`;
+  const found = `${count(messages.length)} found`;
+  const { read, total } = progressOf(result);
+  const part = total === undefined ? counted(read, "message") : `${count(read)} of ${counted(total, "message")}`;
+  if (state !== "done") return `${state === "running" ? "Searching" : "Stopped"}: ${found} in ${part}`;
+  if (isWhole(result)) return `${found} in the whole ${partitions ? "super stream" : "stream"}, newest first`;
+  const [from, next] = [older.before[0], newer.offset[0]];
+  return `${found}${partitions || next <= from ? "" : ` in offsets ${count(from)} to ${count(next - 1)}`}, newest first`;
+}
+
+/**
+ * Explains an empty list, and claims nothing about messages that the search has not read.
+ * @param {Query} query
+ * @param {Result} result
+ */
+function emptiness(query, result) {
+  if (result.state !== "done") return "Nothing found so far.";
+  const range = isWhole(result) ? "" : query.before ? " before this place" : " from this place on";
+  return isFiltered(query) ? `No message${range} matches.` : `No messages${range}.`;
+}
+
+/** @param {{topic: Topic, lanes: import("../lib/search.js").Lane[]}} props */
+function Faults({ topic, lanes }) {
+  const failed = lanes.filter((lane) => lane.error);
+  const lacking = () => new Error(`The list may lack messages of ${counted(failed.length, "partition")}. ${some(failed.map((l) => `${l.stream}: ${l.error.message}`))}`);
+  return html`
+    <${Failure} error=${failed.length > 0 && (topic.partitions ? lacking() : failed[0].error)} />
+    ${lanes.some((lane) => lane.outdated) && html`
+      <p class="notice warning">A leader runs an older release. It ignores fields and properties, and can't page backwards.</p>`}`;
+}
+
+/**
+ * Tells of the messages after a page. Offsets can have holes, so only a stream's leader can count them.
+ * @param {Topic} topic
+ * @param {Result} result
+ * @returns {string | false}
+ */
+function useNews({ at, partitions }, { lanes, newer }) {
+  const after = useLive(!partitions && lanes[0].began !== undefined && messagesPath({ ...at, offset: newer.offset[0], count: 1 })).data;
+  if (partitions) return partitions.some((p, i) => p.next_offset > lanes[i].end) && "New messages";
+  return after?.messages.length > 0 && `${count(1 + (after.newer ?? 0))} new in the stream`;
+}
+
+/**
+ * Returns the command that prints the same messages.
+ * @param {Topic} topic
+ * @param {Query} query
+ * @param {Result} result
+ */
+function consumeCommand({ at, partitions }, { match, field, property }, { messages }) {
+  const range = partitions
+    ? { offset: `@${messages[0].timestamp_ms}`, until: `@${messages.at(-1).timestamp_ms + 1}` }
+    : { offset: String(messages[0].offset), count: messages.length };
+  return command("consume", [at.stream ?? at.name], { ...range, match, field, property, vhost: at.vhost });
+}
+
+/** @param {{topic: Topic, query: Query, result: Result, search: ReturnType<typeof startSearch>}} props */
+function List({ topic, query, result, search }) {
+  const { at, partitions } = topic;
+  const { messages, lanes, state, older, newer } = result;
   const [follow, setFollow] = useState(false);
   const [error, setError] = useState();
   const list = useRef();
-  const after = useLive(messagesPath({ ...at, offset: page.next, count: 1 })).data;
-  const newer = after ? after.messages.length + (after.newer ?? 0) : page.newer;
+  const news = useNews(topic, result);
   const latest = isLatest(query);
+  const isFollowing = follow && latest && (state === "done" || (state === "stopped" && lanes.some((lane) => lane.error)));
   useLayoutEffect(() => {
-    if (follow && latest && newer > 0 && !list.current.querySelector("details[open]")) refresh();
-  }, [after, follow]);
+    if (!isFollowing || !news) return undefined;
+    const timer = setInterval(() => {
+      if (document.hidden || paused.get() || list.current.querySelector("details[open]")) return;
+      clearInterval(timer);
+      search.renew();
+    }, followMs);
+    return () => clearInterval(timer);
+  }, [isFollowing, Boolean(news), result]);
 
-  const link = (position) => href("messages", { ...at, ...query, ...nowhere, ...position });
+  const link = (position, label) => html`<a href=${href(topic.view, { ...at, ...query, ...nowhere, ...position })}>${label}</a>`;
   /** @type {import("./message.js").Pick} */
   function pick(kind, path, source) {
     const condition = `${path.map((name) => (/^[\w-]+$/.test(name) ? name : JSON.stringify(name))).join(".")}=${source}`;
-    show({ ...at, ...query, ...nowhere, [kind]: [query[kind], condition].filter(Boolean).join(" ") });
+    show(topic, { ...query, ...nowhere, [kind]: [query[kind], condition].filter(Boolean).join(" ") });
   }
+  const { read, total } = progressOf(result);
+  const widths = {
+    "--digits": Math.max(...messages.map((m) => count(m.offset).length), 0),
+    "--letters": Math.max(...messages.map((m) => m.stream.length), 0),
+  };
   return html`
-    <div class="toolbar">
-      <span class="muted">${coverage(query, page)}</span>
+    <div class="toolbar ${isFiltered(query) ? "" : "brief"}">
+      <span class="muted">${coverage(topic, query, result)}</span>
       <div class="buttons">
-        ${latest && newer > 0 && html`<button class="news" onClick=${refresh}>${count(newer)} new in the stream</button>`}
-        ${latest && html`<label><input type="checkbox" checked=${follow} onChange=${() => setFollow(!follow)} /> Follow</label>`}
-        ${!latest && html`<a href=${link({})}>Latest</a>`}
-        ${!latest && newer > 0 && html`<a href=${link({ offset: page.next })}>${isFiltered(query) ? "Search newer" : "Newer"}</a>`}
-        ${page.older > 0 && html`<a href=${link({ before: page.from })}>${isFiltered(query) ? "Search older" : "Older"}</a>`}
-        <button disabled=${page.messages.length === 0} onClick=${() => saveMessages(at, page.messages).then(setError, setError)}>Download</button>
+        ${state !== "done" && html`<button onClick=${state === "running" ? search.stop : search.resume}>${state === "running" ? "Stop" : "Continue"}</button>`}
+        ${state !== "running" && html`
+          ${latest && news && html`<button class="news" onClick=${search.renew}>${news}</button>`}
+          ${latest ? html`<label><input type="checkbox" checked=${follow} onChange=${() => setFollow(!follow)} /> Follow</label>` : link({}, "Latest")}
+          ${!latest && (newer.more || news) && link({ offset: newer.offset.join() }, isFiltered(query) ? "Search newer" : "Newer")}
+          ${older.more && link({ before: older.before.join() }, isFiltered(query) ? "Search older" : "Older")}`}
+        <button disabled=${messages.length === 0} onClick=${() => saveMessages(at, messages).then(setError, setError)}>Download</button>
       </div>
     </div>
+    ${state === "running" && html`<progress aria-label="Messages searched" ...${total && { value: read, max: total }} />`}
     <${Failure} error=${error} />
-    ${page.older === undefined && html`<p class="notice warning">The leader runs an older release. It ignores fields and properties, and can't page backwards.</p>`}
-    <div class="messages" ref=${list} style=${{ "--digits": count(page.next).length }}>
-      ${page.messages.length === 0 && html`<p class="empty">No messages.</p>`}
-      ${page.messages.toReversed().map((m) => html`<${MessageRow} key=${m.offset} at=${at} message=${m} pick=${pick} />`)}
+    <${Faults} topic=${topic} lanes=${lanes} />
+    <div class="messages" ref=${list} style=${widths}>
+      ${messages.length === 0 && html`<p class="empty">${emptiness(query, result)}</p>`}
+      ${messages.toReversed().map((m) => html`
+        <${MessageRow} key=${`${m.offset} ${m.stream}`} at=${{ vhost: at.vhost, stream: m.stream }} message=${m} pick=${pick} named=${Boolean(partitions)} />`)}
     </div>
-    ${!query.field && !query.property && page.messages.length > 0 && html`<${Command} text=${command("consume", [at.stream], {
-      offset: String(page.messages[0].offset), match: query.match, count: page.messages.length, vhost: at.vhost,
-    })} />`}`;
+    ${messages.length > 0 && html`<${Command} text=${consumeCommand(topic, query, result)} />`}`;
 }
 
-/** @param {{at: Place, params: Query}} props */
-export function Messages({ at, params: { match, field, property, offset, time, before, count: wanted } }) {
-  const query = { match, field, property, offset, time, before, count: wanted };
-  const path = messagesPath({ ...at, ...query, count: wanted ?? pageCount });
+/** @param {{topic: Topic, streams: string[], query: Query}} props */
+function Results({ topic, streams, query }) {
+  const [result, setResult] = useState();
+  const search = useRef();
+  useLayoutEffect(() => {
+    if (search.current) search.current.renew();
+    else search.current = startSearch(streams, query, (params) => get(messagesPath({ vhost: topic.at.vhost, ...params })), setResult);
+  }, [generation.use()]);
+  useLayoutEffect(() => () => search.current.stop(), []);
+  if (!result) return html`<p class="empty" aria-busy="true">Loading…</p>`;
+  const { lanes } = result;
+  if (lanes.length > 0 && lanes.every((lane) => lane.error && lane.began === undefined)) return html`<${Failure} error=${lanes[0].error} />`;
+  return html`<${List} topic=${topic} query=${query} result=${result} search=${search.current} />`;
+}
+
+/** @param {{topic: Topic, query: Query}} props */
+function Browser({ topic, query }) {
+  const streams = topic.partitions?.map((p) => p.name) ?? [topic.at.stream];
   return html`
-    <${StreamHeading} at=${at} tab="messages">${actionButton(publish(at), "primary")}<//>
-    <div class="card">
-      <${Search} key=${path} at=${at} query=${query} />
-      <${Loaded} from=${useLive(path, 0)}>${(page) => html`<${List} at=${at} query=${query} page=${page} />`}<//>
+    <div class="card" key=${JSON.stringify([streams, query])}>
+      <${Form} topic=${topic} query=${query} />
+      <${Results} topic=${topic} streams=${streams} query=${query} />
     </div>`;
+}
+
+/** @param {{at: {vhost: string, stream: string}, params: Record<string, string>}} props */
+export const Messages = ({ at, params }) => html`
+  <${StreamHeading} at=${at} tab="messages">${actionButton(publish(at), "primary")}<//>
+  <${Browser} topic=${{ view: "messages", at }} query=${queryOf(params)} />`;
+
+/** @param {{at: {vhost: string}, params: Record<string, string>}} props */
+export function SuperMessages({ at: { vhost }, params }) {
+  const at = { vhost, name: params.name };
+  function content(all) {
+    const found = all.find((s) => s.name === at.name);
+    if (!found) return html`<${Failure} error=${new Error(`There is no super stream "${at.name ?? ""}" in virtual host ${vhost}.`)} />`;
+    return html`<${Browser} topic=${{ view: "super-messages", at, partitions: partitionsOf(found) }} query=${queryOf(params)} />`;
+  }
+  // The list costs one request to each node. The call for one super stream costs one for each partition.
+  return html`
+    <${SuperHeading} at=${at} tab="super-messages">${actionButton(publishByKey(at), "primary")}<//>
+    <${Loaded} from=${useLive(url("/api/v1/super-streams", { vhost }))}>${content}<//>`;
 }

@@ -1,9 +1,10 @@
-import { promoteFeed, resumeMirror } from "../actions/mirrors.js";
-import { actionButton } from "../lib/dialog.js";
-import { period } from "../lib/format.js";
-import { html } from "../lib/html.js";
+import { audit, flagsFor, promoteFeed, resumeMirror } from "../actions/mirrors.js";
+import { actionButton, mayRun } from "../lib/dialog.js";
+import { command, counted, period } from "../lib/format.js";
+import { html, useLayoutEffect, useState } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Heading, streamLink } from "../lib/parts.js";
+import { badge, Card, Command, Heading, Loaded, streamLink, time } from "../lib/parts.js";
+import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
 /** @type {Record<string, string>} */
@@ -12,12 +13,19 @@ const levels = { level: "good", copying: "plain", detached: "plain", unreachable
 /** @param {import("../actions/mirrors.js").Mirror} mirror */
 const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, stuck`) : badge(levels[state] ?? "critical", state));
 
+/**
+ * Puts the mirrors first that have stopped, and then those that may recover by themselves.
+ * @param {import("../actions/mirrors.js").Mirror} mirror
+ */
+const rankOf = ({ state, stuck }) => (!levels[state] ? 0 : stuck || levels[state] === "warning" ? 1 : 2);
+
 const feedColumns = [
   text("Feed", (f) => f.name),
   text("Virtual host", (f) => (f.all ? "all" : f.vhost)),
   text("Source", (f) => [...(f.from ?? []), ...f.from_http].join(", "), (words, f) => html`${words}${f.failure && html` <small>${f.failure}</small>`}`),
   text("Pattern", (f) => f.match, (pattern) => (pattern ? html`<code>${pattern}</code>` : "all")),
-  buttons((f) => actionButton(promoteFeed(f.name))),
+  buttons((f) => mayRun(promoteFeed(f.name)) && html`
+    <a href=${href("audit", { name: f.name })} title="Audit the mirrors of ${f.name}">Audit</a>${actionButton(promoteFeed(f.name))}`),
 ];
 
 const mirrorColumns = [
@@ -52,10 +60,56 @@ export function Mirrors() {
     <//>
     ${report.data?.mirrors.length > 0 && html`
       <${Card} title="Streams">
-        <${Table} name="mirrors" rows=${report.data.mirrors} columns=${mirrorColumns} rowKey=${(m) => `${m.feed}\0${m.vhost}\0${m.stream}`} />
+        <${Table} name="mirrors" rows=${report.data.mirrors.toSorted((a, b) => rankOf(a) - rankOf(b))} columns=${mirrorColumns}
+          rowKey=${(m) => `${m.feed}\0${m.vhost}\0${m.stream}`} />
       <//>`}
     ${definitions.length > 0 && html`
       <${Card} title="Definitions that differ from the source">
         <${Table} name="definitions" rows=${definitions} columns=${definitionColumns} rowKey=${(d) => `${d.state}\0${d.kind}\0${d.vhost}\0${d.name}`} />
       <//>`}`;
+}
+
+/** @type {Record<string, string>} */
+const verdicts = { refuses: "critical", accepted: "warning" };
+
+const findingColumns = [
+  text("Verdict", (f) => f.verdict, (verdict) => badge(verdicts[verdict] ?? "plain", verdict)),
+  text("Kind", (f) => f.kind),
+  text("Stream", (f) => [f.stream, f.vhost && f.vhost !== "/" && `in ${f.vhost}`].filter(Boolean).join(" ")),
+  text("Finding", (f) => f.text),
+  text("Accept with", (f) => flagsFor(f).join(" or "), (flags) => (flags ? html`<code>${flags}</code>` : "–")),
+];
+
+/** @param {{feed: string, report: import("../actions/mirrors.js").Report}} props */
+function Findings({ feed, report: { findings, streams, compared_at: comparedAt } }) {
+  const refusals = findings.filter((f) => f.verdict === "refuses").length;
+  const verdict = refusals > 0
+    ? `The audit refuses a promotion, for ${counted(refusals, "finding")}.`
+    : `The audit allows the promotion of ${counted(streams.length, "stream")}.`;
+  return html`
+    <p class="notice ${refusals > 0 ? "critical" : "good"}">${verdict} ${comparedAt && html`It compared both sides on ${time(comparedAt)}.`}</p>
+    <${Card} title="Findings">
+      <${Table} name="findings" rows=${findings} columns=${findingColumns} />
+      ${findings.some((f) => f.accept === "--force") && html`<p class="footnote">Only the command line has <code>--force</code>.</p>`}
+      <${Command} text=${command("mirror promote", [feed], { "dry-run": true })} />
+    <//>`;
+}
+
+/**
+ * Shows the report of a promotion's dry run. It asks the source, so it does not update by itself.
+ * @param {{params: {name?: string}}} props
+ */
+export function Audit({ params: { name: feed = "" } }) {
+  const [report, setReport] = useState({});
+  function run() {
+    setReport({});
+    audit({ feed }).then((data) => setReport({ data }), (error) => setReport({ error }));
+  }
+  useLayoutEffect(run, []);
+  return html`
+    <${Heading} title="Audit of ${feed}" note="What applications would notice if you promoted this feed's mirrors now. An audit takes a few seconds.">
+      <button onClick=${() => (report.data || report.error) && run()}>Audit again</button>
+      ${report.data && actionButton(promoteFeed(feed, report.data.findings), "primary")}
+    <//>
+    <${Loaded} from=${report}>${(data) => html`<${Findings} feed=${feed} report=${data} />`}<//>`;
 }

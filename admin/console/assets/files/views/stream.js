@@ -5,10 +5,11 @@ import { actionButton } from "../lib/dialog.js";
 import { bytes, count, counted, period, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Bar, Card, Facts, Heading, Loaded, time } from "../lib/parts.js";
+import { badge, Bar, Card, Facts, Heading, Loaded, Tabs, time } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { Grid, number, Table, text } from "../lib/table.js";
-import { connectionColumn, nextOf, StoredOffsets } from "./consumers.js";
+import { StreamInBucket } from "./bucket.js";
+import { connectionColumn, nextOf, StoredOffsets, subscriptionColumns } from "./consumers.js";
 
 const tabs = { stream: "Summary", messages: "Messages", segments: "Segments" };
 const positionsMax = 200;
@@ -16,9 +17,7 @@ const positionsMax = 200;
 // StreamHeading is the top of all pages about one stream.
 export const StreamHeading = ({ at, tab, children }) => html`
   <${Heading} title=${at.stream ?? "Stream"} note="Stream in virtual host ${at.vhost}">${children}<//>
-  <nav class="tabs" aria-label="This stream">
-    ${Object.entries(tabs).map(([view, title]) => html`<a href=${href(view, at)} aria-current=${view === tab ? "page" : undefined}>${title}</a>`)}
-  </nav>`;
+  <${Tabs} label="This stream" tabs=${tabs} at=${at} current=${tab} />`;
 
 const replicaColumns = [
   text("Node", (r) => r.node),
@@ -100,7 +99,7 @@ function Summary({ stream }) {
     ]} />`;
 }
 
-export function Stream({ at, params }) {
+export function Stream({ user, at, params }) {
   const [stream, replicas, retention, tracking] = ["", "/replicas", "/retention", "/tracking"].map((part) => useLive(url(`/api/v1/stream${part}`, at)));
   const history = useLive(url("/console/stream/history", { ...at, span: params.span }));
   const publishers = useLive("/api/v1/publishers");
@@ -123,9 +122,13 @@ export function Stream({ at, params }) {
         <${Card} title="Replicas" from=${replicas}>${(rows) => html`<${Grid} name="replicas" rows=${rows} columns=${replicaColumns} />`}<//>
         <${Card} title="Retention" from=${retention}>${retentionFacts}<//>
       </div>
+      ${user.administrator && html`<${StreamInBucket} stream=${s} />`}
       <${Card} title="Stored offsets" from=${tracking}>${() => html`
         ${readers.length > 0 && html`<${Positions} stream=${s} readers=${readers} />`}
         <${StoredOffsets} readers=${readers} consumers=${consumers.data?.items} column=${deleted} />`}
+      <//>
+      <${Card} title="Subscriptions" from=${consumers}>${({ items }) => html`
+        <${Table} name="subscriptions" rows=${items.filter((c) => c.vhost === at.vhost && c.stream === at.stream)} columns=${subscriptionColumns.slice(1)} />`}
       <//>
       <${Card} title="Publishers" from=${publishers}>${({ items }) => html`
         <${Table} name="publishers" rows=${items.filter((p) => p.vhost === at.vhost && p.stream === at.stream)} columns=${publisherColumns} />`}

@@ -1,0 +1,204 @@
+// Super streams, the causes of lag, the bucket and the audit of a promotion.
+import assert from "node:assert/strict";
+import { act } from "./actions.js";
+import { api, button, loaded, open, page, row, see, signIn } from "./browser.js";
+import { saved } from "./controls.js";
+import { audit } from "./pages.js";
+
+const link = (name) => page.getByRole("link", { name, exact: true });
+const orders = async () => (await page.locator(".message > summary code").allInnerTexts()).map((body) => JSON.parse(body).order);
+const sorted = (numbers) => numbers.toSorted((a, b) => a - b);
+
+/** @param {string} name of a link to other messages */
+async function turnTo(name) {
+  const list = await page.locator(".messages").elementHandle();
+  await link(name).press("Enter");
+  await list.waitForElementState("hidden");
+  await page.locator(".messages").waitFor();
+}
+
+// The super stream "sales" has the orders 0 to 29. Order n is in partition n % 3.
+export async function superMessages() {
+  await open("super-stream?name=sales");
+  await link("Messages").press("Enter");
+  await see("25 messages, newest first");
+  await page.locator(".message > summary", { hasText: /sales-2\s*9.*"order":29/ }).press("Enter");
+  await audit("super-messages-open");
+  await open("super-messages?name=sales&count=12");
+  const pages = [await orders()];
+  while (await link("Older").count() > 0) {
+    await turnTo("Older");
+    pages.push(await orders());
+  }
+  assert.deepEqual(sorted(pages.flat()), [...Array(30).keys()]);
+  await turnTo("Newer");
+  assert.deepEqual(sorted(await orders()), sorted(pages[1]));
+  await open("super-messages?name=sales&field=order>9+order<13");
+  await see("3 found in the whole super stream");
+  const lines = (await saved(button("Download")))[1].trim().split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual(lines.map((m) => `${m.stream} ${m.offset}`).sort(), ["sales-0 4", "sales-1 3", "sales-2 3"]);
+}
+
+// billing has stored 7 in sales-0 and 4 in sales-1, and nothing in sales-2.
+export async function superOffsets() {
+  const billing = row("consumers", "billing");
+  const stored = () => Promise.all([0, 1, 2].map(async (i) => (await api(`streams/%2F/sales-${i}/tracking/billing`)).value));
+  await open("super-stream?name=sales");
+  await row("consumers", /billing.*0 of 3\s*17.*sales-2/).waitFor();
+  await audit("super-stream-lag");
+  await link("17").press("Enter");
+  await see("17 messages, newest first");
+  await open("super-stream?name=sales");
+  await button("Set offsets", billing).press("Enter");
+  await page.getByLabel("New position").fill("3");
+  await see("Each partition has its own offsets");
+  await page.getByLabel("New position").fill("next");
+  await see("sales-0 from 7 to 9; sales-1 from 4 to 9; sales-2 from no offset to 9. The consumer will skip messages in 3 partitions.");
+  await audit("super-offsets");
+  await page.keyboard.press("Escape");
+
+  const second = /stream\/reference.*sales-1/;
+  await page.route(second, (route) => (route.request().postDataJSON().dry_run ? route.continue() : route.abort()));
+  const move = { fill: { "New position": "next" }, confirm: "billing" };
+  await act(button("Set offsets", billing), "tracking set sales billing next", { ...move, ends: /2 of 3 partitions confirmed the change.*sales-1: The node does not/ });
+  await page.unroute(second);
+  assert.deepEqual(await stored(), [9, 4, 9]);
+  await act(button("Set offsets", billing), "tracking set sales billing next", move);
+  assert.deepEqual(await stored(), [9, 9, 9]);
+  await row("consumers", /billing.*level/).waitFor();
+  await api("streams/%2F/sales-2/tracking/billing", "DELETE");
+  await act(button("Delete", billing), "tracking delete sales billing", { warns: "in 2 partitions", confirm: "billing" });
+  assert.deepEqual(await stored(), [undefined, undefined, undefined]);
+}
+
+/**
+ * @param {string} key
+ * @returns {Promise<string[]>} the partition that the console names
+ */
+export async function superPublish(key) {
+  await open("super-messages?name=regions");
+  await see("No messages.");
+  await page.getByLabel("Follow").check();
+  await button("Publish").press("Enter");
+  for (const [typed, text] of [["x", "No partition has the binding key"], ["both", "bound to several partitions"], ["n", "leads to north, by its binding"]]) {
+    await page.getByLabel("Routing key").fill(typed);
+    await see(text);
+  }
+  await audit("super-publish");
+  await page.keyboard.press("Escape");
+  await page.evaluate(async () => (await import("/page/lib/api.js")).call("POST", "/console/stream/messages?vhost=/&stream=west", { body: "followed" }));
+  await page.locator(".message", { hasText: /west.*followed/ }).waitFor();
+
+  await open("super-messages?name=sales");
+  await act(button("Publish"), `publish sales --routing-key ${key}`, { fill: { "Routing key": key, Body: "by the console" }, warns: "by its hash" });
+  const [, partition] = /partition (\S+) has confirmed/.exec(await page.innerText(".toast"));
+  await page.locator(".message", { hasText: new RegExp(`${partition}.*by the console`) }).waitFor();
+  return [partition];
+}
+
+/** @param {string} user who may read two partitions, and write to none */
+export async function superRights(user) {
+  await page.setViewportSize({ width: 1280, height: 900 });
+  await button("Sign out").click();
+  await signIn(user, user);
+  await open("super-messages?name=sales&count=100&field=order");
+  await see(/Stopped: 20 found.*may lack messages of 1 partition. sales-2: .*no permission to read/);
+  await act(button("Publish"), "publish sales --routing-key a", { fill: { "Routing key": "a" }, ends: "no permission to write" });
+}
+
+export async function phone() {
+  await page.setViewportSize({ width: 390, height: 900 });
+  await open("messages?stream=orders");
+  await button("Advice").waitFor();
+  const first = page.locator(".message").first();
+  const { y } = await first.boundingBox();
+  assert(y < 300, `the first message begins at ${y} px`);
+  await first.locator("summary").press("Enter");
+  for (const width of [390, 240]) {
+    await page.setViewportSize({ width, height: 900 });
+    const lines = await first.locator("pre").evaluate((pre) => Math.floor(pre.clientHeight / parseFloat(getComputedStyle(pre).lineHeight)));
+    assert.equal(lines, 8, `the dump of 64 bytes wraps at ${width} px`);
+  }
+  await page.setViewportSize({ width: 390, height: 900 });
+  await button(/^Search/).press("Enter");
+  await page.getByLabel("Containing").fill("dump");
+  await page.keyboard.press("Enter");
+  await see("1 found in the whole stream");
+  await first.locator("summary").press("Enter");
+  await audit("dump");
+  await page.setViewportSize({ width: 1280, height: 900 });
+}
+
+export async function causes() {
+  for (const [name, text] of [
+    ["absent", /Nobody is connected\./],
+    ["forgetful", /has not stored its offset.*Node n1 has nothing more to send/],
+    ["slow", /The application is slow.*Node n2 has [\d,]+ messages? still to send, and waits for credit. The node relays the stream from n1/],
+  ]) {
+    await open(`consumer?stream=orders&name=${name}`);
+    await page.locator(".cause", { hasText: text }).waitFor();
+  }
+  await row("subscriptions", /n2\s*n1\s*relayed/).waitFor();
+  await audit("consumer-slow");
+
+  const reading = { node: "n1", source: "n1", credit: 5, lag_messages: 9 };
+  const cases = [
+    [{ seesAll: false }, "None of your subscriptions"],
+    [{ silent: ["n3"] }, "may be on n3"],
+    [{ others: [{}] }, "1 subscription without a name"],
+    [{ own: [{ activity: "waiting", why: "nobody is active" }] }, "nobody is active"],
+    [{ own: [{ activity: "waiting", credit: 0 }, reading] }, "on their way"],
+    [{ own: [{ ...reading, lag_messages: 0, credit: 0 }] }, "has not stored"],
+    [{ own: [{ ...reading, protocol: "amqp", credit: 0, prefetch: 20 }] }, "an ack, because the prefetch is 20"],
+    [{ own: [{ ...reading, source: undefined }] }, "no replica"],
+    [{ own: [{ ...reading, lag_messages: undefined }] }, "received nothing yet"],
+  ];
+  const said = await page.evaluate(async (views) => {
+    const { causeOf } = await import("/page/views/cause.js");
+    return views.map((view) => causeOf({ lag_messages: 9 }, { own: [], others: [], seesAll: true, silent: [], ...view }).join(" "));
+  }, cases.map(([view]) => view));
+  for (const [i, [, part]] of cases.entries()) assert(said[i].includes(part), said[i]);
+}
+
+export async function bucket() {
+  await open("bucket");
+  await row("streams", /orders.*saved\s*3,000\s*[\d.]+ kB.*[\d.]+ kB/).waitFor();
+  await see(/State\s*saving\s*Streams in trouble\s*0 of 1/);
+  await audit("bucket-saving");
+  await open("stream?stream=orders");
+  await see(/Saved\s*[\d.]+ kB in 3,000 messages.*On the leader's disk\s*[\d.]+ kB/);
+  await row("subscriptions", /slow.*relayed/).waitFor();
+  await audit("stream-saved");
+
+  const { streams: [saving], ...status } = await api("bucket");
+  const halted = { ...saving, stream: "refunds", state: "halted", reason: "the bucket has newer messages" };
+  await page.route("**/api/v1/bucket", (route) => route.fulfill({ json: { ...status, halt: "another cluster writes the claim", streams: [saving, halted] } }));
+  await open("bucket");
+  await see(/Saving is halted: another cluster writes the claim.*Unsaved for\s*unknown/);
+  assert.match(await row("streams").first().innerText(), /refunds/);
+  await audit("bucket-halted");
+}
+
+export async function auditRefuses() {
+  await open("mirrors");
+  await row("mirrors", /early.*level/).waitFor();
+  assert.deepEqual(await row("mirrors").locator("a").allInnerTexts(), ["late", "early"]);
+  await audit("mirrors-stopped");
+  await link("Audit").press("Enter");
+  await see("The audit refuses a promotion");
+  await row("findings", /refuses\s*messages\s*late.*--force/).waitFor();
+  await row("findings", /refuses\s*rights.*"app".*--accept rights/).waitFor();
+  await audit("audit");
+}
+
+export async function auditAccepted() {
+  await button("Audit again").press("Enter");
+  await row("findings", "--force").waitFor({ state: "detached" });
+  await loaded();
+  await button("Promote").press("Enter");
+  await page.locator("dialog").getByText("The audit refuses").waitFor();
+  await audit("promote");
+  await page.keyboard.press("Escape");
+  await act(button("Promote"), "mirror promote old --accept rights", { tick: "--accept rights", warns: "opens 2 streams", confirm: "old" });
+  await see("There are no feeds");
+}
