@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/wire/amqp"
 )
@@ -26,10 +27,14 @@ func TestPicture(t *testing.T) {
 	}
 	b, c := startBrowser(t), harness.StartCluster(t, 3)
 	conn := dial(t, c.Nodes[0], "shop")
-	harness.Must(t, conn.Create(t.Context(), "orders", nil))
-	pub := publish(t, conn, "orders", "")
+	c.Nodes[0].Run(t, "super", "create", "orders", "--partitions", "3").Want(0)
+	var partitions [3]*client.Publisher
+	for i := range partitions {
+		partitions[i] = publish(t, conn, fmt.Sprint("orders-", i), "")
+	}
 	const orders = 48_000
 	for i := range orders {
+		pub := partitions[i*i/11%len(partitions)]
 		_, err := pub.Publish(order(i))
 		harness.Must(t, err)
 		if i > orders-200 {

@@ -137,7 +137,8 @@ export async function timePages(streams) {
 /** @param {string} path */
 export async function picture(path) {
   await page.setViewportSize({ width: 1280, height: 740 });
-  await open("messages?stream=orders&field=status%3Dpaid+total>100&property=region%3Deu");
+  await open("super-messages?name=orders&field=status%3Dpaid+total>100&property=region%3Deu");
+  await see("25 found, newest first");
   await page.locator(".message > summary").nth(2).click();
   await page.mouse.move(0, 0);
   await see(/Healthy\s*3 of 3 nodes up/);
