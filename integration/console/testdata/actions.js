@@ -89,7 +89,7 @@ export async function nodeActions() {
   await act(button("Undrain"), "node undrain n3");
   await page.getByTitle("Drain n3").waitFor();
   await open("events");
-  await row("events", /guest closed the connection.*n1/).waitFor();
+  await row("events", /guest closed the connection.*http\s*n2/).waitFor();
 }
 
 export async function mirrorActions() {

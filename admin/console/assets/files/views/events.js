@@ -9,7 +9,7 @@ const columns = [
   text("Event", (e) => [e.text, e.details].filter(Boolean).join(": "), (_, e) => html`${e.text}${e.details && html`<br /><small>${e.details}</small>`}`),
   text("Kind", (e) => e.kind, kindBadge),
   text("User", (e) => e.user ?? ""),
-  text("From", (e) => [e.address, e.port].filter(Boolean).join(" "), (_, e) => html`${e.address}${e.port && html`<br /><small>${e.port}</small>`}`, "The user's address, and the port that took the change"),
+  text("From", (e) => [e.address, e.port].filter(Boolean).join(" "), (_, e) => html`${e.address || (!e.port && "–")}${e.port && html`<br /><small>${e.port}</small>`}`, "The user's address, and the port that took the change"),
   text("Node", (e) => e.node, undefined, "The node that took the change, or the nodes that noticed the event"),
   number("Time", (e) => Date.parse(e.time), time),
 ];
