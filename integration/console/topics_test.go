@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -48,8 +49,14 @@ func TestPages_superStream(t *testing.T) {
 // TestPages_searchAndCauses shows a long search, the causes of lag, a relayed consumer and the bucket.
 func TestPages_searchAndCauses(t *testing.T) {
 	t.Parallel()
-	b, c := startBrowser(t), harness.StartCluster(t, 2, "--bucket-url", "file://"+t.TempDir(), "--bucket-interval", "1s")
+	b, c := startBrowser(t), harness.StartCluster(t, 2, "--bucket-url", "file://"+t.TempDir(), "--bucket-interval", "1s",
+		"--bucket-local-max-bytes", "512KiB", "--retention-interval", "1s")
 	conn := dial(t, c.Nodes[0], "shop")
+	harness.Must(t, conn.Create(t.Context(), "archive", nil))
+	publish(t, conn, "archive", "", numbered(5)...)
+	for range 12 {
+		publish(t, conn, "archive", "", slices.Repeat([][]byte{bytes.Repeat([]byte("x"), 1000)}, 100)...)
+	}
 	harness.Must(t, conn.Create(t.Context(), "orders", map[string]string{"initial-cluster-size": "1", "queue-leader-locator": "client-local"}))
 	publish(t, conn, "orders", "", numbered(2999)...)
 	publish(t, conn, "orders", "", bytes.Repeat([]byte("\xde\xad\xbe\xefdump"), 8))
@@ -64,9 +71,13 @@ func TestPages_searchAndCauses(t *testing.T) {
 	harness.Must(t, err)
 	b.do("connect", c.Nodes[1].HTTP)
 	b.do("signIn", "guest", "guest")
-	for _, step := range []string{"longSearch", "phone", "causes", "bucket"} {
+	for _, step := range []string{"longSearch", "phone", "causes"} {
 		b.do(step)
 	}
+	rig.Eventually(t, "the first messages leave the disk", func() bool {
+		return rig.GetJSON[admin.Stream](t, c.Nodes[0], "/api/v1/streams/%2F/archive").History.Messages > 5
+	})
+	b.do("bucket")
 }
 
 // TestPages_audit lists a stopped mirror first, and promotes a feed in spite of a finding.

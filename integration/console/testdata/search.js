@@ -1,5 +1,6 @@
 // Searches that take many requests.
 import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
 import { button, open, page, see } from "./browser.js";
 import { audit } from "./pages.js";
 
@@ -69,16 +70,16 @@ export const mergedPages = async () => assert.deepEqual(await page.evaluate(comp
 // longSearch makes the node stop after 500 of the 3,000 messages each time, as a slow disk would.
 export async function longSearch() {
   const slowed = /messages.*field=/;
-  let release;
-  const released = new Promise((resolve) => { release = resolve; });
+  let stalls = true; // at offset 2,000
   const starts = [];
   await page.route(slowed, async (route) => {
     const url = new URL(route.request().url());
     const before = Number(url.searchParams.get("before") ?? 3000);
-    starts.push(before);
-    if (before === 2000) await released;
+    const isStalled = stalls && before === 2000;
+    if (!isStalled) starts.push(before);
     if (before === 1000 && !starts.slice(0, -1).includes(1000)) return route.abort();
-    if (!url.searchParams.has("after")) url.searchParams.set("after", Math.max(before - 500, 0));
+    if (isStalled) await setTimeout(1000); // the time for which a node searches
+    url.searchParams.set("after", isStalled ? before : Math.max(before - 500, 0));
     return route.continue({ url: String(url) });
   });
   await open("messages?stream=orders&field=order%3D7");
@@ -86,13 +87,13 @@ export async function longSearch() {
   await audit("searching");
   await button("Stop").press("Enter");
   await see(/Stopped: 0 found in 1,000 of 3,000 messages.*Nothing found so far/);
-  release();
+  stalls = false;
   assert.doesNotMatch(await page.innerText("main"), /No message/);
   await button("Continue").press("Enter");
   await see(/Stopped: 0 found in 2,000 of 3,000 messages.*The node does not answer.*Nothing found so far/);
   await button("Continue").press("Enter");
   await see("1 found in the whole stream");
-  assert.deepEqual(starts, [3000, 2500, 2000, 2000, 1500, 1000, 1000, 500]);
+  assert.deepEqual(starts, [3000, 2500, 2000, 1500, 1000, 1000, 500]);
   await open("messages?stream=orders&field=order%3Dnone");
   await see("No message matches.");
   await page.unroute(slowed);

@@ -140,6 +140,8 @@ export async function causes() {
   }
   await row("subscriptions", /n2\s*n1\s*relayed/).waitFor();
   await audit("consumer-slow");
+  await open("stream?stream=orders");
+  await row("subscriptions", /slow.*relayed/).waitFor();
 
   const reading = { node: "n1", source: "n1", credit: 5, lag_messages: 9 };
   const cases = [
@@ -150,6 +152,7 @@ export async function causes() {
     [{ own: [{ activity: "waiting", credit: 0 }, reading] }, "on their way"],
     [{ own: [{ ...reading, lag_messages: 0, credit: 0 }] }, "has not stored"],
     [{ own: [{ ...reading, protocol: "amqp", credit: 0, prefetch: 20 }] }, "an ack, because the prefetch is 20"],
+    [{ own: [{ ...reading, offset: 6 }], onDiskFrom: 8 }, "only in the bucket"],
     [{ own: [{ ...reading, source: undefined }] }, "no replica"],
     [{ own: [{ ...reading, lag_messages: undefined }] }, "received nothing yet"],
   ];
@@ -160,14 +163,16 @@ export async function causes() {
   for (const [i, [, part]] of cases.entries()) assert(said[i].includes(part), said[i]);
 }
 
+// Only the bucket has the first messages of the stream "archive".
 export async function bucket() {
+  await open("messages?stream=archive&field=order%3D3");
+  await see(/1 found in the whole stream.*"order":3/);
   await open("bucket");
   await row("streams", /orders.*saved\s*3,000\s*[\d.]+ kB.*[\d.]+ kB/).waitFor();
-  await see(/State\s*saving\s*Streams in trouble\s*0 of 1/);
+  await see(/State\s*saving\s*Streams in trouble\s*0 of 2/);
   await audit("bucket-saving");
-  await open("stream?stream=orders");
-  await see(/Saved\s*[\d.]+ kB in 3,000 messages.*On the leader's disk\s*[\d.]+ kB/);
-  await row("subscriptions", /slow.*relayed/).waitFor();
+  await open("stream?stream=archive");
+  await see(/more in the bucket.*Saved\s*1.2 MB in 1,205 messages.*On the leader's disk\s*[\d.]+ kB.*Only in the bucket\s*[\d,]+ messages/);
   await audit("stream-saved");
 
   const { streams: [saving], ...status } = await api("bucket");

@@ -102,7 +102,7 @@ async function tryPartitions(reader, request) {
 async function changePartitions(reader, request) {
   const { answers, failures } = await askPartitions(reader, request);
   if (failures.length === 0) return;
-  const message = `${count(answers.length - failures.length)} of ${counted(answers.length, "partition")} confirmed the change. These did not: ${some(failures)}`;
+  const message = `${count(answers.length - failures.length)} of ${counted(answers.length, "partition")} confirmed the change. These did not: ${failures.join("; ")}`;
   throw Object.assign(new Error(message), { advice: "repeat the action before you start the consumer", partly: true });
 }
 

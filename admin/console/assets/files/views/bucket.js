@@ -7,7 +7,7 @@ import { number, Table, text } from "../lib/table.js";
 /** @type {Record<string, string>} */
 const levels = { saved: "good", saving: "plain", excluded: "plain", damaged: "critical" };
 
-/** @typedef {{vhost: string, stream: string, state: string, reason?: string, messages: number, bytes: number, unsaved_ms: number, saved_at?: string}} Saved */
+/** @typedef {{vhost: string, stream: string, state: string, reason?: string, messages: number, history_messages: number, bytes: number, unsaved_ms: number, saved_at?: string}} Saved */
 
 /** @param {Saved} s */
 const isTroubled = (s) => !["saved", "saving", "excluded"].includes(s.state);
@@ -21,10 +21,10 @@ const columns = [
   text("Virtual host", (s) => s.vhost),
   text("State", (s) => s.state, (_, s) => stateOf(s)),
   number("Messages", (s) => s.messages),
-  number("Saved", (s) => s.bytes, bytes),
   number("History", (s) => s.history_messages, undefined, "The messages that have left the disks."),
-  number("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
+  number("Saved", (s) => s.bytes, bytes),
   number("On disk", (s) => s.disk_bytes, bytes, "Bytes on the leader's disk."),
+  number("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
 ];
 
 /** @param {{status: {url: string, folder: string, halt?: string, streams: Saved[]}}} props */
@@ -74,5 +74,6 @@ export function StreamInBucket({ stream }) {
       ["Saved", `${bytes(s.bytes)} in ${counted(s.messages, "message")}`],
       ["On the leader's disk", bytes(stream.figures_of && stream.bytes.disk)],
       ["Oldest unsaved change", s.state === "saved" ? "none" : period(unsavedOf(s))],
+      ["Only in the bucket", counted(s.history_messages, "message")],
     ]} />`}<//>`;
 }

@@ -10,6 +10,7 @@ import { count, counted, period } from "../lib/format.js";
  * @property {string} [reference]
  * @property {string} [source] the node whose replica it reads
  * @property {number} [lag_messages] not sent yet; absent before the first message
+ * @property {number} [offset] of the last message sent
  * @property {number} [prefetch]
  * @property {string} [activity]
  * @property {string} [why]
@@ -39,7 +40,7 @@ function absence({ others, seesAll, silent }) {
 function delay(s, storedAgoMs) {
   if (s.lag_messages === 0) {
     const stored = storedAgoMs === undefined ? "" : ` It last stored one ${period(storedAgoMs)} ago.`;
-    return ["The application has not stored its offset.", `Node ${s.node} has nothing more to send. The application is still at work, or stores seldom.${stored}`];
+    return ["The application has not stored its offset.", `Node ${s.node} has nothing more to send. The application may still be at work, or store seldom.${stored}`];
   }
   const unsent = s.lag_messages === undefined ? "has sent nothing yet" : `has ${counted(s.lag_messages, "message")} still to send`;
   if (s.credit <= 0) {
@@ -53,8 +54,8 @@ function delay(s, storedAgoMs) {
 
 /**
  * @param {{lag_messages: number, age_ms?: number}} reader
- * @param {{own: Subscription[], others: Subscription[], seesAll: boolean, silent: string[]}} view
- *   the stream's subscriptions with the consumer's name and without it, and the nodes that don't answer
+ * @param {{own: Subscription[], others: Subscription[], seesAll: boolean, silent: string[], onDiskFrom?: number}} view
+ *   the stream's subscriptions with the consumer's name and without it, the nodes that don't answer, and the end of the history
  * @returns {Cause | undefined} nothing without lag
  */
 export function causeOf(reader, view) {
@@ -64,5 +65,9 @@ export function causeOf(reader, view) {
   if (reading.length === 0) return ["Its subscriptions wait for their turn.", view.own[0].why ? `The group says: ${view.own[0].why}.` : ""];
   const slowest = reading.reduce((a, b) => (b.lag_messages > (a.lag_messages ?? -1) ? b : a));
   const [verdict, evidence] = delay(slowest, reader.age_ms);
-  return [verdict, isRelayed(slowest) ? `${evidence} The node relays the stream from ${slowest.source}.` : evidence];
+  const way = [
+    isRelayed(slowest) && `The node relays the stream from ${slowest.source}.`,
+    slowest.offset + 1 < view.onDiskFrom && "The leader has the next messages only in the bucket.",
+  ];
+  return [verdict, [evidence, ...way].filter(Boolean).join(" ")];
 }

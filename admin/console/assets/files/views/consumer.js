@@ -33,7 +33,8 @@ function Cause({ user, reader, consumers }) {
   const ofStream = consumers.items.filter((c) => c.vhost === reader.vhost && c.stream === reader.stream);
   const { own = [], others = [] } = Object.groupBy(ofStream, (c) => (keyOf(c) === keyOf(reader) ? "own" : "others"));
   const silent = (consumers.unknown ?? []).map((why) => why.split(":")[0]);
-  const cause = causeOf(reader, { own, others, seesAll: user.monitor, silent });
+  const history = useLive(url("/api/v1/stream", { vhost: reader.vhost, stream: reader.stream }), 10_000).data?.history;
+  const cause = causeOf(reader, { own, others, seesAll: user.monitor, silent, onDiskFrom: history?.next_offset });
   return cause && html`<p class="card cause"><b>${cause[0]}</b> <span class="muted">${cause[1]}</span></p>`;
 }
 

@@ -72,7 +72,7 @@ export function MessageRow({ at, message: m, pick, named }) {
   return html`
     <details class="message" onToggle=${(e) => setOpen(e.target.open)}>
       <summary>
-        ${named && html`<span class="partition" title="Partition ${m.stream}">${m.stream}</span>`}
+        ${named && html`<span class="partition" title="Partition ${m.stream}"><bdi dir="ltr">${m.stream}</bdi></span>`}
         <b>${count(m.offset)}</b><time title=${new Date(m.timestamp_ms).toISOString()}>${clock.format(m.timestamp_ms)}</time>
         <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>empty</small>`}</code>
         <small>${bytes(m.bytes)}</small>

@@ -92,8 +92,7 @@ function Summary({ stream }) {
     ${problems.filter(Boolean).map((problem) => html`<p class="notice critical">${problem}</p>`)}
     <${Facts} kind="tiles" list=${[
       ["Messages", count(known(stream.messages))],
-      ["Size", bytes(known(stream.bytes.disk))],
-      stream.history && ["Only in the bucket", bytes(stream.history.user_bytes)],
+      ["Size", html`${bytes(known(stream.bytes.disk))}${stream.history && html`<small>${bytes(stream.history.user_bytes)} more in the bucket</small>`}`],
       ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
     ]} />`;
