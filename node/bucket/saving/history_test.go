@@ -11,11 +11,11 @@ import (
 
 // Package history imports saving, so the tests inside saving get it from here.
 func init() {
-	saving.NewHistory = func(ctx context.Context, c *saving.Config, s *saving.Service, known func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation) saving.History {
+	saving.NewHistory = func(ctx context.Context, c *saving.Config, s *saving.Service, known func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation, chunk.Epoch) saving.History {
 		service := history.New(ctx, history.Config{
 			Store: c.Store, MemoryBytes: 1 << 20, Stream: known, CatchUp: c.Metadata.Current, Claimed: s.Claimed, Warn: c.Logger.Warn,
 			Bucket: func() *catalog.Bucket { return c.Metadata.View().Bucket() },
 		})
-		return func(i chunk.Incarnation) saving.History { return service.Of(i, 0) }
+		return func(i chunk.Incarnation, promised chunk.Epoch) saving.History { return service.Of(i, promised) }
 	}
 }

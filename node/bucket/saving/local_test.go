@@ -26,7 +26,7 @@ type History interface {
 }
 
 // NewHistory is set by history_test.go.
-var NewHistory func(context.Context, *Config, *Service, func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation) History
+var NewHistory func(context.Context, *Config, *Service, func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation, chunk.Epoch) History
 
 // known returns the node's view of a stream, with the model's last recovery.
 func (n *node) known(i chunk.Incarnation) *catalog.Stream {
@@ -46,7 +46,7 @@ func (c *site) savedAtLeaders() map[chunk.Incarnation]retention.Saved {
 	all := map[chunk.Incarnation]retention.Saved{}
 	for s := range c.view().Streams() {
 		if at := slices.Index(nodeIDs, s.Leader.Node); c.logs[s.Incarnation].local > 0 && at >= 0 && at < len(c.nodes) {
-			all[s.Incarnation], _ = c.nodes[at].history(s.Incarnation).Saved()
+			all[s.Incarnation], _ = c.nodes[at].history(s.Incarnation, 0).Saved()
 		}
 	}
 	return all
@@ -73,8 +73,13 @@ func (c beforeLog) Next(q *segstore.Demand) (segstore.View, bool, error) {
 func (n *node) consume(i chunk.Incarnation, pause time.Duration) error {
 	n.mu.Lock()
 	m := *n.logs[i]
+	current, exists := n.state.Incarnation(i)
 	n.mu.Unlock()
-	h, start, woken := n.history(i), m.offsetAt(m.start), make(chan struct{}, 1)
+	if !exists || n.known(i) == nil { // the node has no replica
+		return nil
+	}
+	// All nodes share the model's log. A real one moves its start only after it has promised the epoch.
+	h, start, woken := n.history(i, current.Epoch), m.offsetAt(m.start), make(chan struct{}, 1)
 	r := segstore.NewReader(beforeLog{h.Open(), h, start}, 0)
 	defer r.Close()
 	r.Wake = func() { signal(woken) }

@@ -312,7 +312,7 @@ type node struct {
 	*site
 	id      protocol.NodeID
 	service *Service
-	history func(chunk.Incarnation) History
+	history func(chunk.Incarnation, chunk.Epoch) History
 	stop    context.CancelFunc
 	ahead   chunk.Timestamp
 	// While the node is cut off, it keeps its view, and its belief about the leader.
