@@ -134,16 +134,31 @@ func (l *lease) permit(ctx context.Context, cluster string) (*catalog.Bucket, er
 	return b, err
 }
 
+// findAttempts bounds the lists of a node that is slower than the claims change.
+const findAttempts = 3
+
+// find blames the store only if the catalog's claims have stayed the same during a list.
 func (l *lease) find(ctx context.Context, before *catalog.Bucket) error {
-	listed, err := listClaims(ctx, l.config.folder(before))
-	if err != nil || layout.JudgeClaims(before, listed) == "" {
-		return err
+	for range findAttempts {
+		listed, err := listClaims(ctx, l.config.folder(before))
+		if err != nil || layout.JudgeClaims(before, listed) == "" {
+			return err
+		}
+		view, err := l.config.current(ctx)
+		after := view.Bucket()
+		switch {
+		case err != nil:
+			return err
+		case after == nil || after.Cluster != before.Cluster || after.Held.Random == 0:
+			return errNoClaim
+		case layout.JudgeClaims(after, listed) == "":
+			return nil
+		case after.Ref() == before.Ref():
+			return fmt.Errorf("this node does not find the cluster's claim at %s; all nodes must reach the same store", before.URL)
+		}
+		before = after
 	}
-	view, err := l.config.current(ctx) // the claim may have been renewed meanwhile
-	if after := view.Bucket(); err != nil || after == nil || after.Held.Random == 0 || layout.JudgeClaims(after, listed) != "" {
-		return fmt.Errorf("this node does not find the cluster's claim at %s; all nodes must reach the same store", before.URL)
-	}
-	return nil
+	return errNoClaim
 }
 
 // FindClaim checks that this node reaches the store in which its cluster holds a claim, if there is one.

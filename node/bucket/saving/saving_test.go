@@ -364,6 +364,24 @@ func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
 	})
 }
 
+func TestFindClaim_blamesOnlyAWrongStore(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		n := c.nodes[1]
+		c.locked(func() { n.frozen = c.state })
+		c.pass(2 * c.settings.Interval)
+		if err := n.service.FindClaim(t.Context()); !errors.Is(err, errFault) {
+			t.Errorf("without the metadata: %v", err)
+		}
+		c.locked(func() { n.frozen = nil })
+		for _, key := range c.bucket.Keys(layout.ClaimsPrefix) {
+			_ = c.bucket.Delete(t.Context(), key)
+		}
+		if err := n.service.FindClaim(t.Context()); err == nil || !strings.Contains(err.Error(), "the same store") {
+			t.Errorf("without the claim: %v", err)
+		}
+	})
+}
+
 func FuzzStatement(f *testing.F) {
 	f.Add((&Statement{Node: "n1", Time: 5, Streams: map[chunk.Incarnation]Standing{7: {1, 2, 3, 4, 5}}}).Encode())
 	f.Fuzz(func(t *testing.T, input []byte) {
