@@ -75,6 +75,9 @@ func ReadPrefix(file io.Reader) (prefix *Prefix) {
 	}
 }
 
+// First returns the offset at which the prefix begins.
+func (p *Prefix) First() chunk.Offset { return p.digester.extent.First }
+
 // Continue returns a Writer for the bytes that follow the prefix.
 func (p *Prefix) Continue(w io.Writer) *Writer {
 	return &Writer{&encoder{w: w, crc: p.crc}, p.digester}
