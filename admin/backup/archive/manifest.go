@@ -40,6 +40,8 @@ type Entry struct {
 	Name        string            `json:"name"`
 	Incarnation chunk.Incarnation `json:"incarnation"`
 	Checksum    uint32            `json:"checksum"`
+	// Restored means that a restore or an import has made the stream.
+	Restored bool `json:"restored,omitempty"`
 	// MayLack is set in a bucket's manifest if the stream is no longer saved. It says why.
 	MayLack string `json:"may_lack,omitempty"`
 }

@@ -54,6 +54,13 @@ func TestExport_resumes(t *testing.T) {
 	same(t, "resumed", o.report("stream export copy --overwrite", file).Resumed, 0)
 }
 
+func TestExport_keepsNoMessageThatWasTrimmedMeanwhile(t *testing.T) {
+	o, file := withOrders(t, 12, 500_000) // each chunk is a unit of retention
+	o.killAt("chunks", 3, "stream export orders", file)
+	o.run("stream trim orders --before 1 --yes")
+	same(t, "first offset", o.report("stream export orders", file).First, 1)
+}
+
 // A machine that loses power closes no connection, so the call to it takes the whole timeout.
 func TestExport_leavesASilentNode(t *testing.T) {
 	o, file := withOrders(t, 1, 100)
@@ -210,6 +217,21 @@ func TestBackup_names(t *testing.T) {
 	}))
 	same(t, "files", files, len(names)+2)
 	same(t, "digests", o.report("restore --only-vhost / --into-vhost ..", folder).digests(), saved.digests())
+}
+
+// Scheduled backups go on after a disaster.
+func TestRestore_refusesTheBackupOfAnEmptiedCluster(t *testing.T) {
+	o, folder := withOrders(t, 3, 100)
+	good := o.report("backup", folder)
+	o.run("stream delete orders --yes")
+	empty := o.report("backup", folder)
+	o.expect(7, good.Backup, "restore", folder)
+	o.run("restore", empty.Backup)
+	o.run("restore", good.Backup)
+
+	after := o.report("backup", folder)
+	o.run("stream delete orders --yes")
+	same(t, "the backup", o.report("restore", folder).Backup, after.Backup)
 }
 
 func TestBackup_keepsTheLastGoodOne(t *testing.T) {

@@ -57,6 +57,8 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 	same(t, "digests of the last node", o.incomplete("the metadata has no majority", "backup --timeout 3s", folder).digests(), whole)
 
 	fresh := operator{t, harness.Start(t)}
+	fresh.expect(terminal.Unsafe, `has "one" in "/", which the newest could not save`, "restore", folder)
+	folder = newestIn(t, folder)
 	fresh.expect(0, `"three" in "/" was saved from the copy on `+o.Name, "restore --dry-run", folder)
 	same(t, "restored digests", fresh.report("restore", folder).digests(), whole)
 	same(t, "stored offset", fresh.storedOffset("two", "billing"), 3)

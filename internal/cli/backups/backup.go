@@ -138,7 +138,7 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		}
 		reports[i], err = s.exportInto(ctx, stream, folder)
 		if hasCode(err, terminal.NotFound) && s.isDeleted(ctx, stream) {
-			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it was deleted during the backup"})
+			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: deletedMeanwhile})
 			return nil
 		}
 		if err == nil || ctx.Err() != nil || isLocal(err) || errors.Is(err, errNoAnswer) || hasCode(err, terminal.NotAllowed) {
@@ -180,7 +180,7 @@ func (s *session) isDeleted(ctx context.Context, stream *backup.Stream) bool {
 }
 
 func entryOf(stream *backup.Stream) *archive.Entry {
-	return &archive.Entry{VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation}
+	return &archive.Entry{VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation, Restored: stream.Origin != ""}
 }
 
 func (s *session) exportInto(ctx context.Context, stream *backup.Stream, folder string) (*streamReport, error) {

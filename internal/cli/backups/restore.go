@@ -29,6 +29,8 @@ func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
 Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.
+If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
+the command lists the backups to choose from and exits with 7.
 
 URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
@@ -98,15 +100,11 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 		return err
 	}
 	existing := streamsByName(&cluster)
-	if !slices.ContainsFunc(cluster.Streams, func(s backup.Stream) bool { return s.Restoring }) {
-		paths = paths[:1]
+	path, err := r.choose(paths, &cluster, existing)
+	if err != nil {
+		return err
 	}
-	// A backup that was made after an interrupted restore lacks the unfinished streams.
-	at := max(slices.IndexFunc(paths, func(path string) bool { return r.load(path) == nil && r.wasBegun(existing) }), 0)
-	if at > 0 {
-		r.note("the restore of %s is not finished, so this run continues it and ignores the newer %s", paths[at], paths[0])
-	}
-	err = r.load(paths[at])
+	err = r.load(path)
 	if r.report.Stale {
 		r.note("this backup was made while the metadata had no majority, so it may lack the newest streams and definitions")
 	}
@@ -117,6 +115,22 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 		return err
 	}
 	return r.check(ctx, &cluster, existing)
+}
+
+// choose returns the backup whose restore was interrupted, or else the newest one.
+func (r *restore) choose(paths []string, cluster *backup.Catalog, existing map[key]*backup.Stream) (string, error) {
+	at := -1
+	if slices.ContainsFunc(cluster.Streams, func(s backup.Stream) bool { return s.Restoring }) {
+		// A backup that was made after an interrupted restore lacks the unfinished streams.
+		at = slices.IndexFunc(paths, func(path string) bool { return r.load(path) == nil && r.wasBegun(existing) })
+	}
+	if at < 0 {
+		return paths[0], checkNewest(paths, r.chosen)
+	}
+	if at > 0 {
+		r.note("the restore of %s is not finished, so this run continues it and ignores the newer %s", paths[at], paths[0])
+	}
+	return paths[at], nil
 }
 
 func streamsByName(cluster *backup.Catalog) map[key]*backup.Stream {

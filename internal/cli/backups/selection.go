@@ -30,6 +30,11 @@ func (c *selection) addFlags(flags *pflag.FlagSet) {
 
 func (c selection) isEverything() bool { return c.vhost == "" && len(c.names) == 0 }
 
+// covers reports whether a stream is selected by its own name, or with its virtual host.
+func (c selection) covers(vhost, name string) bool {
+	return c.isEverything() || vhost == cmp.Or(c.vhost, "/") && (len(c.names) == 0 || slices.Contains(c.names, name))
+}
+
 // apply removes from the definitions what is not selected. It returns the new name of each
 // selected stream.
 func (c selection) apply(f *definitions.File) (map[key]key, error) {

@@ -1,0 +1,97 @@
+package backups
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/terminal"
+)
+
+// A scheduled backup goes on after a disaster, and saves the emptied or the new cluster. So the newest
+// backup of a folder may be the wrong one. This file decides when the operator must name a backup.
+
+// deletedMeanwhile is the reason for the only missing stream that is no fault of a backup.
+const deletedMeanwhile = "it was deleted during the backup"
+
+// choicesMax bounds the older backups that a refusal lists.
+const choicesMax = 5
+
+// candidate is a backup of a folder, without its definitions.
+type candidate struct {
+	path    string
+	streams []archive.Entry
+	skipped []archive.Skipped
+}
+
+// replaces reports whether c carries on an older backup. It must have one of the same streams, or a
+// restored stream in the place of each.
+func (c *candidate) replaces(older *candidate) bool {
+	byName := indexBy(c.streams, func(e archive.Entry) key { return key{e.VHost, e.Name} })
+	restored := 0
+	for _, old := range older.streams {
+		now := byName[key{old.VHost, old.Name}]
+		if now.Incarnation == old.Incarnation {
+			return true
+		}
+		if now.Restored {
+			restored++
+		}
+	}
+	return restored == len(older.streams)
+}
+
+// A choice is an older backup that has what the newest one lacks.
+type choice struct{ path, why string }
+
+// choicesBeside returns the rivals of the first backup in a list, which has the newest first.
+func choicesBeside(list []candidate, chosen selection) (choices []choice) {
+	newest := list[0]
+	missed := slices.DeleteFunc(slices.Clone(newest.skipped), func(s archive.Skipped) bool {
+		return s.Super || s.Reason == "" || s.Reason == deletedMeanwhile || !chosen.covers(s.VHost, s.Name)
+	})
+	for i := 1; i < len(list); i++ {
+		older, why := &list[i], ""
+		missed = slices.DeleteFunc(missed, func(s archive.Skipped) bool {
+			has := slices.ContainsFunc(older.streams, func(e archive.Entry) bool { return e.VHost == s.VHost && e.Name == s.Name })
+			if has {
+				why = terminal.Sprintf("has %q in %q, which the newest could not save", s.Name, s.VHost)
+			}
+			return has
+		})
+		replaced := false
+		for later := i - 1; later >= 0 && !replaced; later-- {
+			replaced = list[later].replaces(older)
+		}
+		if !replaced {
+			why = fmt.Sprintf("has %s of another cluster, or from before this one was emptied", output.Plural(len(older.streams), "stream"))
+		}
+		if why != "" {
+			choices = append(choices, choice{older.path, why})
+		}
+	}
+	return choices
+}
+
+// checkNewest refuses the first of a folder's backups if an older one may be meant.
+func checkNewest(paths []string, chosen selection) error {
+	var list []candidate
+	for i, path := range paths {
+		m, err := readManifest(path)
+		if err == nil {
+			list = append(list, candidate{path, m.Streams, m.Skipped})
+		} else if i == 0 { // a damaged older backup is no choice
+			return err
+		}
+	}
+	choices := choicesBeside(list, chosen)
+	if len(choices) == 0 {
+		return nil
+	}
+	refusal := terminal.Fail(terminal.Unsafe, "the newest backup lacks streams of an older one, so name the backup to restore")
+	for _, c := range choices[:min(len(choices), choicesMax)] {
+		refusal.Suggest(terminal.ShellWord(c.path) + "    " + c.why)
+	}
+	return refusal.Suggest(terminal.ShellWord(paths[0]) + "    is the newest, with " + output.Plural(len(list[0].streams), "stream"))
+}
