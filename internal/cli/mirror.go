@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,7 @@ On RabbitMQ that user also needs the read permission.
 --all follows every virtual host, with users, permissions, policies, limits, exchanges and bindings. What
 the source deletes of those goes here too, if the feed has made it. Users that exist here stay as they are.
 With --replace the feed adopts all definitions here, except those of the user who runs the command.
-The exit code is 8 if something is left out.`,
+The exit code is 8 if something is left out, such as a stream here that the source of --all --replace lacks.`,
 		Example: command.Examples(
 			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
 			"millrace mirror create dr --from-http https://mover@site-a:7443 --from-password-file pw --match '^orders'", "",
@@ -408,7 +409,7 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 		if m.Stuck {
 			m.Reason = "no progress for over a minute: " + cmp.Or(m.Reason, "the source sends nothing")
 		}
-		out.Add(m, m.Stream, m.VHost, cmp.Or(m.Feed, output.None), state, output.CountCell(m.Next), output.CountCell(m.Behind),
+		out.Add(m, m.Stream, m.VHost, cmp.Or(m.Feed, output.None), state, strconv.FormatUint(m.Next, 10), output.CountCell(m.Behind),
 			output.PercentCell(copiedBy(m), copiedBy(m)+m.Behind), lag, cmp.Or(m.Leader, output.None), output.CountCell(uint64(m.RaisedTimestamps)), cmp.Or(m.Reason, output.None))
 		if !m.State.Fine() || m.Stuck {
 			troubled = append(troubled, m.Stream)

@@ -254,7 +254,7 @@ func (a *audit) publishers(offers map[place]*offered) {
 	}
 	writers := map[[2]string]bool{}
 	for _, p := range a.there.all.Definitions.Permissions {
-		writers[[2]string{p.VHost, p.User}] = p.Write != "" && p.Write != "^$"
+		writers[[2]string{p.VHost, p.User}] = grants(p.Write)
 	}
 	for _, c := range a.clients.connections {
 		// A publisher outlives its permission on RabbitMQ, so only a list of publishers clears a connection.

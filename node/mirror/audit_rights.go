@@ -21,15 +21,16 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 	if file.Users == nil { // the definitions of one virtual host have none
 		return
 	}
+	uncopied := onlyFeeds(a.feed, file)
 	users, granted := map[string]bool{}, map[[2]string]bool{}
 	for _, p := range file.Permissions {
 		if vhost, audited := vhosts[p.VHost]; audited {
 			users[p.User] = true
 			granted[[2]string{vhost, p.User}] = true
-			if p.User == a.feed.Source.User {
-				a.permission(vhost, p, nil) // it is seldom an application's, so it never refuses
-			} else {
+			if p.User != a.feed.Source.User {
 				a.permission(vhost, p, resources[p.VHost])
+			} else if !uncopied {
+				a.permission(vhost, p, nil) // it is seldom an application's, so it never refuses
 			}
 		}
 	}
@@ -45,6 +46,9 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			a.add(Noted, KindRights, place{}, "user %q exists only here, with the tags %q", u.Name, u.Tags)
 		}
 	}
+	if whole && len(a.feed.Source.Rabbit) > 0 {
+		a.administrators(uncopied)
+	}
 	for _, name := range slices.Sorted(maps.Keys(vhosts)) {
 		vhost := vhosts[name]
 		for p := range a.here.PermissionsIn(vhost) {
@@ -53,6 +57,19 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			} else if p.User != a.caller {
 				a.add(Noted, KindRights, place{vhost: vhost}, "user %q has a permission here, and none on the source", p.User)
 			}
+		}
+	}
+}
+
+// administrators names those of RabbitMQ that few operators mean to keep: guest, and the feed's own user.
+func (a *audit) administrators(uncopied bool) {
+	if _, exists := a.here.User(a.feed.Source.User); uncopied && !exists {
+		a.add(Noted, KindRights, place{}, "the feed's user %q may only read on the source, so it is not copied", a.feed.Source.User)
+	}
+	for _, name := range slices.Compact([]string{"guest", a.feed.Source.User}) {
+		u, exists := a.here.User(name)
+		if exists && name != a.caller && slices.Contains(u.Tags, catalog.AdministratorTag) && a.here.Copied(catalog.Item{Kind: catalog.UserItem, Name: name}) {
+			a.add(Noted, KindRights, place{}, "the feed has copied the administrator %q; unless somebody needs it, remove it afterwards with millrace user delete", name)
 		}
 	}
 }

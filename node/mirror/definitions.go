@@ -47,7 +47,8 @@ type changes struct {
 	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
 	deletions []catalog.Item
 	suspicion string // why the source may have lost what it lacks
-	queues    []Definition
+	// queues are those of the source that are no streams, and the streams that a failback leaves behind.
+	queues []Definition
 }
 
 // planChanges compares the definitions of a source with those here.
@@ -70,6 +71,11 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 			v.DefaultQueueType = []byte(`""`)
 		}
 	}
+	if onlyFeeds(f, all.Definitions) {
+		file.Users = without(file.Users, func(u definitions.User) bool { return u.Name == f.Source.User })
+		file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return p.User == f.Source.User })
+		file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return p.User == f.Source.User })
+	}
 	file.Policies = without(file.Policies, func(p definitions.Policy) bool { return live.vhosts[p.VHost] })
 	file.Parameters = without(file.Parameters, func(p definitions.Parameter) bool {
 		return live.vhosts[p.VHost] && (p.IsPolicy() || p.Component == vhostLimits)
@@ -90,6 +96,9 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 			c.queues = append(c.queues, Definition{kind + " queue", q.VHost, q.Name, "Millrace has only streams"})
 		}
 	}
+	if f.Replace {
+		c.queues = append(c.queues, leftBehind(view, f, all.Definitions)...)
+	}
 	there := setOf(itemsOf(all.Definitions))
 	var gone []catalog.Item
 	for i := range view.CopiedItems() {
@@ -104,6 +113,31 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	c.deletions = deletable(view, f, all.Definitions, gone)
 	c.suspicion = suspicionOf(view, f, all)
 	return c
+}
+
+// onlyFeeds reports whether the feed's user on RabbitMQ may neither write nor configure. Such an administrator
+// was made for the move, and is not copied. A Millrace cluster's is copied, because the way back needs it.
+func onlyFeeds(f *catalog.Feed, source *definitions.File) bool {
+	return f.All && len(f.Source.Rabbit) > 0 && !slices.ContainsFunc(source.Permissions, func(p admin.Permission) bool {
+		return p.User == f.Source.User && (grants(p.Write) || grants(p.Configure))
+	})
+}
+
+// grants reports whether a permission's pattern may match a name.
+func grants(pattern string) bool { return pattern != "" && pattern != "^$" }
+
+// leftBehind names the ordinary streams that were here before the feed, and that the source does not have.
+func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) (list []Definition) {
+	there := map[place]bool{}
+	for _, q := range source.Queues {
+		there[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+	}
+	for s := range view.Streams() {
+		if !s.Mirrored() && s.Created <= f.Created && !there[placeOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
+			list = append(list, Definition{"stream", s.VHost, s.Name, "the source does not have it, so its messages are only here; export or delete it"})
+		}
+	}
+	return list
 }
 
 // live names the virtual hosts with promoted streams, and their users. Applications run there, and an

@@ -167,6 +167,7 @@ func TestPromote_printsOffsetsThatOtherCommandsTake(t *testing.T) {
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
 	source.Replace("s", user(287_585, "a"), user(287_586, "b"))
 	site.Run("mirror create old", source.Flags...)
+	site.Expect(0, " 287587 ", "mirror status old --wait")
 	site.Expect(0, " 287587 ", "mirror promote old")
 	site.Expect(0, "287,587", "stream describe s")
 	same(t, "the message", site.Node.Run(t, "consume", "s", "--raw", "--offset", "287,586", "--count", "1").Want(0), "b\n")

@@ -138,13 +138,16 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 	b.Expect(0, "[]", "mirror list -o json")
 	remove(b, "users/app")
 	b.Run("stream create orders.before-failback") // left from an earlier failback
-	created := a.Run("mirror create back --all --replace", from(b))
-	for _, want := range []string{`(?m)^orders +/ .*kept as "orders.before-failback-2"`, `(?m)^user +app +- +deleted `} {
+	a.Run("stream create late")                   // the standby never got it
+	a.Expect(8, "its messages are only here", "mirror create back --all --replace --dry-run", from(b))
+	created := a.Expect(8, "leaves some definitions out", "mirror create back --all --replace", from(b))
+	same(t, "the streams that status leaves out", strings.Count(a.Run("mirror status back --wait"), "only here"), 1)
+	for _, want := range []string{`(?m)^stream +late +/ +left out `, `(?m)^orders +/ .*kept as "orders.before-failback-2"`, `(?m)^user +app +- +deleted `} {
 		if !regexp.MustCompile(want).MatchString(created) {
 			t.Errorf("want %s in:\n%s", want, created)
 		}
 	}
-	apart := []string{"guest", "orders.before-failback", "orders.before-failback-2", "new.before-failback"}
+	apart := []string{"guest", "late", "orders.before-failback", "orders.before-failback-2", "new.before-failback"}
 	same(t, "the definitions on the way back", defined(a, apart...), defined(b, apart...))
 }
 
@@ -160,6 +163,28 @@ func TestAll_listsWhatItCannotCopyFromRabbit(t *testing.T) {
 	out := site.Run("mirror status old --wait")
 	if !strings.Contains(out, "quorum queue") || !strings.Contains(out, "shovel") || !strings.Contains(defined(site), "amq.topic") {
 		t.Errorf("the status is:\n%s%s", out, defined(site))
+	}
+}
+
+// The cluster has an administrator of its own, and so no guest.
+func TestAll_leavesNoAdministratorOfRabbitUnnamed(t *testing.T) {
+	t.Parallel()
+	for write, note := range map[string]string{"": `user "mover" may only read`, ".*": `copied the administrator "mover"`} {
+		source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+		site.Run("user add ops --tags administrator")
+		site.Run("user delete guest --yes")
+		ops := func(line string, args ...string) string {
+			return site.Run(line, append([]string{"--user", "ops", "--password-file", rig.WriteFile(t, "pw", rig.SourcePassword)}, args...)...)
+		}
+		source.SetSections(`{"vhosts": [{"name": "/"}], "queues": [{"vhost": "/", "name": "s", "arguments": {"x-queue-type": "stream"}}],
+ "users": [{"name": "mover", "tags": ["administrator"]}, {"name": "guest", "tags": ["administrator"]}],
+ "permissions": [{"user": "mover", "vhost": "/", "configure": "", "write": "` + write + `", "read": ".*"}]}`)
+		source.Replace("s", user(0, "a"))
+		ops("mirror create old --all", source.Flags...)
+		if out := ops("mirror promote old"); !strings.Contains(out, note) || !strings.Contains(out, `copied the administrator "guest"`) || strings.Contains(out, "none here") {
+			t.Errorf("the report is:\n%s", out)
+		}
+		same(t, "mover exists", strings.Contains(ops("user list"), "mover"), write != "")
 	}
 }
 
