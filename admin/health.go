@@ -24,6 +24,7 @@ type Status struct {
 	Health          Health        `json:"health"`           // of this node
 	Started         time.Time     `json:"started"`
 	DataDir         string        `json:"data_dir"`
+	DefinitionsFile string        `json:"definitions_file,omitempty"` // the node imports it at every start
 	Disk            Disk          `json:"disk"`
 	Scrub           Scrub         `json:"scrub"`
 	DamagedSegments int           `json:"damaged_segments"` // a damaged end of a log counts as one
@@ -211,6 +212,7 @@ func (v *HealthView) collect() *Seen {
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.blameOddKeys()
+	seen.compareAuthorities()
 	seen.findBlocked(view, v.broker.Obstacles())
 	seen.judgeCopies(view)
 	seen.at = time.Now()

@@ -7,15 +7,19 @@ import (
 	"time"
 )
 
-// Keys is what a node knows to be wrong with its secrets and certificates.
+// Keys is what a node knows about its secrets and certificates.
 type Keys struct {
 	// Mismatched lists the nodes with which a new connection fails because of the keys of one side.
 	Mismatched []string `json:"mismatched,omitempty"`
 	Unloadable string   `json:"unloadable,omitempty"` // why changed files can't be loaded
 	Expired    string   `json:"expired,omitempty"`    // a certificate that has ended
 	Expiring   string   `json:"expiring,omitempty"`   // a certificate that ends soon
+	// Secrets and Authorities count those that the node accepts from other nodes.
+	Secrets     int `json:"secrets,omitempty"`
+	Authorities int `json:"authorities,omitempty"`
 
-	oddAgainst []string // set if this node is the one whose keys differ
+	oddAgainst      []string // set if this node is the one whose keys differ
+	moreAuthorities bool     // another node accepts fewer
 }
 
 // expiringWithin leaves two weeks to replace a certificate. A short-lived one is renewed by a
@@ -58,5 +62,14 @@ func (s *Seen) blameOddKeys() {
 			s.Nodes = append(s.Nodes, Health{Node: node})
 		}
 		s.Nodes[at].Keys.oddAgainst = slices.Sorted(slices.Values(fails[node]))
+	}
+}
+
+// compareAuthorities marks the nodes that accept more authorities than another one. A cluster may
+// have several for good, so their number alone shows no unfinished change.
+func (s *Seen) compareAuthorities() {
+	for i := range s.Nodes {
+		keys := &s.Nodes[i].Keys
+		keys.moreAuthorities = slices.ContainsFunc(s.Nodes, func(h Health) bool { return 0 < h.Keys.Authorities && h.Keys.Authorities < keys.Authorities })
 	}
 }

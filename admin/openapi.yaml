@@ -1556,12 +1556,14 @@ components:
         oauth_failure: {type: string, description: why the last load of these keys failed}
         keys:
           type: object
-          description: What is wrong with the node's secrets and certificates.
+          description: The state of the node's secrets and certificates.
           properties:
             mismatched: {type: array, items: {type: string}, description: the nodes with which a new connection fails because of the keys of one side}
             unloadable: {type: string, description: why changed files cannot be loaded}
             expired: {type: string, description: a certificate that has ended}
             expiring: {type: string, description: a certificate that ends soon}
+            secrets: {type: integer, description: how many secrets the node accepts from other nodes}
+            authorities: {type: integer, description: how many authorities it accepts for their certificates}
         clocks_disagree: {type: string, description: 'how far the only two known clocks are apart, while this node does not know the time and deletes nothing by age'}
         time_outvoted: {type: boolean, description: 'most nodes keep another time, so this node deletes nothing by age'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
@@ -1649,6 +1651,7 @@ components:
         health: {$ref: '#/components/schemas/Health'}
         started: {type: string, format: date-time}
         data_dir: {type: string}
+        definitions_file: {type: string, description: the file that the node imports at every start}
         disk: {$ref: '#/components/schemas/Disk'}
         damaged_segments: {type: integer, description: 'of all streams here; the end of a log counts as one'}
         scrub:

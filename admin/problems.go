@@ -257,6 +257,18 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "mend that file on NODE, which then loads it by itself",
 }, {
+	kind: "second_secret", level: LevelAdvice,
+	text: func(h *Health) string {
+		return when(h.Keys.Secrets > 1, fmt.Sprintf("it accepts %d secrets, so a change of the secret is not finished", h.Keys.Secrets))
+	},
+	remedy: "once the new secret is the first line of cluster.secret_file on every node, remove the other lines on NODE",
+}, {
+	kind: "extra_authority", level: LevelAdvice,
+	text: func(h *Health) string {
+		return when(h.Keys.moreAuthorities, "it accepts more authorities than another node, so a change of the authority is not finished")
+	},
+	remedy: "give all nodes the same node.tls.ca; once all have new certificates, remove the old authority on NODE",
+}, {
 	kind: "certificate_expired", level: LevelCritical,
 	text:   func(h *Health) string { return h.Keys.Expired },
 	remedy: "replace the certificate's files on NODE, which then loads them by itself",

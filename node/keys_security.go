@@ -30,6 +30,7 @@ type peerSecurity struct {
 	pair    *tls.Certificate
 	roots   *x509.CertPool
 	secrets [][]byte
+	trusted int // the number of authorities in roots
 }
 
 // newPeerSecurity returns nil for a node without a cluster.
@@ -61,6 +62,13 @@ func (s *peerSecurity) rejected() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cmp.Or(s.refresh(), s.fault)
+}
+
+// accepted counts the secrets and authorities in use.
+func (s *peerSecurity) accepted() (secrets, authorities int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.secrets) / 2, s.trusted // readSecrets gives each secret in two forms
 }
 
 // refresh loads the files if they have changed. It fails only if they were never loaded,
@@ -105,6 +113,7 @@ func (s *peerSecurity) load() error {
 	var pair *tls.Certificate
 	var roots *x509.CertPool
 	var secrets [][]byte
+	trusted := 0
 	if s.cert != "" {
 		var texts [3][]byte
 		for i, f := range []struct{ key, path string }{{"node.tls.cert", s.cert}, {"node.tls.key", s.key}, {"node.tls.ca", s.authorities}} {
@@ -121,6 +130,7 @@ func (s *peerSecurity) load() error {
 			return fmt.Errorf("node.tls.ca %s: %w", s.authorities, err)
 		}
 		pair = &both
+		trusted = bytes.Count(texts[2], []byte("-----BEGIN CERTIFICATE-----"))
 	}
 	if s.secret != "" {
 		var err error
@@ -129,6 +139,7 @@ func (s *peerSecurity) load() error {
 		}
 	}
 	s.pair, s.roots, s.secrets = pair, roots, secrets
+	s.trusted = trusted
 	return nil
 }
 

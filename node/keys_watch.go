@@ -45,6 +45,7 @@ func (n *Node) watchKeys(ctx context.Context) {
 		}
 		if keys := n.network.keys; keys != nil {
 			report.Unloadable = cmp.Or(report.Unloadable, admin.ErrorText(keys.rejected()))
+			report.Secrets, report.Authorities = keys.accepted()
 			report.Mismatched = shakes.round(ctx, n.otherMembers(), n.network.shakeHands)
 		}
 		n.keys.report.Store(&report)

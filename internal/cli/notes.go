@@ -119,6 +119,15 @@ func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 	}
 }
 
+// noteImported says that a start may bring back a user or a permission.
+func (l *apiCall) noteImported(ctx context.Context, what string) {
+	var status admin.Status
+	_ = l.Call(ctx, "GET", "/api/v1/status", nil, &status)
+	if status.DefinitionsFile != "" {
+		l.note("every start imports %s, and creates the %s again if that file has it; remove it there too, on every node", status.DefinitionsFile, what)
+	}
+}
+
 // tryDelete gives a dry run the refusals that the deletion of references would get.
 func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
 	if err := c.mayChange(ctx, c.dry); err != nil {

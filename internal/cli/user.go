@@ -204,6 +204,7 @@ func userDelete(t *terminal.Terminal) *cobra.Command {
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		l.noteImported(cmd.Context(), "user")
 		if !yes {
 			if err := terminal.Confirm(t, terminal.Sprintf("This deletes user %s and closes its connections.", args[0]), args[0]); err != nil {
 				return err

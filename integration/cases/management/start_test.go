@@ -57,6 +57,8 @@ func TestStart_definitionsFile(t *testing.T) {
 	if log := m.node.LogSinceStart(); !strings.Contains(log, "shorten-retention") || strings.Count(log, "the cluster differs") != 2 {
 		t.Error("the log must name the policy, the user and the permission")
 	}
+	m.node.Run(t, "permission", "clear", "app").Want(0, "creates the permission again")
+	m.node.Run(t, "user", "delete", "app", "--yes").Want(0, "creates the user again")
 }
 
 func TestStart_definitionsGiveGuestAPassword(t *testing.T) {

@@ -34,6 +34,23 @@ func wantKeyProblems(t *testing.T, at *harness.Node, want ...string) {
 	})
 }
 
+// wantAdvice waits until a node's advice of one kind names just these nodes.
+func wantAdvice(t *testing.T, at *harness.Node, kind string, nodes ...string) {
+	t.Helper()
+	rig.Retry(t, rig.UsableWithin, func() error {
+		var got []string
+		for _, p := range rig.GetJSON[admin.Cluster](t, at, "/api/v1/cluster").Advice {
+			if p.Kind == kind {
+				got = append(got, p.Node)
+			}
+		}
+		if !slices.Equal(got, nodes) {
+			return fmt.Errorf("%s has the advice %s for %q, want %q", at.Name, kind, got, nodes)
+		}
+		return nil
+	})
+}
+
 // A change of the secret misses n3. Status says so while all links are still open, and after they
 // are gone.
 func TestStatus_namesTheNodeWithAnotherSecret(t *testing.T) {
@@ -58,6 +75,8 @@ func TestStatus_namesTheNodeWithAnotherSecret(t *testing.T) {
 
 	files.Put(t, n3.Name, "secret", []byte("short\n"))
 	wantKeyProblems(t, n3, "keys_differ n3", "keys_unloadable n3")
+	files.Put(t, n3.Name, "secret", []byte(fresh+old)) // only the last step is missing
+	wantAdvice(t, n1, "second_secret", "n3")
 	files.Put(t, n3.Name, "secret", []byte(fresh))
 	rig.Eventually(t, "all is well", func() bool { return len(rig.GetJSON[admin.Status](t, n1, "/api/v1/status").Problems) == 0 })
 }
@@ -92,4 +111,16 @@ func TestStatus_namesTheNodeWithAnotherAuthority(t *testing.T) {
 	wantKeyProblems(t, c.Nodes[0], "keys_differ n3")
 	files.Put(t, "n3", "ca.crt", both)
 	wantKeyProblems(t, c.Nodes[0])
+	wantAdvice(t, c.Nodes[0], "extra_authority")
+
+	// The last step misses n3 too.
+	for file, text := range issue(fresh, "n3", both) {
+		files.Put(t, "n3", file, text)
+	}
+	files.Put(t, "n1", "ca.crt", fresh.CertPEM)
+	files.Put(t, "n2", "ca.crt", fresh.CertPEM)
+	wantAdvice(t, c.Nodes[0], "extra_authority", "n3")
+	c.Nodes[0].Run(t, "status").Want(0, "n3: it accepts more authorities")
+	files.Put(t, "n3", "ca.crt", fresh.CertPEM)
+	wantAdvice(t, c.Nodes[0], "extra_authority")
 }
