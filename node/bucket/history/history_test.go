@@ -104,6 +104,19 @@ func TestRead_leavesOutALateUpload(t *testing.T) {
 	}
 }
 
+// The right part reaches into the log, and the late one does not.
+func TestRead_leavesOutALateUploadBeforeTheLog(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 8*mib, func(w *world) {
+		w.fill(2, 2, 10)
+		w.chunks = w.chunks[:2]
+		w.epoch++
+		w.fill(1, 4, 20)
+		w.chunks = w.chunks[:5] // the log has the last one
+		w.mustRead(w.open(0), 0, len(w.chunks))
+	})
+}
+
 func TestRead_stepsBack(t *testing.T) {
 	t.Parallel()
 	inWorld(t, 8*mib, func(w *world) {

@@ -185,11 +185,13 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 }
 
 // settled leaves out the parts of a page that an unlisted one may outrank later: those at the end of a full
-// page, and those that reach into the log. The part to read for an offset stays.
+// page, and those that reach into the log. It also leaves out those that a listed one outranks, because
+// the shelf may lack that one. The part to read for an offset stays.
 func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
 	holder, _ := layout.Holder(parts, o)
 	for i, p := range parts {
-		if p == holder || p.Next <= below && (!more || i < len(parts)-spareKeys) {
+		outranked := slices.ContainsFunc(parts, func(q layout.Part) bool { return q.Epoch > p.Epoch && q.First < p.Next && p.First < q.Next })
+		if p == holder || !outranked && p.Next <= below && (!more || i < len(parts)-spareKeys) {
 			kept = append(kept, p)
 		}
 	}
