@@ -1,6 +1,8 @@
 package objectstest
 
 import (
+	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -35,13 +37,15 @@ func NewServer(t testing.TB) *Server {
 		t.Fatal(err)
 	}
 	store := gofakes3.New(backend, gofakes3.WithTimeSkewLimit(0)).Server()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if intercept := s.intercept.Load(); intercept != nil && *intercept != nil {
 			(*intercept)(w, r, store)
 			return
 		}
 		store.ServeHTTP(w, r)
 	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // the store complains of each download that a reader ends early
+	server.Start()
 	t.Cleanup(func() {
 		server.CloseClientConnections()
 		server.Close()
