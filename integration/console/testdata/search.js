@@ -61,6 +61,12 @@ async function compareWithSort() {
     await finished(search.renew);
     append(random(12));
     await check("renewed", await finished(search.renew), "older", "before");
+    let requests = 0;
+    const stopped = await finished(() => {
+      const stopping = (params) => (++requests === 2 ? Promise.resolve(search.stop()).then(() => read(params)) : read(params));
+      search = startSearch(streams, { ...query, match: "hit" }, stopping, (result) => result.state !== "running" && finish(result));
+    });
+    if (stopped.older.more && stopped.older.before.includes("")) faults.push(`stopped ${round}: the next page leaves out a partition`);
   }
   return faults;
 }

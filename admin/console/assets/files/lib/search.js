@@ -128,8 +128,10 @@ function resultOf(lanes, wanted, direction) {
   const { shown, rest } = merge(lanes, wanted, direction);
   const near = lanes.map((lane) => lane.began ?? lane.at ?? "");
   const far = lanes.map((lane, i) => (rest[i].length > 0 ? rest[i][0].offset + (direction < 0 ? 1 : 0) : lane.at ?? ""));
-  const behind = lanes.some((lane) => lane.passed > 0);
-  const ahead = lanes.some((lane, i) => lane.left > 0 || rest[i].length > 0);
+  // A search that was stopped before it asked each stream has no next page yet.
+  const isPlaced = lanes.every((lane, i) => lane.error || near[i] !== "");
+  const behind = isPlaced && lanes.some((lane) => lane.passed > 0);
+  const ahead = isPlaced && lanes.some((lane, i) => lane.left > 0 || rest[i].length > 0);
   if (direction > 0) return { lanes, messages: shown, older: { before: near, more: behind }, newer: { offset: far, more: ahead } };
   return { lanes, messages: shown.reverse(), older: { before: far, more: ahead }, newer: { offset: near, more: behind } };
 }
