@@ -21,7 +21,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 	if file.Users == nil { // the definitions of one virtual host have none
 		return
 	}
-	uncopied := onlyFeeds(a.feed, file)
+	uncopied := loginOnlyReads(a.feed, file)
 	users, granted := map[string]bool{}, map[[2]string]bool{}
 	for _, p := range file.Permissions {
 		if vhost, audited := vhosts[p.VHost]; audited {

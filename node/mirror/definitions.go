@@ -47,8 +47,8 @@ type changes struct {
 	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
 	deletions []catalog.Item
 	suspicion string // why the source may have lost what it lacks
-	// queues are those of the source that are no streams, and the streams that a failback leaves behind.
-	queues []Definition
+	// leftOut has the source's queues that are no streams, and the streams that a failback leaves behind.
+	leftOut []Definition
 }
 
 // planChanges compares the definitions of a source with those here.
@@ -71,7 +71,7 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 			v.DefaultQueueType = []byte(`""`)
 		}
 	}
-	if onlyFeeds(f, all.Definitions) {
+	if loginOnlyReads(f, all.Definitions) {
 		file.Users = without(file.Users, func(u definitions.User) bool { return u.Name == f.Source.User })
 		file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return p.User == f.Source.User })
 		file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return p.User == f.Source.User })
@@ -93,11 +93,11 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	}
 	for _, q := range all.Definitions.Queues {
 		if kind := kindOf(&q); kind != "stream" {
-			c.queues = append(c.queues, Definition{kind + " queue", q.VHost, q.Name, "Millrace has only streams"})
+			c.leftOut = append(c.leftOut, Definition{kind + " queue", q.VHost, q.Name, "Millrace has only streams"})
 		}
 	}
 	if f.Replace {
-		c.queues = append(c.queues, leftBehind(view, f, all.Definitions)...)
+		c.leftOut = append(c.leftOut, leftBehind(view, f, all.Definitions)...)
 	}
 	there := setOf(itemsOf(all.Definitions))
 	var gone []catalog.Item
@@ -115,9 +115,9 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	return c
 }
 
-// onlyFeeds reports whether the feed's user on RabbitMQ may neither write nor configure. Such an administrator
+// loginOnlyReads reports whether the feed's user on RabbitMQ may neither write nor configure. Such an administrator
 // was made for the move, and is not copied. A Millrace cluster's is copied, because the way back needs it.
-func onlyFeeds(f *catalog.Feed, source *definitions.File) bool {
+func loginOnlyReads(f *catalog.Feed, source *definitions.File) bool {
 	return f.All && len(f.Source.Rabbit) > 0 && !slices.ContainsFunc(source.Permissions, func(p admin.Permission) bool {
 		return p.User == f.Source.User && (grants(p.Write) || grants(p.Configure))
 	})

@@ -67,7 +67,7 @@ func (w *wholeReading) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.leftOut = slices.Concat(w.leftOut, leftOutBy(report), unreadable(w.notes), c.queues)
+	w.leftOut = slices.Concat(w.leftOut, leftOutBy(report), unreadable(w.notes), c.leftOut)
 	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return routes(i) || widens(i, report) })); err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func previewWhole(view *catalog.State, f *catalog.Feed, o *offer) (leftOut, dele
 	for _, i := range c.deletions {
 		deletions = append(deletions, describeItem(i, reason))
 	}
-	return listed(append(leftOutBy(&importPlan(&c.file, view).Report), c.queues...)), listed(deletions)
+	return listed(append(leftOutBy(&importPlan(&c.file, view).Report), c.leftOut...)), listed(deletions)
 }
 
 // deletions describes the deletions that wait.
