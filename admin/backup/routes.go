@@ -54,8 +54,8 @@ type Stream struct {
 	Nodes    []string `json:"nodes"` // of its replicas
 	// SavedNext is where the stream's parts end in the cluster's bucket.
 	SavedNext chunk.Offset `json:"saved_next,omitempty"`
-	// TrimmedBefore is the offset of the stream's furthest trim.
-	TrimmedBefore chunk.Offset `json:"trimmed_before,omitempty"`
+	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
+	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -149,7 +149,7 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, s.Trim.Before}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, new(s.Trim.Before)}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.

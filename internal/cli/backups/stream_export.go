@@ -190,7 +190,11 @@ func finishExport(w *archive.Writer, cut *archive.Batch, buffer *bufio.Writer, f
 // A prefix with trimmed messages is not kept, because a restore would bring them back. Retention does
 // not count: it moves the start of a busy stream all the time, so no export of one could continue.
 func (s *session) continues(ctx context.Context, stream *backup.Stream, now *archive.Description, prefix *archive.Prefix) (same bool, err error) {
-	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next || prefix.First() < min(stream.TrimmedBefore, now.First) {
+	trimmed := now.First // an older node does not tell a trim from retention
+	if stream.TrimmedBefore != nil {
+		trimmed = min(trimmed, *stream.TrimmedBefore)
+	}
+	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next || prefix.First() < trimmed {
 		return false, nil
 	}
 	err = s.read(ctx, stream, prefix.Last.Start(), prefix.Last.Next(), func(c *archive.Chunk) error {
