@@ -36,6 +36,8 @@ func TestChoicesBeside(t *testing.T) {
 		{"applications have created their streams again", "a1 b2 | a3 b4 | a3 b4", "", "[1]"},
 		{"a finished restore", "a1 b2 | | a3 | a4+ b5+ | a4+", "", "[]"},
 		{"a restore of a part", "a1 b2 | a3+", "", "[1]"},
+		{"the older backup has no selected stream", "a1 | b2", "b", "[]"},
+		{"it has one", "a1 b2 | b3", "b", "[1]"},
 		{"a second disaster", "a1 | a2+ |", "", "[2]"},
 		{"two clusters in turn", "a1 | b2 | a1 | b2", "", "[3]"},
 		{"a stream could not be saved", "a1 b2 | a1 b2 | a1 b! | a1 b!", "", "[2]"},
@@ -51,5 +53,24 @@ func TestChoicesBeside(t *testing.T) {
 		if fmt.Sprint(got) != row.want {
 			t.Errorf("%s: %v, want %s", row.name, got, row.want)
 		}
+	}
+}
+
+func TestCandidate_findsASelectedSuperStream(t *testing.T) {
+	t.Parallel()
+	m := &archive.Manifest{Definitions: []byte(`{"exchanges": [{"vhost": "/", "name": "sales", "type": "direct"}]}`)}
+	for name, want := range map[string]bool{"sales": true, "orders": false} {
+		chosen := selection{names: []string{name}}
+		if c := candidateOf("", m, chosen); c.offers(chosen) != want {
+			t.Errorf("--only %s: want %v", name, want)
+		}
+	}
+}
+
+func TestCandidate_countsTheStreamsThatItLacks(t *testing.T) {
+	t.Parallel()
+	list := folderOf("a1 b2 c3 | a1 d4")
+	if all, one := list[0].lacks(&list[1], selection{}), list[0].lacks(&list[1], selection{names: []string{"b"}}); all != 2 || one != 1 {
+		t.Errorf("it lacks %d of all streams and %d of one, want 2 and 1", all, one)
 	}
 }

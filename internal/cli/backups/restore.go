@@ -125,7 +125,7 @@ func (r *restore) choose(paths []string, cluster *backup.Catalog, existing map[k
 		at = slices.IndexFunc(paths, func(path string) bool { return r.load(path) == nil && r.wasBegun(existing) })
 	}
 	if at < 0 {
-		return paths[0], checkNewest(paths, r.chosen)
+		return paths[0], r.checkNewest(paths)
 	}
 	if at > 0 {
 		r.note("the restore of %s is not finished, so this run continues it and ignores the newer %s", paths[at], paths[0])
