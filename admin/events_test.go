@@ -188,7 +188,7 @@ root set a stored offset of stream “s” reference “b” to 7
 root deleted old stored offsets of stream “s” 2 in all: “a”, “b”
 root ran the retention of stream “s”
 root moved the leadership of the metadata to n1
-root closed the connection “`+first+`”
+root closed the connection “`+first+`” on n1
 root closed the connections of user “plain” 2 in all
 ` {
 		t.Error(got)

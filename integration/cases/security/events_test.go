@@ -54,6 +54,8 @@ func TestEvents_nameWhoDeletedAStream(t *testing.T) {
 
 	for _, n := range c.Nodes {
 		rig.Eventually(t, n.Name+" logs the deletions", func() bool { return strings.Count(n.Log(), "deleted stream:") == 4 })
+	}
+	for _, n := range c.Nodes { // a node without a majority would never learn of the last deletion
 		n.Kill()
 	}
 	c.Restart(c.Nodes...)
