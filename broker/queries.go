@@ -53,7 +53,9 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 		{Name: wire.StatCommittedOffset, Value: bounds.Next - 1},
 	}
 	if stream, ok := s.access.stream(q.Stream); ok {
-		stats = append(stats, wire.Stat{Name: wire.StatIncarnation, Value: int64(stream.Incarnation)})
+		stats = append(stats,
+			wire.Stat{Name: wire.StatIncarnation, Value: int64(stream.Incarnation)},
+			wire.Stat{Name: wire.StatReadTo, Value: s.uses.readTo(stream.Incarnation)})
 		if stream.Mirrored() {
 			stats = append(stats, wire.Stat{Name: wire.StatMirror, Value: 1})
 		}

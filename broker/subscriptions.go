@@ -47,6 +47,8 @@ type subscription struct {
 	jumps    uint64       // of the reader, as far as they are counted
 	loggedAt time.Time    // when a jump was last logged
 
+	readTo atomic.Int64 // the reader's offset after its last turn
+
 	// For operators.
 	creditsLeft atomic.Int64
 	consumed    atomic.Uint64 // records

@@ -100,6 +100,17 @@ func (us *streamUses) allSubscriptions() []*subscription {
 	return slices.Collect(maps.Values(us.subscriptions))
 }
 
+// readTo returns wire.StatReadTo.
+func (us *streamUses) readTo(stream chunk.Incarnation) int64 {
+	lowest := int64(-1)
+	for _, sub := range us.allSubscriptions() {
+		if at := sub.readTo.Load(); sub.use.stream.Incarnation == stream && (lowest < 0 || at < lowest) {
+			lowest = at
+		}
+	}
+	return lowest
+}
+
 func (us *streamUses) subscriptionCount() int {
 	us.mu.Lock()
 	defer us.mu.Unlock()

@@ -123,6 +123,7 @@ func shape(t testing.TB, command wire.Command) string {
 		}
 		delete(stats, wire.StatCommittedOffset) // of newer brokers
 		delete(stats, wire.StatIncarnation)     // of Millrace
+		delete(stats, wire.StatReadTo)
 		return fmt.Sprintf("%s %d %d %v", c.Key(), c.Correlation, c.Code, stats)
 	case *wire.ExchangeCommandVersionsResponse:
 		versions := slices.DeleteFunc(c.Versions.Slice(), func(v wire.CommandVersion) bool {

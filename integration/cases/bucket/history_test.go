@@ -177,6 +177,9 @@ func outlastsTheBucket(t *testing.T, store testStore) {
 	unreadable := rig.AwaitProblem(t, s.Node, "bucket_unreadable")
 	saved := s.Next["orders"]
 	s.Units("orders", 6) // on the connection of the reader
+	for _, how := range []string{"--filter eu", "--offset first -f"} {
+		s.run(6, "consume orders --timeout 1s "+how, "waited for the node to read orders")
+	}
 	time.Sleep(5*time.Second - time.Since(down))
 	if got := s.Describe("orders").History.NextOffset; got < start || got > uint64(saved) || s.Read("orders", wire.FromOffset(got)) != int(got) || len(waiting) > 0 {
 		t.Errorf("the disk begins at %d, and the bucket ends at %d; %d readers have ended", got, saved, len(waiting))

@@ -65,8 +65,8 @@ control character. A file or a pipe gets the bytes as they are.
 
 If its node stops, the command goes on at another one, right after the last message that
 it showed: none is missing and none comes twice. It exits with 6 if no node answers for
---timeout, and with 3 if the stream was deleted, even if there is a new stream of the same
-name.`,
+--timeout, or can't read the messages for twice as long. It exits with 3 if the stream was
+deleted, even if there is a new stream of the same name.`,
 		Example: command.Examples(
 			"millrace consume orders --offset first", "all that is there",
 			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",

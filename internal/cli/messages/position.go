@@ -125,12 +125,15 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		}
 		r.end = until
 	}
+	if told && spec.Type != wire.OffsetNext && (spec.Type != wire.OffsetAt || spec.Offset < next) {
+		r.due = min(next, r.o.end.offset)
+	}
 	switch {
 	case r.o.follow:
 	case stats[wire.StatCommittedChunkID] < 0, spec.Type == wire.OffsetNext:
 		return spec, errNothing
 	case !told:
-		r.idle = idleEnd
+		r.sparse = true
 	default:
 		return spec, r.endAt(ctx, conn, spec, next)
 	}
@@ -166,10 +169,6 @@ func (r *reader) noteOutside(offset uint64, first int64, next uint64) {
 
 var errNothing = errors.New("nothing to read")
 
-// idleEnd is how long a stream must be silent to count as fully read, when the last offset to
-// expect is unknown.
-const idleEnd = time.Second
-
 // endAt makes the reader stop before next, which follows the last committed record, or before --until.
 func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
 	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
@@ -182,8 +181,6 @@ func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetS
 		return errNothing
 	}
 	r.end = min(next, r.o.end.offset)
-	if spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0 {
-		r.idle = idleEnd // the last record may never be delivered
-	}
+	r.sparse = spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0
 	return nil
 }

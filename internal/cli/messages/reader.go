@@ -22,13 +22,18 @@ type reader struct {
 	out  *printer
 	name string // of the stream
 	spec wire.OffsetSpec
-	end  uint64        // stop once the record before this offset was printed; 0: no end
-	idle time.Duration // stop after this long without a delivery; 0: never
+	end  uint64 // stop once the record before this offset was printed; 0: no end
+	due  uint64 // the messages below this offset existed at the start
+	// sparse means that the last record may never be delivered, so the reader stops at a silence; see silence.go.
+	sparse bool
 	// notBefore is the time to start at. A broker treats a time in the future like "next".
 	notBefore int64
 	started   chan struct{} // closed when the first subscription has succeeded or failed
 	done      chan struct{}
 	from      atomic.Pointer[client.ReliableConsumer] // nil until it is subscribed
+	// behind means that the node is silent, and has read only up to readTo, which is below due.
+	behind atomic.Bool
+	readTo atomic.Uint64
 
 	mu      sync.Mutex // guards what follows
 	arrived bool       // since the last call of wasSilent
@@ -45,7 +50,7 @@ func newReader(o *consumeOptions, t *terminal.Terminal, out *printer, stream str
 
 func (r *reader) run(ctx context.Context, cfg client.Config) error {
 	o := r.o
-	// The watchdog only reports waits here. The consumer times out before it does.
+	// Without a node, the consumer times out before the watchdog does.
 	watch := terminal.Watchdog{Terminal: r.t, Limit: 2 * o.access.Timeout, Poll: r.waitingFor}
 	ctx, end := watch.Start(ctx)
 	defer end()
@@ -80,18 +85,17 @@ func (r *reader) waitingFor() (counter uint64, what string) {
 		return 0, fmt.Sprintf("a node that has %s (%s)", r.name, r.o.access.Addr)
 	}
 	if err := c.Outage(); err != nil {
-		return 1, fmt.Sprintf("a node that has %s: %v", r.name, err)
+		return 1 + r.readTo.Load(), fmt.Sprintf("a node that has %s: %v", r.name, err)
 	}
-	return 1, ""
+	if r.behind.Load() {
+		what = fmt.Sprintf("the node to read %s from its disk, another node or the bucket; millrace status may say why", r.name)
+	}
+	return 1 + r.readTo.Load(), what
 }
 
 // wait blocks until the reader finishes or fails.
 func (r *reader) wait(ctx context.Context, failed <-chan error) error {
-	every := r.idle
-	if every == 0 {
-		every = time.Hour
-	}
-	tick := time.NewTicker(every)
+	tick := time.NewTicker(silenceEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -102,12 +106,20 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 		case err := <-failed:
 			return r.lost(err)
 		case <-ctx.Done(): // an interrupt is how -f ends
-			return r.finish(ctx)
-		case <-tick.C:
-			if r.idle > 0 && r.wasSilent() {
-				return r.finish(ctx)
+			err := r.finish(ctx)
+			if stall, ok := errors.AsType[*terminal.Problem](context.Cause(ctx)); ok && err == nil {
+				return stall
 			}
-			tick.Reset(every) // wasSilent may have waited
+			return err
+		case <-tick.C:
+			switch {
+			case !r.wasSilent() || !r.hasAllDue(ctx):
+				tick.Reset(silenceEvery) // both may have waited
+			case r.sparse:
+				return r.finish(ctx)
+			default:
+				tick.Stop() // from now on a silence is only a quiet stream
+			}
 		}
 	}
 }
@@ -165,6 +177,7 @@ func (r *reader) deliver(d *client.Delivery) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.arrived = true
+	r.behind.Store(false)
 	if r.ended || r.last == 0 && int64(d.Header.Timestamp) < r.notBefore {
 		return
 	}
@@ -189,14 +202,4 @@ func (r *reader) deliver(d *client.Delivery) {
 func (r *reader) stop(err error) {
 	r.ended, r.failed = true, err
 	close(r.done)
-}
-
-// wasSilent reports whether nothing was delivered since the last call. It waits for a delivery in
-// progress, so that a slow pipe does not look like the end of the stream.
-func (r *reader) wasSilent() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	arrived := r.arrived
-	r.arrived = false
-	return !arrived && r.from.Load().Outage() == nil
 }

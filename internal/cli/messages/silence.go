@@ -1,0 +1,48 @@
+package messages
+
+import (
+	"context"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// This file tells why a reader gets no message. The stream may be at its end. Or the node may be
+// skipping chunks for a filter, or waiting for its disk or the bucket. Only the node knows.
+
+// silenceEvery is how long a reader must get nothing before it asks.
+const silenceEvery = time.Second
+
+// wasSilent reports whether nothing was delivered since the last call. It waits for a delivery in
+// progress, so that a slow pipe does not look like the end of the stream.
+func (r *reader) wasSilent() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	arrived := r.arrived
+	r.arrived = false
+	return !arrived && r.from.Load().Outage() == nil
+}
+
+// hasAllDue reports whether the node has sent all that was due at the start. It believes the silence
+// of a broker that does not tell.
+func (r *reader) hasAllDue(ctx context.Context) bool {
+	conn := r.from.Load().Conn()
+	if conn == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.o.access.Timeout)
+	defer cancel()
+	stats, err := conn.Stats(ctx, r.name)
+	if err != nil {
+		return false
+	}
+	at, told := stats[wire.StatReadTo]
+	readTo := uint64(max(at, 0))
+	hasAll := !told || readTo >= r.due
+
+	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
+	defer r.mu.Unlock()
+	r.readTo.Store(max(r.readTo.Load(), readTo))
+	r.behind.Store(!hasAll && !r.arrived)
+	return hasAll && (told || !r.arrived)
+}
