@@ -52,7 +52,7 @@ func (b *BucketHealth) upkeepText() string {
 	if b == nil {
 		return ""
 	}
-	return because("the bucket can't be kept up", b.Upkeep)
+	return because("the upkeep of the bucket fails", b.Upkeep)
 }
 
 func (b *BucketHealth) unreadableText() string {

@@ -56,7 +56,11 @@ func statusCommand(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		if len(problems) > 0 {
-			return terminal.Fail(terminal.Degraded, "degraded: %s", strings.Join(problems, "; ")).Suggest(remedies(s.Cluster.ProblemDetails)...)
+			degraded := terminal.Fail(terminal.Degraded, "degraded: %s", problems[0])
+			for _, problem := range problems[1:] {
+				degraded.What += terminal.Fail(terminal.Degraded, ";\n%s", problem).What
+			}
+			return degraded.Suggest(remedies(s.Cluster.ProblemDetails)...)
 		}
 		return nil
 	}

@@ -265,6 +265,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
+		Long: "Deletes a stream and all its messages. This command needs the tag administrator.\nAn application needs only the permission to configure the stream.",
 		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts",
 			"millrace stream delete orders --now", "for good; without --now, stream undelete can bring it back"),
 	}

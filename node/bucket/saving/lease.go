@@ -41,7 +41,7 @@ type found struct {
 
 var (
 	errOff     = errors.New("the cluster saves to no bucket")
-	errNoClaim = errors.New("the cluster has no fresh claim in the bucket")
+	errNoClaim = errors.New("uploads wait until the cluster has renewed its claim in the bucket")
 	// ErrStarting means that the first claim may still come.
 	ErrStarting = fmt.Errorf("%w yet, because it first makes sure that it is no copy", errNoClaim)
 )
