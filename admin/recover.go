@@ -134,8 +134,6 @@ type remains struct {
 	protocol.Remains
 	// Unusable says why the replica can't lead, and Unknown why it can't be judged now.
 	Unusable, Unknown string
-	// Missing means that the replica has no log yet.
-	Missing bool
 }
 
 func remainsRoute(replicas *LocalReplicas) Route {
@@ -157,7 +155,6 @@ func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (
 	case hosting.FolderMissing(err):
 		out.Aside = true // an empty copy
 		out.Damaged = true
-		out.Missing = true
 	case errors.Is(err, replication.ErrTrackingUnknown):
 		out.Unusable = "its log is incomplete"
 	case err != nil:
@@ -222,7 +219,7 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out Recove
 		plan := s.PlanRecovery(usable)
 		step = plan.Recovery
 		out.From = string(plan.From)
-		if len(answers) == 1 && answers[0].Missing {
+		if plan.Best.Tail.LSN == 0 {
 			step.FirstOffset = s.FirstAfterLoss()
 		}
 		next := max(plan.Best.Next, s.Origin.FirstOffset, step.FirstOffset)

@@ -29,7 +29,7 @@ func (h *Host) run() {
 			if !h.queue.tryClaim(i) {
 				continue
 			}
-			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) {
+			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) && !h.mayBeginTooEarly(s) {
 				h.local.Configure(s) // does not wait for the disk, so it needs no slot
 				h.queue.release(i)
 				continue
@@ -124,6 +124,14 @@ func (h *Host) start(s *catalog.Stream) error {
 			h.log.Warn("a replica's files are gone; it is entered anew and filled by its leader", "stream", s.Name, "vhost", s.VHost)
 		}
 		if err != nil {
+			return err
+		}
+	}
+	if h.beginsTooEarly(s) {
+		if err := h.keepApart(s); err != nil {
+			return err
+		}
+		if _, err := h.local.Open(s); err != nil {
 			return err
 		}
 	}

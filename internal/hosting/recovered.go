@@ -22,6 +22,22 @@ func (h *Host) diverged(s *catalog.Stream) bool {
 	return runs && replica.ElectionState().Diverged && replica.Stats().Log.Tail.Epoch < s.Recovered
 }
 
+// beginsTooEarly finds an empty log that was made before a recovery moved the start of new logs.
+func (h *Host) beginsTooEarly(s *catalog.Stream) bool {
+	replica, runs := h.local.Replicas.Replica(s.Incarnation)
+	if !runs || !h.mayBeginTooEarly(s) {
+		return false
+	}
+	remains, err := replica.Remains(h.ctx)
+	return err == nil && remains.Tail.LSN == 0 && remains.Next < s.Origin.FirstOffset
+}
+
+// mayBeginTooEarly is the part of beginsTooEarly that does not wait for the replica.
+func (h *Host) mayBeginTooEarly(s *catalog.Stream) bool {
+	entry, _ := s.Replica(h.local.Node)
+	return s.Recovered != 0 && s.Origin.FirstOffset != 0 && entry.Aside
+}
+
 // dispose deletes a replica that is no longer placed here, unless a recovery has given it up.
 func (h *Host) dispose(i chunk.Incarnation) error {
 	kept, _ := h.local.Store.Journal().State(i)
