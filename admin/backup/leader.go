@@ -190,6 +190,9 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		if err != nil {
 			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
 		}
+		if c.BaseOffset < l.stream.Origin.FirstOffset {
+			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one
+		}
 		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
 			break
 		}

@@ -278,6 +278,20 @@ func TestScan_until(t *testing.T) {
 	}
 }
 
+// The last chunk is the first of a new log, so its LSN is lower than those of earlier chunks.
+func TestScan_untilBeforeANewLog(t *testing.T) {
+	var file bytes.Buffer
+	b := sample()
+	b.Chunks[4].LSN = 1
+	b.Sequences = []Sequence{{"aliased", 5, 1}, {"late", 1, 1}}
+	complete(t, NewWriter(&file, Version1, 1, 100), b)
+	c, err := Scan(&file, 29, nil)
+	must(t, err)
+	if len(c.Sequences) != 1 || c.Sequences[0].Sequence != 2 {
+		t.Errorf("the sequences are %v, want only aliased with 2", c.Sequences)
+	}
+}
+
 // FuzzRead reads its input as a file, and as one record with a good checksum. A chunk that
 // passes must not make a leader's Builder panic.
 func FuzzRead(f *testing.F) {

@@ -16,7 +16,7 @@ import (
 // Chunk is a chunk of messages, with the sequences that its publishers had reached.
 type Chunk struct {
 	chunk.Content
-	LSN   chunk.LSN // in the source's log
+	LSN   chunk.LSN // in the source's log, or 0 if the chunk is from an earlier log
 	Marks []Mark
 	// MarksLost means that compaction had removed the chunk's marks.
 	MarksLost bool
@@ -63,6 +63,8 @@ type Description struct {
 	Time     time.Time `json:"time"` // of the cut
 	// Created is when clients could first use the stream. Only the objects of a bucket have it.
 	Created chunk.Timestamp `json:"created_ms,omitempty"`
+	// LogFirst is where the log began whose LSNs the sequences have. Only the objects of a bucket have it.
+	LogFirst chunk.Offset `json:"log_first,omitempty"`
 	// MayLack is set if the stream was not read from its leader. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
 	// Skips are the holes that the stream leaves on purpose. They may also lie before First, or from Next on.

@@ -15,6 +15,8 @@ type rewinder struct {
 	kept    *Digester
 	dropped *Chunk // the first chunk after until
 	marks   Marks
+	// lowest is the lowest LSN from dropped on. LSNs begin again where a new log continues a lost one.
+	lowest chunk.LSN
 }
 
 // Marks follows the marks of consecutive chunks. Its zero value knows none.
@@ -40,6 +42,9 @@ func (r *rewinder) keeps(c *Chunk) bool {
 		r.marks.Follow(c)
 	case r.dropped == nil:
 		r.dropped = c
+		r.lowest = c.LSN
+	default:
+		r.lowest = min(r.lowest, c.LSN)
 	}
 	return r.dropped == nil
 }
@@ -75,7 +80,7 @@ func (r *rewinder) rewind(c *Contents) {
 	c.RewindOffsets()
 	var sequences []Sequence
 	for _, s := range c.Sequences {
-		known := s.LSN < r.dropped.LSN
+		known := s.LSN < r.lowest
 		if !known {
 			s.Sequence, known = r.marks.Sequences[s.Reference]
 		}

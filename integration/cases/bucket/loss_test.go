@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/node/bucket/layout"
@@ -122,6 +123,10 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	s.Next["orders"] = 1e12 + 1
 	s.awaitSaved("orders")
 	s.run(0, "bucket verify --read")
+	last, _ := s.objectsOf(orders).LastCut()
+	if cut, err := saving.ReadCut(t.Context(), s.folder(), last, nil); err != nil || int(cut.LogFirst) != parted {
+		t.Errorf("the cut does not say that its log began at %d: %+v, %v", parted, cut, err)
+	}
 	if kept := s.objectsOf(orders).Parts; len(kept) != len(parts) {
 		t.Errorf("%d of %d parts are kept", len(kept), len(parts))
 	}
@@ -131,6 +136,49 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	if got := s.Describe("orders"); got.FirstOffset != 0 || got.Messages != uint64(parted+1) {
 		t.Errorf("the stream has %+v", got)
 	}
+}
+
+// Every replica loses its folder, and starts empty at offset 0. The stream still continues after the bucket's parts.
+func TestRecover_keepsThePartsIfAllCopiesAreEmpty(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	c := harness.StartCluster(t, 3, saverFlags(config, smallDisk...)...)
+	s := saverOf(t, c.Nodes[0], config)
+	orders := s.create("orders")
+	s.fill("orders", 1)
+	parts := s.objectsOf(orders).Parts
+	parted := parts[len(parts)-1].Next
+	harness.Must(t, c.AwaitLevel("orders"))
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	for _, n := range c.Nodes {
+		harness.Must(t, os.RemoveAll(filepath.Dir(n.Segments()[0])))
+	}
+	c.Restart(c.Nodes...)
+	rig.Retry(t, rig.UsableWithin, func() error { // the replicas may not run yet
+		if plan := s.Node.Run(t, "stream", "recover", "orders", "--dry-run"); !strings.Contains(plan.Text(), "would continue") {
+			return fmt.Errorf("no plan: %v", plan)
+		}
+		return nil
+	})
+	s.run(0, "stream recover orders --yes --no-hole", fmt.Sprintf("messages from offset %d on may be lost", parted))
+	s.Node.StartCommand(t, strings.NewReader("in the new log\n"), "publish", "orders").Finish().Want(0)
+	harness.Must(t, c.AwaitLevel("orders"))
+	wantLines(t, s.run(0, "consume orders --offset first", "in the new log"), int(parted)+1)
+
+	path := filepath.Join(t.TempDir(), "orders.stream")
+	s.Node.Run(t, "stream", "export", "orders", path).Want(0)
+	file, err := os.Open(path)
+	harness.Must(t, err)
+	defer file.Close()
+	_, err = archive.Scan(file, archive.Forever, func(c *archive.Chunk) error {
+		if lost := c.BaseOffset < parted; lost != (c.LSN == 0) {
+			return fmt.Errorf("the export gives offset %d the LSN %d", c.BaseOffset, c.LSN)
+		}
+		return nil
+	})
+	harness.Must(t, err)
 }
 
 func (s *saver) awaitManifestHalt() {

@@ -155,6 +155,8 @@ func (s *pass) holds(q archive.Sequence) bool {
 		return true
 	case s.last == nil:
 		return false // it may belong to a message between the wanted time and the cut's first offset
+	case s.last.BaseOffset < s.state.LogFirst:
+		return false // its LSN is that of another log
 	case s.dropped != nil:
 		return q.LSN < s.dropped.LSN
 	}

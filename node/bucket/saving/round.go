@@ -302,6 +302,7 @@ func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
 	d.Time = time.UnixMilli(int64(r.cut.Time)).UTC()
 	d.Created = max(r.stream.Created, r.stream.Origin.Finished)
+	d.LogFirst = r.stream.Origin.FirstOffset
 	return d
 }
 
