@@ -92,9 +92,28 @@ func (p *Plan) judge(claim *saving.Statement) {
 	}
 }
 
+// findGivenUp looks for a cut that a resume has moved aside, and that may have had changes up to the wanted time.
+// Such a cut lies between the two cuts of the main folder that enclose that time.
+func (p *Plan) findGivenUp(aside *layout.Objects) {
+	at := lastIndex(p.cuts, func(c piece) bool { return c.time <= p.bounds.Until })
+	if at < 0 && p.Basis == LaterCut || at >= 0 && p.cuts[at].time == p.bounds.Until {
+		return // Inexact says so already, or the cut is exact
+	}
+	for _, c := range withFlawed(aside.Cuts, aside.Flawed, layout.ParseCut) {
+		follows := at < 0 || c.Place().Compare(p.cuts[at].cut.Place()) > 0
+		precedes := at+1 == len(p.cuts) || c.Place().Compare(p.cuts[at+1].cut.Place()) < 0
+		if follows && precedes {
+			p.givenUp = &c
+		}
+	}
+}
+
 // Doubt says why the stream may lack newer messages or stored offsets, whatever Complete is. It returns "" if nothing suggests that.
 func (p *Plan) Doubt() string {
 	switch {
+	case p.givenUp != nil:
+		return fmt.Sprintf("bucket resume has moved a later state of it to %s/aside; that has the stored offsets of %s, and the messages before offset %d",
+			p.source.URL, TimeText(p.givenUp.Time), p.givenUp.Next)
 	case p.vanished != nil:
 		return fmt.Sprintf("its last cut has vanished from the bucket; that had the stored offsets of %s, and the messages before offset %d",
 			TimeText(p.vanished.Time), p.vanished.Next)

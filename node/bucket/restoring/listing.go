@@ -17,7 +17,9 @@ type Listing struct {
 	aside bool
 	own   layout.Inventory
 	// shared is the rest of the folder if own is what lies aside. Cuts there still need its parts.
-	shared   layout.Inventory
+	shared layout.Inventory
+	// givenUp is what lies aside if own is the main folder.
+	givenUp  layout.Inventory
 	hasAside bool
 }
 
@@ -28,6 +30,8 @@ func (l *Listing) add(o objects.Object) {
 		l.own.Add(key, o.Size, o.Archived)
 	} else if l.aside {
 		l.shared.Add(key, o.Size, o.Archived)
+	} else {
+		l.givenUp.Add(key, o.Size, o.Archived)
 	}
 }
 

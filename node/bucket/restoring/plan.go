@@ -55,6 +55,7 @@ type Plan struct {
 	Lost *layout.Range
 
 	vanished *saving.Standing
+	givenUp  *layout.Cut
 
 	source *Source
 	bounds Bounds

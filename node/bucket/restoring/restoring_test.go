@@ -36,6 +36,7 @@ import (
 //	aside, main                 where the following objects lie
 //	skips FROM TO               of the following cuts
 //	epoch EPOCH                 of the following objects; at first 1
+//	log FIRST                   a new log begins at that offset, with LSN 1
 //	claim TIME COMPLETE         names the last manifest and the last cuts so far
 //	late MILLIS                 is added to the timestamps of the following messages
 //
@@ -52,7 +53,8 @@ type folder struct {
 	clock  int64
 	epoch  chunk.Epoch
 
-	created chunk.Timestamp
+	created  chunk.Timestamp
+	logFirst chunk.Offset
 }
 
 func write(t *testing.T, script string) *folder {
@@ -94,6 +96,8 @@ func (f *folder) add(script string) {
 			f.skips = chunk.Holes{{From: offset(0), To: offset(1)}}
 		case "epoch":
 			f.epoch = chunk.Epoch(n[0])
+		case "log":
+			f.logFirst = offset(0)
 		case "claim":
 			f.claim(chunk.Timestamp(n[0]), chunk.Timestamp(n[1]))
 		case "late":
@@ -124,7 +128,7 @@ func (f *folder) file(first, next chunk.Offset, isCut bool) ([]byte, layout.Seal
 	var file bytes.Buffer
 	w := archive.NewWriter(&file, archive.Version3, f.stream, first)
 	for o := first; o < next; o++ {
-		c := &archive.Chunk{LSN: chunk.LSN(o + 1), Marks: []archive.Mark{{Alias: 1, Sequence: uint64(o + 1)}}}
+		c := &archive.Chunk{LSN: chunk.LSN(o + 1 - f.logFirst), Marks: []archive.Mark{{Alias: 1, Sequence: uint64(o + 1)}}}
 		c.Content = chunk.Content{BaseOffset: o, Timestamp: f.timeOf(o), Entries: 1, Records: 1, Data: []byte{0, 0, 0, 1, byte(o)}}
 		if o == 0 {
 			c.Marks = []archive.Mark{{Reference: "writer", Alias: 1, Sequence: 1}, {Reference: "idle", Sequence: 77}}
@@ -135,7 +139,8 @@ func (f *folder) file(first, next chunk.Offset, isCut bool) ([]byte, layout.Seal
 	if isCut && next > 0 {
 		end.Description.Skips = f.skips
 		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
-		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next)}}
+		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
+		end.Description.LogFirst = f.logFirst
 	}
 	_, err := w.Finish(end)
 	f.must(err)
@@ -251,6 +256,7 @@ func TestScan(t *testing.T) {
 		{"a cut keeps messages from the future", named + "late 900; cut 25 0 0 3", until(55), "0-3 reader@2 idle=77 writer=3"},
 		{"earlier cuts are swept", named + "part 0 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"a sequence is never ahead", named + "part 2 8; cut 100 2 8 10", until(55), "2-6 reader@5 idle=77 inexact"},
+		{"nor is that of a later log", named + "part 0 8; log 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"an outage has delayed its manifest too", "manifest 0; created 1; cut 100 0 0 10; manifest 101 orders=1", until(55), "0-6 idle=77 writer=6"},
 		{"it has replaced a namesake meanwhile", named + "cut 1 0 0 1; stream 2 orders; created 2; cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
 		{"a new stream had no cut yet", fresh + "cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
@@ -526,4 +532,31 @@ func FuzzOrigin(f *testing.F) {
 			t.Errorf("%q is read as %v", text, o)
 		}
 	})
+}
+
+// A recovery has lost the messages from offset 4 on, and a resume has moved their cut aside.
+func TestPlan_doubtsATimeThatWasGivenUp(t *testing.T) {
+	t.Parallel()
+	const lost = "part 0 4; aside; cut 70 0 4 7; main; epoch 2; cut 200 0 4 4"
+	const saved, first = "manifest 0 orders=1; cut 35 0 0 4; " + lost, "manifest 0; manifest 1 orders=1; " + lost
+	for _, row := range []struct {
+		folder  string
+		until   chunk.Timestamp
+		doubted bool
+	}{{saved, 35, false}, {saved, 55, true}, {saved, 70, true}, {saved, 200, false}, {saved, archive.Forever, false}, {first, 70, true}} {
+		source := &Source{folder: write(t, row.folder)}
+		for _, load := range []func(context.Context, Query) (*State, error){source.State, source.Outline} {
+			state, err := load(t.Context(), Query{Bounds: until(row.until)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			p, err := state.Plan(t.Context(), state.Streams[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if doubted := strings.Contains(p.Doubt(), "/aside"); doubted != row.doubted && !p.Inexact { // an outline can't tell a new stream from swept cuts
+				t.Errorf("%s, until %d: the doubt is %q", row.folder, row.until, p.Doubt())
+			}
+		}
+	}
 }

@@ -188,7 +188,7 @@ func isLost(err error) bool {
 func (s *Source) list(ctx context.Context, prefixes ...string) (*Listing, error) {
 	l := &Listing{aside: s.Aside}
 	for _, prefix := range prefixes {
-		if s.Aside && prefix != "" {
+		if s.Aside && prefix != "" || strings.HasPrefix(prefix, layout.CutsPrefix) {
 			if err := s.listInto(ctx, l, layout.AsidePrefix+prefix); err != nil {
 				return nil, err
 			}

@@ -329,6 +329,7 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	p.source = st.source
 	p.Halt = stream.Halt
 	p.judge(st.claim)
+	p.findGivenUp(l.givenUp.Of(i))
 	for _, key := range l.own.Foreign {
 		if strings.HasPrefix(key, layout.CutsOf(i)) || strings.HasPrefix(key, layout.PartsOf(i)) {
 			p.Foreign = append(p.Foreign, key)
