@@ -625,7 +625,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/verify:
     post:
-      summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s.
+      summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s, and halts the saving of a stream with a damaged part.
       x-tag: administrator
       requestBody:
         required: true

@@ -122,7 +122,8 @@ func bucketVerify(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify [STREAM]", Short: "find gaps and damage in the bucket", Args: command.Arguments(0, 1),
 		Long: `Lists the objects of one stream or of all, and finds those that are missing, cut, archived or foreign.
-With --read a node also downloads every object, and checks its bytes. Nothing is changed.
+With --read a node also downloads every object, and checks its bytes. No object is changed.
+A stream with a fault keeps its messages on disk. A damaged part also halts its saving until bucket resume.
 The exit code is 8 if something is missing or damaged.`,
 		Example: command.Examples("millrace bucket verify", "", "millrace bucket verify orders --read", ""),
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,7 +66,7 @@ another cluster writes them. An interrupted run can be repeated.`,
 			return err
 		}
 		request := bucket.Resume{DryRun: q.dry || !q.yes}
-		if read {
+		if read || slices.ContainsFunc(status.Streams, func(s bucket.StreamStatus) bool { return strings.Contains(s.Reason, saving.DamageHalt) }) {
 			if request.Damaged, err = damagedKeys(cmd, &q.apiCall); err != nil {
 				return err
 			}
@@ -93,6 +94,8 @@ another cluster writes them. An interrupted run can be repeated.`,
 		summary := "saving goes on\n"
 		if !resumed.Halted && len(resumed.Changes) == 0 {
 			summary = "nothing is halted, and the bucket fits the streams\n"
+		} else if q.dry && len(request.Damaged) > 0 {
+			summary = "no object was changed; streams with damaged parts are halted until the resume\n"
 		} else if q.dry {
 			summary = "nothing was changed\n"
 		}

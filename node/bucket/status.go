@@ -154,6 +154,9 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 	case halt != "":
 		out.State = Halted
 		out.Reason = halt
+		if b.Halt != "" && stored.Halt != "" {
+			out.Reason += "; " + stored.Halt
+		}
 	case finding >= 0:
 		out.State = Damaged
 		out.Reason = b.Findings[finding].Text

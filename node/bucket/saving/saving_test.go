@@ -425,6 +425,40 @@ func TestVerify_namesWhatEarlierStatesLack(t *testing.T) {
 	}
 }
 
+// A halt or a finding stops the local limits, which would delete the last good copy.
+func TestVerify_recordsAMissingPart(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		_ = c.bucket.Delete(t.Context(), c.bucket.Keys(layout.PartsPrefix)[2])
+		if err := c.nodes[0].service.VerifyKeys(t.Context(), 0, new(Verification)); err != nil {
+			t.Error(err)
+		}
+		c.wantFinding("lacks offsets 8 to 11")
+	})
+}
+
+func TestVerify_haltsForADamagedPart(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, _ *model) {
+		key := c.bucket.Keys(layout.PartsPrefix)[2]
+		data, _ := c.bucket.Bytes(key)
+		data = slices.Clone(data)
+		data[500] ^= 1
+		_ = c.bucket.Put(t.Context(), key, data)
+		var v Verification
+		if err := c.nodes[0].service.VerifyBytes(t.Context(), 0, "", &v); err != nil || len(v.Findings) != 1 {
+			t.Fatalf("verify finds %+v: %v", v.Findings, err)
+		}
+		c.pass(c.settings.KeepDeleted)
+		if halt := c.stored(1).Halt; !strings.HasPrefix(halt, DamageHalt) {
+			t.Errorf("the halt is %q", halt)
+		}
+		c.mustResume(Resume{Damaged: []string{v.Findings[0].Damaged}})
+		c.pass(c.settings.KeepDeleted)
+		if s := c.stored(1); s.Halt != "" || s.First != 0 || s.Next != 40 {
+			t.Errorf("after the resume: %+v", s)
+		}
+	})
+}
+
 func TestSaveLast(t *testing.T) {
 	slowScene(t, func(t *testing.T, c *site, m *model) {
 		for _, n := range c.nodes {

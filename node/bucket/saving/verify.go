@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -33,6 +34,9 @@ type Finding struct {
 	Text    string `json:"text"`
 }
 
+// DamageHalt begins the halt of a stream that has a part with damaged bytes. Its resume must read the objects.
+const DamageHalt = "bucket verify has found a damaged part"
+
 // pageTime is how long one page reads, so that no proxy ends the call.
 const pageTime = 10 * time.Second
 
@@ -48,7 +52,8 @@ func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
 	return view, nil
 }
 
-// VerifyKeys finds what a sweep would find, in one stream or with 0 in all. It reads no object. Errors: ErrNotHere.
+// VerifyKeys finds what a sweep would find, in one stream or with 0 in all. It reads no object.
+// It records the faults of streams as a sweep does, so that their logs keep what the bucket lacks. Errors: ErrNotHere.
 func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Verification) error {
 	before, err := s.readable(ctx)
 	if err != nil {
@@ -67,6 +72,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	if err != nil {
 		return err
 	}
+	var news []catalog.SweepFinding
 	for stream := range after.Streams() {
 		old, existed := before.Incarnation(stream.Incarnation)
 		if !existed || !stream.Saved() || only != 0 && only != stream.Incarnation {
@@ -75,6 +81,9 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 		v.Streams++
 		o := inventory.Of(stream.Incarnation)
 		faults := o.Faults(old, stream, after)
+		if len(faults) > 0 && stream.Stored.Halt == "" && old.Stored.Since == stream.Stored.Since {
+			news = append(news, catalog.SweepFinding{Stream: stream.Incarnation, Text: faults[0]})
+		}
 		if o.Lacks(old.Stored.Cut) {
 			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
 		}
@@ -91,10 +100,26 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	for i, text := range inventory.Strays() {
 		v.Findings = append(v.Findings, Finding{Text: text, Foreign: i >= len(inventory.Flawed)})
 	}
-	return nil
+	return s.addFindings(ctx, after.Bucket(), news)
 }
 
-// VerifyBytes reads the objects after a key for a while, and sets v.After if some are left. Errors: ErrNotHere.
+// addFindings puts those of further streams before the last sweep's. They last until the next sweep or resume.
+func (s *Service) addFindings(ctx context.Context, b *catalog.Bucket, news []catalog.SweepFinding) error {
+	if b == nil {
+		return nil
+	}
+	news = slices.DeleteFunc(news, func(f catalog.SweepFinding) bool {
+		return slices.ContainsFunc(b.Findings, func(old catalog.SweepFinding) bool { return old.Stream == f.Stream })
+	})
+	if len(news) == 0 {
+		return nil
+	}
+	all := slices.Concat(news, b.Findings)
+	return s.config.do(ctx, &catalog.NoteSweep{Cluster: b.Cluster, Findings: all[:min(len(all), catalog.FindingsMax)]})
+}
+
+// VerifyBytes reads the objects after a key for a while, and sets v.After if some are left.
+// It halts the streams that need a damaged part. Errors: ErrNotHere.
 func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after string, v *Verification) error {
 	view, err := s.readable(ctx)
 	if err != nil {
@@ -107,8 +132,12 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 	}
 	for _, prefix := range prefixes {
 		for o, err := range folder.List(ctx, prefix, after, 0) {
+			known := len(v.Findings)
 			if err == nil {
 				err = v.read(ctx, view, folder, o)
+			}
+			if err == nil && len(v.Findings) > known {
+				err = s.haltFor(ctx, o.Key)
 			}
 			if err != nil {
 				return err
@@ -119,6 +148,30 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 			}
 		}
 	}
+	return nil
+}
+
+// haltFor keeps a local limit from deleting the last good copy of a damaged part. A finding would not
+// last, because the next sweep reads no bytes.
+func (s *Service) haltFor(ctx context.Context, key string) error {
+	part, isPart := layout.ParsePart(key)
+	if !isPart {
+		return nil
+	}
+	view, err := s.config.current(ctx)
+	if err != nil {
+		return err
+	}
+	stream, exists := view.Incarnation(part.Stream)
+	if !exists || !stream.Saved() || stream.Stored.Halt != "" || part.Next <= stream.Stored.First {
+		return nil
+	}
+	why := fmt.Sprintf("%s, with %s", DamageHalt, layout.Range{First: part.First, Next: part.Next})
+	step := catalog.StoreStep{Stream: part.Stream, Epoch: stream.Epoch, Halt: why}
+	if err := s.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}}); err != nil {
+		return fmt.Errorf("%s, but can't halt %q: %w", why, stream.Name, err)
+	}
+	s.config.Logger.Warn("saving a stream is halted until millrace bucket resume", "stream", stream.Name, "vhost", stream.VHost, "reason", why)
 	return nil
 }
 
