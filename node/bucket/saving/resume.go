@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/admin/backup/archive"
@@ -132,6 +133,9 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 		stream, exists := after.Incarnation(old.Incarnation)
 		if !exists || !stream.Saved() || stream.Leader.Node != s.config.Metadata.Node() {
 			continue
+		}
+		if _, key, damaged := strings.Cut(stream.Stored.Halt, damagedKeyMark); damaged {
+			r.Damaged = append(r.Damaged, key)
 		}
 		o := inventory.Of(stream.Incarnation)
 		if err := condemn(ctx, folder, o, r.Damaged); err != nil {

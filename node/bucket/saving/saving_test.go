@@ -451,10 +451,14 @@ func TestVerify_haltsForADamagedPart(t *testing.T) {
 		if halt := c.stored(1).Halt; !strings.HasPrefix(halt, DamageHalt) {
 			t.Errorf("the halt is %q", halt)
 		}
-		c.mustResume(Resume{Damaged: []string{v.Findings[0].Damaged}})
+		c.mustResume(Resume{}) // the halt names the part
 		c.pass(c.settings.KeepDeleted)
 		if s := c.stored(1); s.Halt != "" || s.First != 0 || s.Next != 40 {
 			t.Errorf("after the resume: %+v", s)
+		}
+		var again Verification
+		if err := c.nodes[0].service.VerifyBytes(t.Context(), 0, "", &again); err != nil || len(again.Findings) > 0 {
+			t.Errorf("after the resume verify finds %+v: %v", again.Findings, err)
 		}
 	})
 }

@@ -37,6 +37,9 @@ type Finding struct {
 // DamageHalt begins the halt of a stream that has a part with damaged bytes. Its resume must read the objects.
 const DamageHalt = "bucket verify has found a damaged part"
 
+// damagedKeyMark precedes the part's key at the end of such a halt. So no resume overlooks the part.
+const damagedKeyMark = ", at the key "
+
 // pageTime is how long one page reads, so that no proxy ends the call.
 const pageTime = 10 * time.Second
 
@@ -166,7 +169,7 @@ func (s *Service) haltFor(ctx context.Context, key string) error {
 	if !exists || !stream.Saved() || stream.Stored.Halt != "" || part.Next <= stream.Stored.First {
 		return nil
 	}
-	why := fmt.Sprintf("%s, with %s", DamageHalt, layout.Range{First: part.First, Next: part.Next})
+	why := fmt.Sprintf("%s, with %s%s%s", DamageHalt, layout.Range{First: part.First, Next: part.Next}, damagedKeyMark, key)
 	step := catalog.StoreStep{Stream: part.Stream, Epoch: stream.Epoch, Halt: why}
 	if err := s.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}}); err != nil {
 		return fmt.Errorf("%s, but can't halt %q: %w", why, stream.Name, err)
