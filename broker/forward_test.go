@@ -303,7 +303,7 @@ func TestForward_places(t *testing.T) {
 			}
 			return got
 		}
-		if got, want := ask(p), ask(leader); len(got) != 5 || !maps.Equal(got, want) {
+		if got, want := ask(p), ask(leader); len(got) != 6 || !maps.Equal(got, want) {
 			t.Errorf("%s: stats %v, the leader's %v", when, got, want)
 		}
 		for _, spec := range []wire.OffsetSpec{
