@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -48,8 +49,12 @@ func eventLogger(log hclog.Logger) func(*catalog.Event) {
 
 // pairsOf includes the time, because a node that was down logs changes late.
 func pairsOf(by catalog.Actor, d catalog.Deed, at time.Time) (pairs []any) {
+	nameKey := "name"
+	if strings.HasSuffix(d.Action, " stream") && !strings.HasSuffix(d.Action, " super stream") {
+		nameKey = "stream" // as in all other lines about a stream, so that one filter finds them all
+	}
 	for _, pair := range [][2]string{
-		{"name", d.Name}, {"vhost", d.VHost}, {"details", d.Details},
+		{nameKey, d.Name}, {"vhost", d.VHost}, {"details", d.Details},
 		{"by", by.User}, {"address", by.Address}, {"port", by.Port}, {"through", by.Node}, {"at", at.UTC().Format(time.RFC3339)},
 	} {
 		if pair[1] != "" {

@@ -99,8 +99,8 @@ func changeUnrecorded(t *testing.T, upgraded, old *harness.Node) {
 	rig.WantCommand(t, upgraded, "stream create unrecorded", 0, "")
 	rig.WantCommand(t, upgraded, "stream delete unrecorded --yes", 0, "")
 	rig.WantCommand(t, upgraded, "events", 0, "changes are recorded once all nodes run 0.4")
-	line := regexp.MustCompile(`(created|deleted) stream: name=unrecorded .*by=guest address=`)
-	rig.Eventually(t, "the log has the deletion", func() bool { return strings.Contains(upgraded.Log(), "deleted stream: name=unrecorded") })
+	line := regexp.MustCompile(`(created|deleted) stream: stream=unrecorded .*by=guest address=`)
+	rig.Eventually(t, "the log has the deletion", func() bool { return strings.Contains(upgraded.Log(), "deleted stream: stream=unrecorded") })
 	if lines := line.FindAllString(upgraded.Log(), -1); len(lines) != 2 {
 		t.Errorf("the log has %q", lines)
 	}
