@@ -52,6 +52,7 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 			c.failed(p, b, outcomes[i].err)
 			continue
 		}
+		wanted := c.wantsOutcomes(p) // before told, which lets a stopping session close its publishers
 		ids := append(c.ids[:0], b.IDs...)
 		times.observe(now-b.Received, len(b.IDs))
 		p.flow.told(b)
@@ -64,17 +65,16 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 			}
 		}
 		c.ids = ids
-		c.confirmed(p, ids)
+		c.stats.confirmed.Add(uint64(len(ids)))
+		p.confirmed.Add(uint64(len(ids)))
+		if wanted {
+			c.confirmed(p, ids)
+		}
 	}
 }
 
 // confirmed confirms at least one id. It overwrites ids.
 func (c *confirmer) confirmed(p *publisher, ids []uint64) {
-	c.stats.confirmed.Add(uint64(len(ids)))
-	p.confirmed.Add(uint64(len(ids)))
-	if !c.wantsOutcomes(p) {
-		return
-	}
 	if p.reference == "" { // its ids are opaque, and a repeated one is not a duplicate
 		c.appendConfirms(p, ids)
 		return
@@ -113,7 +113,7 @@ func (c *confirmer) appendConfirms(p *publisher, ids []uint64) {
 func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
 	ids := append(c.ids[:0], b.IDs...)
 	c.ids = ids
-	p.flow.told(b)
+	defer p.flow.told(b) // last, because it lets a stopping session close its publishers
 	p.errored.Add(uint64(len(ids)))
 	if errors.Is(err, replication.ErrDisplaced) && !p.closed.Load() { // else the client has closed it
 		c.displaced.displace(p)
