@@ -109,8 +109,8 @@ func (s *Service) extend(server *admin.Server) {
 	)
 }
 
-// asCluster returns the context for reading a feed. What the feed copies is not the doing of the user
-// who has hurried it.
+// asCluster returns the context for reading a feed. The user who hurries a feed is not the actor
+// of the changes that it copies.
 func asCluster(r *admin.Request) context.Context { return actor.With(r.Context(), catalog.Actor{}) }
 
 // withBody passes a handler the decoded body and a current view, once all members know mirrors.

@@ -31,7 +31,7 @@ var (
 )
 
 // load turns a range of a part into blocks. It begins at the last known place before the wanted chunk.
-// What lies between them is checked and dropped, and leaves places for later loads.
+// It checks and drops the chunks between them, and notes places for later loads.
 type load struct {
 	cache *cache
 	part  *part

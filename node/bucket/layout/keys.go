@@ -45,7 +45,7 @@ func (s Seal) text() string { return fmt.Sprintf("%010d-%08x", s.Size, s.Checksu
 
 // Part is a stream file with the chunks from First up to Next.
 //
-// Parts may overlap. Of those that hold an offset, a reader takes one with the highest Epoch. An upload
+// Parts may overlap. A reader takes the part with the highest Epoch that holds its offset. An upload
 // may arrive after its stream has lost those messages, and has given their offsets to others.
 type Part struct {
 	Stream      chunk.Incarnation

@@ -162,7 +162,7 @@ func (p *Plan) fromEarlierCut(parts []piece) (end chunk.Offset) {
 		p.vouched = later.First
 		return max(c.Next, later.Next)
 	}
-	// What an earlier leader has uploaded beyond a later one's objects may have been lost.
+	// The stream may have lost messages that an earlier leader uploaded beyond a later one's objects.
 	end = c.Next
 	epoch := c.Epoch
 	for _, part := range parts {

@@ -110,7 +110,7 @@ func (s *Service) Lags() (lags []Lag) {
 	return lags
 }
 
-// statement prepares the next claim. What a leader does not report stays as the held claim has it.
+// statement prepares the next claim. It keeps the held claim's entries that no leader reports.
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a copy take over
 	defer cancel()
