@@ -15,7 +15,7 @@ race: ## run the unit tests of every package with goroutines under the race dete
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
 docs: ## generate the pages on settings, commands, metrics, the HTTP API and packages, and the differences from RabbitMQ
-	go test ./node/config ./internal/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
+	go test ./node/config ./cmd/millrace/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
 long: ## run the tests that take too long for every change, the oldest result first (STEP=pattern, HOURS=2); LIST=1 lists the results
 	scripts/long.sh '$(STEP)'
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing

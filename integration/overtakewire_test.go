@@ -15,9 +15,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/cli/bench"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/wire"
 )

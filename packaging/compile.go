@@ -13,7 +13,7 @@ import (
 const (
 	repository      = ".."
 	mainPackage     = "./cmd/millrace"
-	versionVariable = "github.com/millrace/millrace/internal/cli.Version"
+	versionVariable = "github.com/millrace/millrace/cmd/millrace/cli.Version"
 )
 
 // output runs a program in the repository and returns what it prints.
@@ -41,7 +41,7 @@ var versionLine = regexp.MustCompile(`(?m)^var Version = "(.+)"`)
 
 // sourceVersion returns the version that a plain `go build` gives.
 func sourceVersion() (string, error) {
-	path := filepath.Join(repository, "internal", "cli", "version.go")
+	path := filepath.Join(repository, "cmd", "millrace", "cli", "version.go")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", err

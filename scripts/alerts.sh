@@ -10,4 +10,4 @@ if [ -z "${PROMTOOL:-}" ]; then
   # An installation would start a Prometheus server.
   [ -x "$PROMTOOL" ] || (cd build/prometheus && apt-get download prometheus && dpkg --extract prometheus_*.deb .)
 fi
-go test ./internal/cli/monitoring -run '^TestRules_byPromtool$' -count 1 -v
+go test ./cmd/millrace/cli/monitoring -run '^TestRules_byPromtool$' -count 1 -v

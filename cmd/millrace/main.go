@@ -7,7 +7,7 @@ package main
 import (
 	"os"
 
-	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/cmd/millrace/cli"
 )
 
 func main() { os.Exit(cli.Main(os.Args[1:])) }

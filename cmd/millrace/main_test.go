@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/millrace/millrace/cmd/millrace/cli"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/node/config"
 )
@@ -70,7 +70,7 @@ func setUp(env *testscript.Env) error {
 	env.Setenv("MILLRACE_STREAM", n.Addresses().Stream)
 	env.Setenv("HTTP", n.Addresses().HTTP)
 	env.Setenv("DATA", c.DataDir)
-	goldens, err := filepath.Abs("../../internal/cli/bench/testdata")
+	goldens, err := filepath.Abs("../../cmd/millrace/cli/bench/testdata")
 	if err != nil {
 		return err
 	}

@@ -177,7 +177,7 @@ func TestLayers_judge(t *testing.T) {
 		{"broker", moduleName + "/client", true, true},
 		{"node", moduleName + "/cluster/catalog", false, true},
 		{"node", moduleName + "/client", false, false},
-		{"internal/cli", moduleName + "/broker", false, false},
+		{"cmd/millrace/cli", moduleName + "/broker", false, false},
 	}
 	for _, row := range rows {
 		if problem := judge(row.importer, row.path, row.test); (problem == "") != row.ok {

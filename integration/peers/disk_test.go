@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
 // diskDriver stands for a broker that costs nothing but append and fdatasync.

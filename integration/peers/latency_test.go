@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/integration/speed"
-	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // pace sends l.Messages at l.Rate. As in `millrace bench`, each body starts with the time at which

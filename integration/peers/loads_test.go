@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
 // lasting returns a load that publishes as fast as it can for a time.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/wire"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
 // natsDriver drives JetStream with its official client. It publishes asynchronously within the

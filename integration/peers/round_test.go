@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/integration/speed"
-	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // A round is one load on one broker. The broker and its streams last until the test t ends.

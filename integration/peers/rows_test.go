@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
 // A row is one load, measured in turn on a Millrace subject and on the peers that its lines name.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/speed"
-	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // A subject is a broker with its settings.

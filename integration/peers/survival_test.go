@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
 // survival stores offsets on a stream whose messages fill a fifth of its limit of 1 MB. So only

@@ -8,7 +8,7 @@ import (
 	"os/exec"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 func TestBackup_skipsNamedStreams(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 func TestRestore_staysAboveTheLowMark(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/wire"
 )
 

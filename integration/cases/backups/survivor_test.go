@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 // incomplete runs a command that must exit with 8 and print a part.

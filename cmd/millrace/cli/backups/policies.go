@@ -1,0 +1,147 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// retentionGuard keeps a restore or an import from giving a stream lower limits than it had.
+type retentionGuard struct {
+	shorten  bool                        // allows lower limits
+	policies map[string]catalog.Policies // by virtual host, as they will be when the streams return
+	missing  definitions.File            // the backup's policies that the restore adds
+}
+
+func addRetentionGuard(cmd *cobra.Command) *retentionGuard {
+	g := &retentionGuard{policies: map[string]catalog.Policies{}}
+	cmd.Flags().BoolVar(&g.shorten, "shorten-retention", false, "let policies give streams lower limits than they had, which deletes messages")
+	return g
+}
+
+func (g *retentionGuard) add(p *admin.Policy) error {
+	compiled, err := p.Compile()
+	if err != nil {
+		return fmt.Errorf("policy %q in %q: %w", p.Name, p.VHost, err)
+	}
+	g.policies[p.VHost] = append(g.policies[p.VHost], compiled)
+	slices.SortFunc(g.policies[p.VHost], catalog.Precedence)
+	return nil
+}
+
+// load gets the cluster's policies.
+func (g *retentionGuard) load(ctx context.Context, s *session) error {
+	var list []admin.Policy
+	err := s.retry(ctx, "GET", admin.PoliciesPath, nil, &list)
+	if errors.Is(err, remote.ErrNoSuchCall) {
+		return nil // a cluster with an older node has no policies
+	}
+	for i := 0; i < len(list) && err == nil; i++ {
+		err = g.add(&list[i])
+	}
+	return err
+}
+
+// plan takes the policies out of a backup's definitions, and returns those that the restore will
+// create. Existing policies stay. The missing ones of a virtual host are left out if they would
+// shorten the retention of its existing streams.
+func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.File) (created []definitions.Entry, err error) {
+	if err := g.load(ctx, s); err != nil {
+		return nil, err
+	}
+	missing := slices.DeleteFunc(f.AllPolicies(), func(p admin.Policy) bool {
+		old := g.policies[p.VHost].Find(catalog.PolicyName{Name: p.Name, Operator: p.Operator})
+		if saved, err := p.Compile(); old != nil && (err != nil || !old.Same(saved)) {
+			s.note("%s %q in %q exists and is kept, although the backup's differs", old.Kind(), p.Name, p.VHost)
+		}
+		return old != nil
+	})
+	f.Policies, f.Parameters = nil, slices.DeleteFunc(f.Parameters, definitions.Parameter.IsPolicy)
+	if len(missing) == 0 {
+		return nil, nil
+	}
+	trial := &definitions.File{VHosts: f.VHosts}
+	for _, p := range missing {
+		trial.AddPolicy(p)
+	}
+	report, err := g.send(ctx, s, trial, true)
+	if err != nil {
+		return nil, err
+	}
+	leftOut := map[string]bool{}
+	for _, e := range report.Entries {
+		if e.Kind == definitions.PolicyKey {
+			s.note("%v", e)
+		}
+		if !strings.HasSuffix(e.Kind, "policy") {
+			continue
+		}
+		if e.Outcome == definitions.Skipped {
+			leftOut[e.VHost] = true
+			s.note("the policies of %q are left out: %s", e.VHost, strings.Replace(e.String(), "millrace import definitions ", "", 1))
+		} else if created = append(created, e); e.Reason != "" {
+			s.note("%v", e)
+		}
+	}
+	for _, p := range missing {
+		if !leftOut[p.VHost] {
+			g.missing.AddPolicy(p)
+			err = errors.Join(err, g.add(&p))
+		}
+	}
+	return slices.DeleteFunc(created, func(e definitions.Entry) bool { return leftOut[e.VHost] }), err
+}
+
+// restore creates the missing policies. They must come before the streams, whose declared limits
+// may be lower.
+func (g *retentionGuard) restore(ctx context.Context, s *session) error {
+	if len(g.missing.AllPolicies()) == 0 {
+		return nil
+	}
+	report, err := g.send(ctx, s, &g.missing, false)
+	isKept := func(e definitions.Entry) bool { return e.Kind == definitions.PolicyKey }
+	if refused := slices.DeleteFunc(report.With(definitions.Skipped), isKept); len(refused) > 0 {
+		return terminal.Fail(terminal.Failed, "the cluster refuses %v", refused[0])
+	}
+	return err
+}
+
+func (g *retentionGuard) send(ctx context.Context, s *session, f *definitions.File, dryRun bool) (report definitions.Report, err error) {
+	err = s.retry(ctx, "POST", fmt.Sprintf("/api/v1/definitions?dry_run=%v&shorten_retention=%v", dryRun, g.shorten), f, &report)
+	return report, err
+}
+
+// check compares the limits that each stream had with those that it will get.
+func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
+	var cuts []string
+	for _, job := range jobs {
+		if job.report.Outcome != wouldImport {
+			continue
+		}
+		stream, had, err := job.begin.Stream()
+		if err != nil {
+			return about(job.vhost, job.name, err)
+		}
+		g.policies[job.vhost].Govern(stream)
+		if cut := stream.Retention().Cuts(had); cut != "" {
+			cuts = append(cuts, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, cut))
+			s.note("%s", cuts[len(cuts)-1])
+		}
+	}
+	if len(cuts) == 0 || g.shorten {
+		return nil
+	}
+	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(cuts), "stream")).
+		Suggest("millrace policy set --help    a policy of higher priority can keep the limits", "--shorten-retention    accepts the lower limits")
+}

@@ -1,0 +1,319 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/node/bucket/restoring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// RestoreCommand returns "millrace restore".
+func RestoreCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "restore FOLDER|URL", Short: "bring back the streams and definitions of a backup or a bucket", Args: withPathOrURL,
+		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
+first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
+Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.
+If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
+the command lists the backups to choose from and exits with 7.
+
+URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
+Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
+The command only reads the bucket. Its last line says up to which time the bucket is known to be
+complete. It exits with 8 if a stream is incomplete, or was not saved.`,
+		Example: command.Examples(
+			"millrace restore backups --dry-run", "checks files, names and free space",
+			"millrace restore backups", "everything",
+			"millrace restore backups --only orders --as orders-old", "one stream, under another name",
+			"millrace restore backups --until @2026-03-01T12:00:00Z", "without later messages",
+			"millrace restore s3://backups/prod --until @2026-03-01T12:00:00Z", "from a bucket, as it was then"),
+	}
+	var chosen selection
+	chosen.addFlags(cmd.Flags())
+	until := command.AddUntil(cmd)
+	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
+	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
+	skipUsers := cmd.Flags().Bool("skip-users", false, "leave out users and permissions")
+	guard := addRetentionGuard(cmd)
+	bucket := addBucketFlags(cmd.Flags(), t)
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		for _, name := range []string{"only-vhost", "into-vhost", "as"} {
+			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
+				return nil, terminal.Usage("--%s is empty", name)
+			}
+		}
+		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.At, retention: guard}
+		if err := r.prepare(ctx, args[0], bucket); err != nil || s.dryRun {
+			return &r.report, err
+		}
+		return &r.report, r.run(ctx)
+	})
+}
+
+// restore is one run of the command.
+type restore struct {
+	*session
+	skipExisting bool
+	skipDamaged  bool
+	skipUsers    bool
+	chosen       selection
+	until        chunk.Timestamp
+	retention    *retentionGuard
+
+	// load sets these.
+	definitions *definitions.File
+	jobs        []*importJob
+	entries     []archive.Entry // one for each job, unless they read a bucket
+	unsaved     []*streamReport // of the streams that a bucket only defines
+	report      clusterReport
+}
+
+// prepare chooses the backup and checks it. It changes nothing.
+func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlags) error {
+	if objects.IsURL(folder) {
+		return r.prepareBucket(ctx, folder, bucket)
+	}
+	if err := bucket.refuse(); err != nil {
+		return err
+	}
+	paths, err := r.backupsIn(folder)
+	if err != nil {
+		return err
+	}
+	cluster, err := r.catalog(ctx)
+	if err != nil {
+		return err
+	}
+	existing := streamsByName(&cluster)
+	path, err := r.choose(paths, &cluster, existing)
+	if err != nil {
+		return err
+	}
+	err = r.load(path)
+	if r.report.Stale {
+		r.note("this backup was made while the metadata had no majority, so it may lack the newest streams and definitions")
+	}
+	for _, lacking := range r.report.Skipped {
+		r.noteLacking(lacking, "is not in this backup")
+	}
+	if err != nil {
+		return err
+	}
+	return r.check(ctx, &cluster, existing)
+}
+
+// choose returns the backup whose restore was interrupted, or else the newest one.
+func (r *restore) choose(paths []string, cluster *backup.Catalog, existing map[key]*backup.Stream) (string, error) {
+	at := -1
+	if slices.ContainsFunc(cluster.Streams, func(s backup.Stream) bool { return s.Restoring }) {
+		// A backup that was made after an interrupted restore lacks the unfinished streams.
+		at = slices.IndexFunc(paths, func(path string) bool { return r.load(path) == nil && r.wasBegun(existing) })
+	}
+	if at < 0 {
+		return paths[0], r.checkNewest(paths)
+	}
+	if at > 0 {
+		r.note("the restore of %s is not finished, so this run continues it and ignores the newer %s", paths[at], paths[0])
+	}
+	return paths[at], nil
+}
+
+func streamsByName(cluster *backup.Catalog) map[key]*backup.Stream {
+	existing := map[key]*backup.Stream{}
+	for _, stream := range cluster.Streams {
+		existing[key{stream.VHost, stream.Name}] = &stream
+	}
+	return existing
+}
+
+// load reads the manifest of a backup and selects from it.
+func (r *restore) load(path string) error {
+	r.report, r.jobs, r.entries = clusterReport{}, nil, nil
+	manifest, err := readManifest(path)
+	if err != nil {
+		return err
+	}
+	r.report = clusterReport{Backup: path, Time: manifest.Time, DryRun: r.dryRun, Streams: []*streamReport{}, Skipped: manifest.Skipped, verb: "would restore"}
+	r.report.Stale = manifest.Stale
+	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
+		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
+	}
+	targets, err := r.chosen.apply(r.definitions)
+	for _, entry := range manifest.Streams {
+		if to, ok := targets[key{entry.VHost, entry.Name}]; ok {
+			r.jobs = append(r.jobs, &importJob{path: filepath.Join(path, entry.File()), vhost: to.vhost, name: to.name, until: r.until})
+			r.entries = append(r.entries, entry)
+		}
+	}
+	return err
+}
+
+// wasBegun reports whether one of the loaded streams is being restored from the same file.
+func (r *restore) wasBegun(existing map[key]*backup.Stream) bool {
+	for i, job := range r.jobs {
+		if s := existing[job.key()]; s != nil && s.Restoring && strings.HasSuffix(s.Origin, originSuffix(r.entries[i].Checksum)) {
+			return true
+		}
+	}
+	return false
+}
+
+// check finds damaged files, taken names, refused definitions and a lack of room.
+func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing map[key]*backup.Stream) error {
+	err := r.each(ctx, len(r.jobs), func(ctx context.Context, s *session, i int) error {
+		return r.checkStream(ctx, s, i, existing[r.jobs[i].key()])
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.checkSuperStreams(cluster.Definitions); err != nil {
+		return err
+	}
+	if err := r.tryStreams(ctx, existing); err != nil {
+		return err
+	}
+	available := map[key]bool{}
+	for _, job := range r.jobs {
+		available[job.key()] = job.report.Outcome != skipped || existing[job.key()] != nil
+		r.report.Streams = append(r.report.Streams, job.report)
+		r.report.incomplete = r.report.incomplete || job.bucket != nil && job.report.MayLack != ""
+	}
+	for _, stream := range r.unsaved {
+		name := key{stream.VHost, stream.Name}
+		available[name] = stream.Outcome != skipped || existing[name] != nil
+		r.report.Streams = append(r.report.Streams, stream)
+	}
+	r.jobs = slices.DeleteFunc(r.jobs, func(j *importJob) bool { return j.report.Outcome == skipped })
+	r.noteUnfinished(cluster.Streams)
+	if _, err := r.keepAvailable(ctx, r.definitions, available); err != nil {
+		return err
+	}
+	supers, err := r.tryExchanges(ctx, existing)
+	if err != nil {
+		return err
+	}
+	policies, err := r.retention.plan(ctx, r.session, r.definitions)
+	if err != nil {
+		return err
+	}
+	if err := r.retention.check(r.session, r.jobs...); err != nil {
+		return err
+	}
+	if err := r.checkFit(ctx, r.jobs); err != nil {
+		return err
+	}
+	access, err := r.tryAccess(ctx, cluster.Definitions)
+	r.report.Definitions = slices.Concat(access, policies, supers)
+	return err
+}
+
+// noteUnfinished names the streams that will still refuse clients after this run.
+func (r *restore) noteUnfinished(streams []backup.Stream) {
+	jobs := indexBy(r.jobs, (*importJob).key)
+	for _, s := range streams {
+		if s.Restoring && jobs[key{s.VHost, s.Name}] == nil {
+			r.note("%q in %q is being restored, and this run does not finish it", s.Name, s.VHost)
+		}
+	}
+}
+
+// tryAccess returns the virtual hosts, users, permissions and limits that are new.
+func (r *restore) tryAccess(ctx context.Context, cluster *definitions.File) ([]definitions.Entry, error) {
+	f := r.definitions
+	if r.skipUsers {
+		f.Users, f.Permissions = nil, nil
+		f.TopicPermissions = nil
+	} else if r.chosen.isEverything() {
+		r.noteStrangers(cluster)
+	}
+	for _, entry := range preferExisting(f, cluster) {
+		r.note("%v", entry)
+	}
+	created, refused, err := r.importDefinitions(ctx, accessOf(f), true)
+	r.refuse(refused...)
+	created = r.withholdPermissions(created, refused)
+	r.noteAccess(created)
+	return created, err
+}
+
+func (r *restore) checkStream(ctx context.Context, s *session, i int, existing *backup.Stream) error {
+	job := r.jobs[i]
+	err := job.check(ctx, s, existing)
+	if job.report != nil && job.bucket == nil && job.report.checksum != r.entries[i].Checksum {
+		err = terminal.Fail(terminal.Failed, "%s %w", job.path, errForeign)
+	}
+	switch {
+	case isDamage(err) && r.skipDamaged:
+		r.note("%q in %q is left out: %v", job.name, job.vhost, err)
+		job.skip()
+		if job.bucket != nil {
+			job.report.MayLack = err.Error()
+		}
+		return nil
+	case isDamage(err):
+		return terminal.Explain(err).Suggest("--skip-damaged    restores everything else")
+	case hasCode(err, terminal.Conflict) && r.skipExisting && !existing.Restoring:
+		job.skip()
+		return nil
+	case hasCode(err, terminal.Conflict) && !existing.Restoring:
+		return terminal.Explain(err).Suggest("--skip-existing    restores the other streams")
+	}
+	return err
+}
+
+var errForeign = errors.New("does not belong to this backup: its checksum differs from the manifest's")
+
+// isDamage reports whether an error means that a stream's file is lost.
+func isDamage(err error) bool {
+	_, malformed := errors.AsType[*archive.FormatError](err)
+	_, inBucket := errors.AsType[*restoring.Damage](err)
+	return malformed || inBucket || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
+}
+
+// run restores users last. Their applications might otherwise log in and create empty streams
+// under the names that the restore needs, or publish to a super stream that still lacks partitions.
+func (r *restore) run(ctx context.Context) error {
+	if err := r.apply(ctx, &definitions.File{VHosts: r.definitions.VHosts}); err != nil {
+		return err
+	}
+	if err := r.retention.restore(ctx, r.session); err != nil {
+		return err
+	}
+	if queues := r.emptyQueues(); len(queues) > 0 {
+		if err := r.apply(ctx, &definitions.File{Queues: queues}); err != nil {
+			return err
+		}
+	}
+	r.report.verb = "restored"
+	return r.importAll(ctx, r.jobs, func() error {
+		if err := r.apply(ctx, &definitions.File{Exchanges: r.definitions.Exchanges, Bindings: r.definitions.Bindings}); err != nil {
+			return err
+		}
+		cluster, err := r.catalog(ctx) // operators may have changed it while the streams were copied
+		if err != nil {
+			return err
+		}
+		preferExisting(r.definitions, cluster.Definitions)
+		return r.apply(ctx, accessOf(r.definitions))
+	})
+}
+
+// accessOf returns the virtual hosts, users, permissions and limits.
+func accessOf(f *definitions.File) *definitions.File {
+	return &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, TopicPermissions: f.TopicPermissions, Parameters: f.Parameters}
+}

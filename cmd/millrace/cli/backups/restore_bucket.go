@@ -1,0 +1,380 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/layout"
+	"github.com/millrace/millrace/node/bucket/restoring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file gives a restore its jobs from a bucket. From there on it runs as from a folder.
+
+// bucketFlags are the flags that only a bucket takes.
+type bucketFlags struct {
+	remote.Bucket
+	inexact      bool
+	from, before uint64
+	set          *pflag.FlagSet
+}
+
+func addBucketFlags(all *pflag.FlagSet, t *terminal.Terminal) *bucketFlags {
+	b := &bucketFlags{set: pflag.NewFlagSet("", pflag.ContinueOnError)}
+	b.AddFlags(b.set, t)
+	b.set.BoolVar(&b.inexact, "inexact", false, "accept an --until whose exact state a bucket no longer has, or may not have yet")
+	b.set.Uint64Var(&b.from, "from-offset", 0, "leave out the chunks before this offset; for one stream from a bucket")
+	b.set.Uint64Var(&b.before, "before-offset", 0, "leave out the chunks from this offset on; for one stream from a bucket")
+	all.AddFlagSet(b.set)
+	return b
+}
+
+// refuse fails if a flag is given.
+func (b *bucketFlags) refuse() (err error) {
+	b.set.VisitAll(func(f *pflag.Flag) {
+		if f.Changed {
+			err = terminal.Usage("--%s is for a bucket, whose URL begins with s3:// or file://", f.Name)
+		}
+	})
+	return err
+}
+
+func (b *bucketFlags) bounds(until chunk.Timestamp) restoring.Bounds {
+	bounds := restoring.Bounds{Until: until, From: chunk.Offset(b.from), Before: restoring.NoEnd}
+	if b.set.Changed("before-offset") {
+		bounds.Before = chunk.Offset(b.before)
+	}
+	return bounds
+}
+
+// bucketStream is what a job reads from a bucket.
+type bucketStream struct {
+	*restoring.Plan
+	source *restoring.Source
+	origin restoring.Origin // without the offsets
+}
+
+func (b *bucketStream) scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+	contents, err := b.Scan(ctx, visit)
+	if d, damaged := errors.AsType[*restoring.Damage](err); damaged {
+		return nil, terminal.Explain(err).Suggest(b.waysAround(d)...)
+	}
+	return contents, remote.BucketProblem(b.source, err)
+}
+
+// waysAround returns commands that restore what the damage has left.
+func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
+	line := fmt.Sprintf("millrace restore %s --incarnation %s --as NAME", terminal.ShellWord(b.source.String()), b.Stream)
+	if d.Earlier != nil {
+		return []string{fmt.Sprintf("%s --until @%d --before-offset %d    restores the previous cut", line, d.Earlier.Time, d.Earlier.Next)}
+	}
+	if d.Range.First > b.First() {
+		lines = append(lines, fmt.Sprintf("%s --before-offset %d    restores the earlier messages", line, d.Range.First))
+	}
+	if !strings.Contains(d.Key, layout.CutsPrefix) {
+		lines = append(lines, fmt.Sprintf("%s --from-offset %d    restores the later messages", line, d.Range.Next))
+	}
+	return lines
+}
+
+// originOf keeps the origin of an earlier run that has taken the same of this stream, but other definitions.
+func (b *bucketStream) originOf(c *archive.Contents, existing *backup.Stream) string {
+	origin := b.origin
+	origin.First = c.First
+	origin.Next = c.Next
+	if existing != nil {
+		same := origin
+		earlier, _ := restoring.ParseOrigin(existing.Origin)
+		if same.Manifest = earlier.Manifest; same == earlier {
+			return existing.Origin
+		}
+	}
+	return origin.String()
+}
+
+// mayLack says what a scan has shown to be missing, or returns "".
+func (b *bucketStream) mayLack(c *archive.Contents) string {
+	var texts []string
+	if doubt := b.Doubt(); doubt != "" {
+		texts = append(texts, doubt)
+	}
+	if b.Lost != nil {
+		texts = append(texts, fmt.Sprintf("it ends before offset %d, because the bucket lacks %s", c.Next, b.Lost))
+	}
+	return strings.Join(texts, "; ")
+}
+
+// prepareBucket is prepare for a bucket.
+func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFlags) error {
+	bounds := flags.bounds(r.until)
+	switch {
+	case flags.Stream != 0 && !r.chosen.isEverything():
+		return terminal.Usage("--incarnation selects one stream, so it takes neither --only nor --only-vhost")
+	case bounds.From >= bounds.Before:
+		return terminal.Usage("no offset lies between --from-offset and --before-offset")
+	}
+	sources, err := flags.Find(ctx, url, r.Timeout)
+	if err != nil {
+		return err
+	}
+	cluster, err := r.catalog(ctx) // after the list, so it names the cluster's own folder if that was listed
+	if err != nil {
+		return err
+	}
+	request := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost))
+	source, err := r.chooseFolder(url, sources, &cluster, request, flags.Stream != 0)
+	if err != nil {
+		return err
+	}
+	query := restoring.Query{Bounds: bounds, Stream: flags.Stream, SkipDamaged: r.skipDamaged, Begun: begunFrom(source, request, cluster.Streams)}
+	if len(query.Begun) > 0 {
+		r.note("the restore of %s is not finished, so this run continues it with the same state", source)
+	}
+	state, err := source.State(ctx, query)
+	if isDamage(err) && flags.Stream == 0 {
+		return terminal.Explain(err).Suggest("--skip-damaged    restores the streams with earlier definitions, if there are any")
+	} else if err != nil {
+		return remote.BucketProblem(source, err)
+	}
+	if flags.Stream != 0 {
+		r.chosen.vhost = state.Streams[0].VHost
+		r.chosen.names = []string{state.Streams[0].Name}
+	}
+	existing := streamsByName(&cluster)
+	if err := r.loadBucket(ctx, source, state, request, existing); err != nil {
+		return err
+	}
+	if len(r.jobs) != 1 && (bounds.From > 0 || bounds.Before != restoring.NoEnd) {
+		return terminal.Usage("--from-offset and --before-offset need one saved stream").Suggest("--only NAME", "--incarnation ID")
+	}
+	if err := r.checkExact(state, flags.inexact); err != nil {
+		return err
+	}
+	if !source.Aside {
+		if err := r.checkComplete(state, flags.inexact || len(query.Begun) > 0); err != nil {
+			return err
+		}
+	}
+	return r.check(ctx, &cluster, existing)
+}
+
+// begunFrom returns the origins of an interrupted restore with the same flags, also those of its finished streams.
+func begunFrom(source *restoring.Source, request uint32, streams []backup.Stream) (begun []restoring.Origin) {
+	unfinished := false
+	for _, s := range streams {
+		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.Request == request {
+			begun = append(begun, o)
+			unfinished = unfinished || s.Restoring
+		}
+	}
+	if !unfinished {
+		return nil
+	}
+	return begun
+}
+
+// chooseFolder finds the one folder that the user can mean. After a disaster the new cluster has a
+// folder beside the lost one's. Its own folder only makes sense for a past time or a deleted stream.
+func (r *restore) chooseFolder(url string, all []*restoring.Source, cluster *backup.Catalog, request uint32, byIncarnation bool) (*restoring.Source, error) {
+	if all[0].Named || byIncarnation {
+		return all[0], nil
+	}
+	likely := restoring.Prefer(all, func(s *restoring.Source) bool { return len(begunFrom(s, request, cluster.Streams)) > 0 })
+	if r.until == archive.Forever {
+		likely = restoring.Prefer(likely, func(s *restoring.Source) bool { return s.Cluster != cluster.BucketFolder })
+	}
+	likely = restoring.AtTime(likely, r.until)
+	chosen := likely[0]
+	switch {
+	case len(likely) > 1:
+		return nil, remote.SeveralClusters(url, likely)
+	case chosen.Cluster == cluster.BucketFolder && (r.until == archive.Forever || !chosen.HasStreams):
+		return nil, terminal.Fail(terminal.NotFound, "%s holds no other cluster's streams", url).Because("the folder "+chosen.Cluster+" is this cluster's own").
+			Suggest("check the URL", "--until @TIME    restores an earlier state of this cluster", terminal.ShellWord(chosen.URL)+"    restores its last saved state")
+	}
+	for _, s := range all {
+		switch {
+		case s == chosen:
+		case s.Cluster == cluster.BucketFolder:
+			r.note("this run ignores %s, which is this cluster's own folder", s)
+		default:
+			r.note("this run ignores the folder %s", s)
+		}
+	}
+	return chosen, nil
+}
+
+// loadBucket selects from a state, and makes a job for each stream that has objects.
+func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, state *restoring.State, request uint32, existing map[key]*backup.Stream) error {
+	r.report = clusterReport{Backup: source.String(), Time: state.Time, DryRun: r.dryRun, Streams: []*streamReport{}, verb: "would restore", fromBucket: true}
+	r.definitions = state.Definitions
+	var names []key
+	for _, q := range r.definitions.Queues {
+		names = append(names, key{q.VHost, q.Name})
+	}
+	targets, err := r.chosen.apply(r.definitions)
+	r.noteOthers(source, state, targets)
+	if err != nil {
+		return err
+	}
+	saved := indexBy(state.Streams, func(s restoring.Stream) key { return key{s.VHost, s.Name} })
+	reasons := indexBy(state.Skipped, func(s archive.Skipped) key { return key{s.VHost, s.Name} })
+	for _, name := range names {
+		to, selected := targets[name]
+		if !selected {
+			continue
+		}
+		stream, named := saved[name]
+		var plan *restoring.Plan
+		if named {
+			if plan, err = state.Plan(ctx, stream); err != nil {
+				return about(to.vhost, to.name, remote.BucketProblem(source, err))
+			}
+		}
+		if plan == nil {
+			r.addUnsaved(to, reasons[name].Reason, existing[to] != nil)
+			continue
+		}
+		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, Cut: plan.CutChecksum()}
+		r.jobs = append(r.jobs, &importJob{path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{plan, source, origin}})
+	}
+	if len(names) == 0 && source.Aside {
+		return terminal.Fail(terminal.NotFound, "%s holds no stream", source)
+	}
+	return nil
+}
+
+// addUnsaved deals with a stream of which the bucket has only the definition. One whose restore had
+// not finished is left out, because an empty stream would take its name from a repeat of that restore.
+func (r *restore) addUnsaved(to key, reason string, exists bool) {
+	if reason == "" {
+		reason = "the bucket has no object of it"
+	}
+	lacking := archive.Skipped{VHost: to.vhost, Name: to.name, Reason: reason}
+	outcome := skipped
+	if reason == layout.ReasonRestoring || exists {
+		r.noteLacking(lacking, "is left out")
+	} else {
+		r.noteLacking(lacking, "returns empty")
+		outcome = empty
+	}
+	r.report.Skipped = append(r.report.Skipped, lacking)
+	r.report.incomplete = true
+	r.unsaved = append(r.unsaved, &streamReport{VHost: to.vhost, Name: to.name, Outcome: outcome})
+}
+
+// notesMax bounds the notes about deleted streams and foreign keys, of which there may be thousands.
+const notesMax = 10
+
+// noteOthers names what the folder has beside the streams of that time.
+func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, targets map[key]key) {
+	others := 0
+	for _, s := range state.Deleted {
+		_, namesake := targets[key{s.VHost, s.Name}]
+		if !namesake && !slices.Contains(r.chosen.names, s.Name) {
+			if !r.chosen.isEverything() {
+				continue
+			}
+			if others++; others > notesMax {
+				continue
+			}
+		}
+		r.note("the bucket also has a deleted stream %q in %q, saved %s; --incarnation %s restores it", s.Name, s.VHost, restoring.TimeText(s.Saved), s.Incarnation)
+	}
+	if others > notesMax {
+		r.note("the bucket has %d more deleted streams; --only NAME shows those of one name", others-notesMax)
+	}
+	for _, d := range state.Damaged {
+		r.note("this run does without an object: %v", d)
+		r.report.incomplete = true
+	}
+	if state.Unclaimed != nil {
+		r.note("%v", state.Unclaimed)
+		r.report.incomplete = true
+	}
+	for _, foreign := range state.Foreign[:min(len(state.Foreign), notesMax)] {
+		r.note("%.200q is not an object of Millrace, and is not read", foreign)
+	}
+	if len(state.Foreign) > notesMax {
+		r.note("the folder has %d more such objects", len(state.Foreign)-notesMax)
+	}
+	if state.HasAside {
+		r.note("millrace bucket resume has given up some objects; millrace restore %s --dry-run lists their streams", terminal.ShellWord(source.URL+"/aside"))
+	}
+}
+
+// checkExact refuses a time whose state the bucket no longer has.
+func (r *restore) checkExact(state *restoring.State, accepted bool) error {
+	var oldest chunk.Timestamp
+	var what []string
+	if state.Inexact {
+		oldest = chunk.Timestamp(state.Time.UnixMilli())
+		what = append(what, "the definitions")
+	}
+	late := slices.DeleteFunc(slices.Clone(r.jobs), func(j *importJob) bool { return !j.bucket.Inexact })
+	for _, j := range late {
+		oldest = max(oldest, j.bucket.Saved)
+	}
+	if len(late) == 1 {
+		what = append(what, fmt.Sprintf("the stored offsets and limits of %q", late[0].name))
+	} else if len(late) > 1 {
+		what = append(what, fmt.Sprintf("the stored offsets and limits of %s, such as %q", output.Plural(len(late), "stream"), late[0].name))
+	}
+	if len(what) == 0 {
+		return nil
+	}
+	if accepted {
+		r.note("%s are newer than --until, and messages that were deleted in between are gone", strings.Join(what, " and "))
+		return nil
+	}
+	return terminal.Fail(terminal.Unsafe, "the bucket does not have %s of that time", strings.Join(what, " and ")).
+		Because("it keeps earlier states for bucket.keep_deleted, and has none from before saving began").
+		Suggest("--until @"+restoring.TimeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
+}
+
+// checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later --until.
+// Streams with a doubt or a deletion have their own notes.
+func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
+	complete, what := state.Complete, "the definitions"
+	var deleted []*importJob
+	for _, j := range r.jobs {
+		switch p := j.bucket; {
+		case p.Doubt() != "":
+		case p.Deleted:
+			deleted = append(deleted, j)
+		case p.Complete < complete:
+			complete = p.Complete
+			what = fmt.Sprintf("%q", j.name)
+		}
+	}
+	if len(deleted) > 0 {
+		which := fmt.Sprintf("%q", deleted[0].name)
+		if len(deleted) > 1 {
+			which = fmt.Sprintf("%d streams, such as %s", len(deleted), which)
+		}
+		r.note("the bucket may lack the last changes of %s only if saving failed at the deletion; a node's log then warned", which)
+	}
+	if complete == archive.Forever {
+		return nil
+	}
+	r.report.Complete = time.UnixMilli(int64(min(complete, r.until))).UTC()
+	if r.until == archive.Forever || r.until <= complete || accepted {
+		return nil
+	}
+	at := restoring.TimeText(complete)
+	return terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
+		Because("it may lack later changes of "+what+": the cluster had stopped or halted by then, or has not saved them yet").
+		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has", "if the cluster still saves, try again after a bucket.interval")
+}

@@ -1,0 +1,184 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file finds out whether an import or a restore fits, before it sends any message.
+
+const (
+	// chunkOverheadBytes are a stored chunk's two headers and its entry in the index.
+	chunkOverheadBytes = chunk.StorageHeaderLength + chunk.ClientHeaderLength + 32
+	// streamOverheadBytes are the blocks that the files of an empty replica take.
+	streamOverheadBytes = 16 << 10
+	// probeBytesMin is a request that no sensible proxy refuses.
+	probeBytesMin = 64 << 10
+
+	skipSpaceCheck = "--skip-space-check    tries it anyway, for a file system that compresses"
+)
+
+// need is what one stream asks of the cluster.
+type need struct {
+	bytes  uint64   // on each replica's disk
+	copies int      // the wanted number of replicas
+	nodes  []string // of the replicas; nil until the stream exists
+
+	offsets, sequences int
+	requestBytes       int  // of its largest chunk, which can't be split
+	starts             bool // a consumer begins at offset 0
+
+	// These tell what a local limit keeps.
+	steps        steps
+	segmentBytes uint64
+}
+
+func (n *need) add(c *archive.Chunk) {
+	n.bytes += uint64(chunkOverheadBytes + len(c.Filter) + len(c.Data))
+	n.requestBytes = max(n.requestBytes, c.Size())
+	n.steps.add(c)
+}
+
+func (n *need) complete(c *archive.Contents) {
+	inForce, _ := catalog.ParseArguments(c.Arguments) // the node refuses bad ones
+	n.bytes += streamOverheadBytes
+	n.segmentBytes = uint64(inForce.SegmentSize())
+	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
+	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, inForce.Copies()), len(liveOffsets(c)), len(c.Sequences)
+}
+
+// spread returns the bytes that each node would get. It gives a stream that has no replicas yet
+// to the nodes with the most room, so the cluster's own choice may fit less well.
+func spread(needs []need, rooms []backup.Room) map[string]uint64 {
+	load := map[string]uint64{}
+	left := func(r backup.Room) int64 {
+		if !r.Known {
+			return math.MaxInt64
+		}
+		return int64(r.Bytes) - int64(load[r.Node])
+	}
+	needs, rooms = slices.Clone(needs), slices.Clone(rooms)
+	slices.SortFunc(needs, func(a, b need) int { // placed streams first, then the largest
+		return cmp.Or(cmp.Compare(len(b.nodes), len(a.nodes)), cmp.Compare(b.bytes, a.bytes))
+	})
+	for _, n := range needs {
+		if n.nodes == nil {
+			slices.SortStableFunc(rooms, func(a, b backup.Room) int { return cmp.Compare(left(b), left(a)) })
+			for _, r := range rooms[:min(n.copies, len(rooms))] {
+				n.nodes = append(n.nodes, r.Node)
+			}
+		}
+		for _, node := range n.nodes {
+			load[node] += n.bytes
+		}
+	}
+	return load
+}
+
+// unfinished returns the jobs that have something to send.
+func unfinished(jobs []*importJob) []*importJob {
+	return slices.DeleteFunc(slices.Clone(jobs), func(j *importJob) bool { return j.report.Outcome != wouldImport })
+}
+
+// checkFit refuses jobs that the disks, the limits on references or a proxy would stop.
+func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
+	if jobs = unfinished(jobs); len(jobs) == 0 {
+		return nil
+	}
+	rooms, err := s.rooms(ctx)
+	if err != nil {
+		return err
+	}
+	var most backup.Room
+	for _, r := range rooms {
+		if !r.Known {
+			s.note("the free space of %s is unknown, because it is down or older than release 0.3", r.Node)
+			r.StoredOffsets, r.Sequences = math.MaxInt, math.MaxInt
+		}
+		most.StoredOffsets, most.Sequences = max(most.StoredOffsets, r.StoredOffsets), max(most.Sequences, r.Sequences)
+	}
+	requestBytes := 0
+	for _, j := range jobs {
+		if j.need.starts && !slices.ContainsFunc(rooms, func(r backup.Room) bool { return r.Starts }) {
+			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the place of a consumer that begins at offset 0").
+				Suggest("upgrade all nodes to release 0.4, and run the same command again"))
+		}
+		if err := noRoomForReferences(j.need.offsets-most.StoredOffsets, j.need.sequences-most.Sequences); err != nil {
+			return about(j.vhost, j.name, err)
+		}
+		requestBytes = max(requestBytes, j.need.requestBytes)
+	}
+	if err := s.checkSpace(jobs, rooms); err != nil {
+		return err
+	}
+	return s.probe(ctx, requestBytes)
+}
+
+// checkPlaces checks the disks again, now that the cluster has placed the replicas.
+func (s *session) checkPlaces(ctx context.Context, jobs []*importJob) error {
+	rooms, err := s.rooms(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.checkSpace(unfinished(jobs), rooms); err != nil {
+		return terminal.Explain(err).Suggest("millrace replica move STREAM FROM TO    the new streams exist now; then run the same command again")
+	}
+	return nil
+}
+
+func (s *session) rooms(ctx context.Context) (rooms []backup.Room, err error) {
+	if err = s.retry(ctx, "GET", backup.Path+"room", nil, &rooms); errors.Is(err, remote.ErrNoSuchCall) {
+		return []backup.Room{{Node: s.Addr}}, nil
+	}
+	return rooms, err
+}
+
+func (s *session) checkSpace(jobs []*importJob, rooms []backup.Room) error {
+	var needs []need
+	for _, j := range jobs {
+		n := j.need
+		n.bytes, j.unsavedMax = n.onDisk(j.name, rooms, time.Now())
+		needs = append(needs, n)
+	}
+	load := spread(needs, rooms)
+	for _, r := range rooms {
+		if r.Known && load[r.Node] > r.Bytes && !s.skipSpaceCheck {
+			return terminal.Fail(terminal.Unsafe, "the messages don't fit: they need %s on %s, which has room for %s", output.Size(load[r.Node]), r.Node, output.Size(r.Bytes)).
+				Because("on a low disk, a node gives up its deleted streams and soon stops all publishers").
+				Suggest("add space or restore less; millrace stream deleted lists what a purge would free", skipSpaceCheck)
+		}
+	}
+	return nil
+}
+
+func noRoomForReferences(offsets, sequences int) error {
+	if offsets <= 0 && sequences <= 0 {
+		return nil
+	}
+	return terminal.Fail(terminal.Unsafe, "the cluster has no room for %d of the stored offsets and %d of the publisher sequences", max(offsets, 0), max(sequences, 0)).
+		Suggest("raise the settings tracking.stored_offsets and tracking.publishers, and run the same command again")
+}
+
+// probe sends a request of the given size that changes nothing. The real calls deal with
+// all errors but a proxy's refusal.
+func (s *session) probe(ctx context.Context, bytes int) error {
+	if bytes <= probeBytesMin {
+		return nil
+	}
+	if err := s.Call(ctx, "POST", backup.Path+"probe", make(remote.Binary, bytes), nil); errors.Is(err, remote.ErrTooLarge) {
+		return terminal.Explain(err).Because("the largest chunk of messages has that size, and can't be split")
+	}
+	return nil
+}

@@ -1,0 +1,228 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	retryPause = 200 * time.Millisecond
+	// streamsAtOnce bounds the streams that are copied in parallel, and with them the memory.
+	streamsAtOnce = 4
+)
+
+// session is a command's connection to the cluster. Each goroutine needs its own copy.
+type session struct {
+	remote.API
+	format                 string
+	dryRun, skipSpaceCheck bool
+	moved                  *atomic.Uint64 // bytes sent and received
+	scanned                *atomic.Uint64 // bytes read from RabbitMQ's files
+	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
+	notes                  *sync.Mutex    // guards standard error
+	waits                  *waits
+	stale                  bool // the metadata has no majority; see orStale
+}
+
+// A result is what a command prints.
+type result interface {
+	print(s *session, elapsed time.Duration) error
+}
+
+// define gives a command the common flags and makes it call run.
+func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, *session, []string) (result, error)) *cobra.Command {
+	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex), waits: new(waits)}
+	s.bodyBytesMax.Store(math.MaxInt64)
+	s.AddFlags(cmd.Flags(), t)
+	s.DefaultTimeout(cmd, time.Minute)
+	command.AddFormat(cmd, &s.format)
+	cmd.Flags().BoolVar(&s.dryRun, "dry-run", false, "print what would happen, and change nothing")
+	cmd.Flags().BoolVar(&s.skipSpaceCheck, "skip-space-check", false, "start even if the messages seem too large for the free space")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, started := cmd.Context(), time.Now()
+		// This call is not retried, so a wrong address fails at once.
+		if err := s.Call(ctx, "GET", backup.Path+"ready", nil, nil); err != nil {
+			return err
+		}
+		progress := terminal.ShowProgress(t, s.progress)
+		done, err := run(ctx, s, args)
+		progress.End()
+		if err == nil {
+			return done.print(s, time.Since(started))
+		}
+		if ctx.Err() != nil {
+			err = terminal.Fail(terminal.Interrupted, "interrupted")
+		}
+		p := terminal.Explain(err)
+		if p.Code == terminal.Interrupted || temporary(p) {
+			p.Try = append([]string{"run the same command again; it continues where it stopped"}, p.Try...)
+		}
+		return p
+	}
+	return cmd
+}
+
+func (s *session) progress() string {
+	text := output.Size(s.moved.Load()) + " transferred"
+	if scanned := s.scanned.Load(); scanned > 0 {
+		return output.Size(scanned) + " read, " + text
+	}
+	return text
+}
+
+func (s *session) note(format string, args ...any) {
+	s.notes.Lock()
+	defer s.notes.Unlock()
+	_, _ = terminal.Fprintf(s.Terminal.Err, "note: "+format+"\n", args...)
+}
+
+// retry repeats a call through elections and node failures, and tries the given nodes in turn.
+// It gives up --timeout after the first failure, because a call to a dead machine takes that long itself.
+func (s *session) retry(ctx context.Context, method, path string, body, into any) error {
+	var deadline time.Time
+	for {
+		err := s.Call(ctx, method, path, body, into)
+		if deadline.IsZero() {
+			deadline = time.Now().Add(s.Timeout)
+		}
+		if !temporary(err) || time.Now().After(deadline) {
+			return err
+		}
+		s.PassOver()
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// temporary reports whether a failed call may succeed later.
+func temporary(err error) bool {
+	return hasCode(err, terminal.Unreachable) || errors.Is(err, remote.ErrAnswerLost)
+}
+
+func hasCode(err error, code int) bool {
+	p, ok := errors.AsType[*terminal.Problem](err)
+	return ok && p.Code == code
+}
+
+// about adds a stream's name to an error.
+func about(vhost, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	p := *terminal.Explain(err)
+	p.What = fmt.Sprintf("stream %q in %q: %s", name, vhost, p.What)
+	return &p
+}
+
+// each calls do for 0 to n−1 in parallel, and stops at the first error.
+func (s *session) each(ctx context.Context, n int, do func(context.Context, *session, int) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var taken atomic.Int64
+	var workers sync.WaitGroup
+	for range streamsAtOnce {
+		own := *s
+		workers.Go(func() {
+			for i := int(taken.Add(1)); i <= n && ctx.Err() == nil; i = int(taken.Add(1)) {
+				if err := do(ctx, &own, i-1); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return context.Cause(ctx)
+}
+
+func (s *session) catalog(ctx context.Context) (all backup.Catalog, err error) {
+	err = s.retry(ctx, "GET", backup.Path+"catalog?"+s.staleness(url.Values{}), nil, &all)
+	return all, err
+}
+
+// lookUp returns nil if the virtual host has no such stream.
+func (s *session) lookUp(ctx context.Context, vhost, name string) (stream *backup.Stream, err error) {
+	query := url.Values{"vhost": {vhost}, "name": {name}}
+	err = s.retry(ctx, "GET", backup.Path+"stream?"+s.staleness(query), nil, &stream)
+	return stream, err
+}
+
+// staleness encodes the query of a call that reads the metadata.
+func (s *session) staleness(query url.Values) string {
+	if s.stale {
+		query.Set("stale", "true")
+	}
+	return query.Encode()
+}
+
+func pathOf(call string, stream *backup.Stream) string {
+	return backup.Path + call + "?incarnation=" + stream.Incarnation.String()
+}
+
+func (s *session) fetch(ctx context.Context, path string) (*archive.Batch, error) {
+	var body remote.Binary
+	if err := s.retry(ctx, "GET", path, nil, &body); err != nil {
+		return nil, err
+	}
+	s.moved.Add(uint64(len(body)))
+	batch, err := archive.DecodeBatch(body)
+	if err != nil {
+		return nil, terminal.Fail(terminal.Failed, "the answer of %s is invalid at %w", s.Addr, err)
+	}
+	return batch, nil
+}
+
+func (s *session) cut(ctx context.Context, stream *backup.Stream) (*archive.Batch, error) {
+	return s.cutAt(ctx, pathOf("cut", stream))
+}
+
+func (s *session) cutAt(ctx context.Context, path string) (*archive.Batch, error) {
+	cut, err := s.fetch(ctx, path+"&starts=true")
+	if err == nil && cut.Description == nil {
+		err = terminal.Fail(terminal.Failed, "the answer of %s is incomplete", s.Addr)
+	}
+	return cut, err
+}
+
+var errOvertaken = errors.New("retention has deleted messages before they were copied")
+
+// read passes the chunks from one offset up to another to visit.
+func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chunk.Offset, visit func(*archive.Chunk) error) error {
+	for from < to {
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true", pathOf("chunks", stream), from, to))
+		if err != nil {
+			return err
+		}
+		if len(batch.Chunks) == 0 {
+			return errOvertaken
+		}
+		for _, c := range batch.Chunks {
+			if c.Start() != from {
+				return errOvertaken
+			}
+			if err := visit(&c); err != nil {
+				return err
+			}
+			from = c.Next()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,205 @@
+package backups
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// ExportCommand returns "millrace stream export".
+func ExportCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export NAME FILE", Short: "save a stream to a file", Args: withPath(2, 1),
+		Long: `Saves a stream's messages, stored offsets, publisher sequences and settings while clients use it.
+The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.
+If the stream stays without a leader, the command saves its best copy, says what may be missing, and exits with 8.`,
+		Example: command.Examples("millrace stream export orders orders.export", ""),
+	}
+	vhost := cmd.Flags().String("vhost", "/", "virtual host")
+	overwrite := cmd.Flags().Bool("overwrite", false, "replace FILE once the new export is complete")
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		name, path := args[0], args[1]
+		var stream *backup.Stream
+		err := s.orStale(ctx, func() (err error) {
+			stream, err = s.lookUp(ctx, *vhost, name)
+			return err
+		})
+		switch {
+		case err != nil:
+			return nil, err
+		case stream == nil:
+			return nil, terminal.Fail(terminal.NotFound, "stream %q does not exist in %q", name, *vhost).Suggest("millrace stream list")
+		case stream.Restoring:
+			return nil, terminal.Fail(terminal.Conflict, "%q is still being restored", name).Suggest("finish its restore or import first")
+		case !stream.Readable:
+			return nil, s.unreadable(stream)
+		}
+		if err := s.checkFile(ctx, stream, path, *overwrite); err != nil {
+			return nil, err
+		}
+		if s.dryRun {
+			return s.previewExport(ctx, stream)
+		}
+		file, err := openLocked(path + partialSuffix)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		report, err := s.export(ctx, stream, file)
+		if err != nil {
+			return nil, err
+		}
+		return report, renameDurably(file.Name(), path)
+	})
+}
+
+const partialSuffix = ".partial"
+
+// checkFile finds out whether a stream can be exported to a path.
+func (s *session) checkFile(ctx context.Context, stream *backup.Stream, path string, overwrite bool) error {
+	info, err := os.Lstat(path)
+	switch {
+	case err == nil && !info.Mode().IsRegular():
+		return terminal.Usage("%s is not a regular file", path).Because("an export needs a file that it can continue and rename")
+	case err == nil && !overwrite:
+		return terminal.Fail(terminal.Conflict, "%s exists", path).Suggest("choose another file, or add --overwrite")
+	}
+	var figures admin.Stream
+	if err := s.retry(ctx, "GET", remote.StreamPath(stream.VHost, stream.Name), nil, &figures); err != nil {
+		return err
+	}
+	return s.checkDestination(filepath.Dir(path), figures.UserBytes(), path+partialSuffix)
+}
+
+// unreadable explains the refusal of a node of release 0.2.
+func (s *session) unreadable(stream *backup.Stream) error {
+	return terminal.Fail(terminal.NotAllowed, "user %q has no permission to read %q in %q", s.Login.User, stream.Name, stream.VHost).
+		Suggest("grant it with millrace permission set, or upgrade the node")
+}
+
+func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {
+	return s.fromBestSource(ctx, stream, func(from *survivor) (_ *streamReport, err error) {
+		var cut *archive.Batch
+		if from == nil {
+			cut, err = s.cut(ctx, stream)
+		} else {
+			cut, err = s.survivorCut(ctx, stream, from)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return reportOf(wouldExport, &archive.Contents{Description: *cut.Description, Offsets: cut.Offsets, Sequences: cut.Sequences}), nil
+	})
+}
+
+// export writes a stream to a file and syncs it.
+func (s *session) export(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
+	return s.fromBestSource(ctx, stream, func(from *survivor) (*streamReport, error) {
+		if from == nil {
+			return s.exportLed(ctx, stream, file)
+		}
+		return s.exportSurvivor(ctx, stream, from, file)
+	})
+}
+
+// exportAttempts bounds how often an export starts over because of retention.
+const exportAttempts = 5
+
+// exportLed reads from the leader. A file can't have a gap, so an export that retention overtakes
+// starts over at the new first offset.
+func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
+	prefix := archive.ReadPrefix(interruptible{ctx, file})
+	for range exportAttempts {
+		report, err := s.exportAfter(ctx, stream, file, prefix)
+		if !errors.Is(err, errOvertaken) {
+			return report, err
+		}
+		s.note("%q: %v, so its export starts over", stream.Name, err)
+		prefix = nil
+	}
+	return nil, terminal.Fail(terminal.Failed, "retention deletes messages faster than they can be copied").
+		Suggest("raise the stream's limits for a while with millrace stream retention")
+}
+
+// exportAfter keeps the prefix if it can. It always takes a new cut, so an export that is
+// continued days later is not stale.
+func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
+	cut, err := s.cut(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	resumes, err := s.continues(ctx, stream, cut.Description, prefix)
+	if err != nil {
+		return nil, err
+	}
+	var keep int64
+	if resumes {
+		keep = prefix.Length
+	}
+	buffer, err := bufferAt(file, keep)
+	if err != nil {
+		return nil, err
+	}
+	var w *archive.Writer
+	if resumes {
+		w = prefix.Continue(buffer)
+	} else {
+		w = archive.NewWriter(buffer, cut.Description.Version(), stream.Incarnation, cut.Description.First)
+	}
+	resumed := w.Messages()
+	if err := s.read(ctx, stream, w.Next(), cut.Description.Next, w.Add); err != nil {
+		return nil, err
+	}
+	report, err := finishExport(w, cut, buffer, file)
+	if err == nil {
+		report.Resumed = resumed
+	}
+	return report, err
+}
+
+// bufferAt cuts a file to a length, and returns a writer for what follows.
+func bufferAt(file *os.File, length int64) (*bufio.Writer, error) {
+	return bufio.NewWriterSize(io.NewOffsetWriter(file, length), 256<<10), file.Truncate(length)
+}
+
+func finishExport(w *archive.Writer, cut *archive.Batch, buffer *bufio.Writer, file *os.File) (*streamReport, error) {
+	contents, err := w.Finish(cut)
+	if err != nil {
+		return nil, err
+	}
+	report := reportOf(exported, contents)
+	return report, errors.Join(buffer.Flush(), archive.SetVersion(file, report.version), file.Sync())
+}
+
+// continues reports whether the stream still has the prefix's last chunk. The incarnation alone
+// is not enough, because a stream that lost a majority of its disks may reuse offsets.
+//
+// A prefix with trimmed messages is not kept, because a restore would bring them back. Retention does
+// not count: it moves the start of a busy stream all the time, so no export of one could continue.
+func (s *session) continues(ctx context.Context, stream *backup.Stream, now *archive.Description, prefix *archive.Prefix) (same bool, err error) {
+	trimmed := now.First // an older node does not tell a trim from retention
+	if stream.TrimmedBefore != nil {
+		trimmed = min(trimmed, *stream.TrimmedBefore)
+	}
+	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next || prefix.First() < trimmed {
+		return false, nil
+	}
+	err = s.read(ctx, stream, prefix.Last.Start(), prefix.Last.Next(), func(c *archive.Chunk) error {
+		same = reflect.DeepEqual(c.Content, prefix.Last.Content)
+		return nil
+	})
+	return same, err
+}

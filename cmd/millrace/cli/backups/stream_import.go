@@ -1,0 +1,419 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// ImportCommand returns "millrace stream import".
+func ImportCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "import FILE|FOLDER NAME", Short: "create a stream from an exported file, or from RabbitMQ's files", Args: withPath(2, 0),
+		Long: `Creates a stream with the offsets, timestamps, stored offsets, publisher sequences and settings
+of an export. The stream refuses clients until it is complete. An import never changes another
+stream of that name. Repeat an interrupted import to continue it.
+
+FOLDER is the folder of a stream on a stopped RabbitMQ node, which should be the stream's leader.
+The import drops an incomplete last chunk, and refuses any other damage. The folder holds no
+settings, so flags such as --max-age give them.`,
+		Example: command.Examples(
+			"millrace stream import orders.export orders", "",
+			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space",
+			"millrace stream import mnesia/rabbit@a/stream/__orders_1764496800000000000 orders --max-age 7d", "from RabbitMQ"),
+	}
+	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), command.AddUntil(cmd)
+	guard, arguments := addRetentionGuard(cmd), command.AddStreamArguments(cmd.Flags())
+	_ = cmd.Flags().MarkHidden("initial-offset") // the flag exists
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.At}
+		if err := job.chooseSource(s, arguments); err != nil {
+			return nil, err
+		}
+		existing, err := s.lookUp(ctx, job.vhost, job.name)
+		if err != nil {
+			return nil, err
+		}
+		if err := job.check(ctx, s, existing); err != nil {
+			return nil, err
+		}
+		if err := guard.load(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := guard.check(s, job); err != nil {
+			return nil, err
+		}
+		if err := job.try(ctx, s, existing); err != nil || s.dryRun {
+			return job.report, err
+		}
+		return job.report, s.importAll(ctx, []*importJob{job}, func() error { return nil })
+	})
+}
+
+// importJob brings one file, one folder of RabbitMQ or one stream of a bucket into one stream.
+type importJob struct {
+	path, vhost, name string
+	until             chunk.Timestamp
+	// A file has neither of these.
+	rabbit *rabbitFolder
+	bucket *bucketStream
+
+	// check sets these.
+	begin  backup.Begin
+	end    backup.Finish
+	report *streamReport
+	need   need
+
+	stream *backup.Stream // set by create
+	// unsavedMax bounds the sent bytes that the cluster's own bucket lacks, or is 0. checkSpace sets it.
+	unsavedMax uint64
+}
+
+// chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
+func (j *importJob) chooseSource(s *session, flags func() (map[string]string, error)) error {
+	arguments, errFlags := flags()
+	parsed, errArguments := catalog.ParseArguments(arguments)
+	segments, err := rabbitSegments(j.path)
+	switch {
+	case errFlags != nil || err != nil:
+		return cmp.Or(errFlags, err)
+	case errArguments != nil:
+		return terminal.Usage("%w", errArguments)
+	case parsed.InitialOffset.Given:
+		return terminal.Usage("an import keeps the offsets, so it takes no --initial-offset")
+	case len(segments) > 0:
+		j.rabbit = &rabbitFolder{segments: segments, arguments: arguments, read: s.scanned}
+	case len(arguments) > 0:
+		return terminal.Usage("flags for a stream's settings need a folder with *%s files, and %s is none", segmentSuffix, j.path).
+			Because("an exported file has its own settings").Suggest("millrace stream retention NAME --set max-age=7d    after the import")
+	}
+	return nil
+}
+
+func (j *importJob) scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+	if j.rabbit != nil {
+		return j.rabbit.scan(ctx, j.until, visit)
+	}
+	if j.bucket != nil {
+		return j.bucket.scan(ctx, visit)
+	}
+	return scanFile(ctx, j.path, j.until, visit)
+}
+
+func (j *importJob) key() key { return key{j.vhost, j.name} }
+
+func (j *importJob) skip() { j.report = &streamReport{VHost: j.vhost, Name: j.name, Outcome: skipped} }
+
+// originSuffix ends the origin of every stream that is restored from a file with this checksum.
+func originSuffix(checksum uint32) string { return fmt.Sprintf("/%08x", checksum) }
+
+// check reads the whole file, and compares it with the stream that has the name, if any.
+func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stream) error {
+	if name, err := catalog.StreamName(j.name); err != nil || name != j.name {
+		return terminal.Usage("%q can't be the name of a stream: %w", j.name, cmp.Or(err, errors.New("it has a line break")))
+	}
+	var held chunk.Offset // by an interrupted run
+	if existing != nil && existing.Restoring {
+		cut, err := s.cut(ctx, existing)
+		if err != nil {
+			return about(j.vhost, j.name, err)
+		}
+		held, j.need.nodes = cut.Description.Next, existing.Nodes
+	}
+	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
+		if c.BaseOffset >= held {
+			j.need.add(c)
+		}
+		return nil
+	})
+	if err != nil && j.bucket != nil {
+		return about(j.vhost, j.name, err)
+	} else if err != nil {
+		return err
+	}
+	if j.rabbit != nil {
+		for _, note := range j.rabbit.notes {
+			s.note("%s", note)
+		}
+	}
+	j.need.complete(contents)
+	if j.until != archive.Forever && contents.Next == contents.First && j.bucket == nil {
+		s.note("%q in %q gets no messages, because none in its file is as old as --until", j.name, j.vhost)
+	}
+	if contents.MayLack != "" {
+		s.note("%q in %q was saved from %s", j.name, j.vhost, contents.MayLack)
+	}
+	contents.VHost, contents.Name = j.vhost, j.name
+	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
+	j.begin.MayLack = "" // nodes of earlier releases refuse the field
+	j.begin.Created = 0  // and this one
+	j.end.Skips = contents.Skips.Reached(contents.Next)
+	if !contents.EndsBeforeHole() {
+		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
+	}
+	j.report = reportOf(wouldImport, contents)
+	if j.bucket != nil {
+		j.begin.Origin = j.bucket.originOf(contents, existing)
+		j.report.Incarnation = j.bucket.Stream
+		j.report.SavedMillis = int64(j.bucket.Saved)
+		j.report.MayLack = j.bucket.mayLack(contents)
+		if j.report.MayLack != "" {
+			s.note("%q in %q is incomplete: %s", j.name, j.vhost, j.report.MayLack)
+		}
+	}
+	if existing == nil {
+		return nil
+	}
+	if !existing.Restoring {
+		j.report.Outcome = importedBefore
+	}
+	return j.checkOrigin(existing)
+}
+
+func (j *importJob) checkOrigin(existing *backup.Stream) error {
+	if existing.Origin == j.begin.Origin {
+		return nil
+	}
+	p := terminal.Fail(terminal.Conflict, "stream %q exists in %q", j.name, j.vhost).Because("an existing stream is never overwritten or extended")
+	if existing.Restoring {
+		p.Why = "it is being restored from another file, or up to another time"
+	}
+	return p.Suggest("choose another name, or delete that stream first")
+}
+
+// try finds what would stop the import of a single file.
+func (j *importJob) try(ctx context.Context, s *session, existing *backup.Stream) error {
+	if existing == nil {
+		queue := definitions.Queue{Resource: definitions.Resource{VHost: j.vhost, Name: j.name, Type: "stream"}}
+		_, refused, err := s.importDefinitions(ctx, &definitions.File{Queues: []definitions.Queue{queue}}, true)
+		if err != nil {
+			return err
+		}
+		if len(refused) > 0 {
+			return terminal.Fail(terminal.Failed, "the cluster refuses %v", refused[0])
+		}
+	}
+	return s.checkFit(ctx, []*importJob{j})
+}
+
+// importAll creates all streams, and then fills and opens them. It calls rest before it opens
+// the last one.
+func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() error) error {
+	each := func(do func(*importJob, context.Context, *session) error) error {
+		return s.each(ctx, len(jobs), func(ctx context.Context, s *session, i int) error {
+			return about(jobs[i].vhost, jobs[i].name, do(jobs[i], ctx, s))
+		})
+	}
+	if err := each((*importJob).create); err != nil {
+		return err
+	}
+	if err := s.checkPlaces(ctx, jobs); err != nil {
+		return err
+	}
+	var unfilled atomic.Int64
+	unfilled.Store(int64(len(unfinished(jobs))))
+	var last *importJob
+	err := each(func(j *importJob, ctx context.Context, s *session) error {
+		if !j.stream.Restoring {
+			return j.verifyEarlier(ctx, s, j.stream)
+		}
+		if err := j.fill(ctx, s); err != nil {
+			return err
+		}
+		if unfilled.Add(-1) == 0 {
+			last = j
+			return nil
+		}
+		return j.finish(ctx, s)
+	})
+	if err != nil {
+		return err
+	}
+	if err := rest(); err != nil || last == nil {
+		return err
+	}
+	return about(last.vhost, last.name, last.finish(ctx, s))
+}
+
+// create creates the stream, unless an earlier run has done so.
+func (j *importJob) create(ctx context.Context, s *session) error {
+	if err := s.retry(ctx, "POST", backup.Path+"begin", j.begin, &j.stream); err != nil {
+		return err
+	}
+	j.need.nodes, j.report.Outcome = j.stream.Nodes, importedBefore
+	if j.stream.Restoring {
+		j.report.Outcome = wouldImport
+	}
+	return j.checkOrigin(j.stream)
+}
+
+// fill sends what the stream lacks, and verifies all of it.
+func (j *importJob) fill(ctx context.Context, s *session) error {
+	contents, err := j.sendMessages(ctx, s, j.stream)
+	if err != nil {
+		return err
+	}
+	if err := j.verifyMessages(ctx, s, j.stream); err != nil {
+		return err
+	}
+	if err := s.sendTracking(ctx, j.stream, contents); err != nil {
+		return err
+	}
+	return s.verifyTracking(ctx, j.stream, contents)
+}
+
+// finish opens the stream to clients.
+func (j *importJob) finish(ctx context.Context, s *session) error {
+	if err := s.retry(ctx, "POST", pathOf("finish", j.stream), j.end, nil); err != nil {
+		return err
+	}
+	j.report.Outcome = imported
+	_, err := s.lookUp(ctx, j.vhost, j.name) // the node that we talk to then knows the result too
+	return err
+}
+
+// send appends a batch. It sends a batch in halves if a proxy refuses its size.
+func (s *session) send(ctx context.Context, stream *backup.Stream, batch *archive.Batch) error {
+	body := remote.Binary(batch.Encode())
+	first, second := halves(batch)
+	if size := int64(len(body)); second == nil || size <= s.bodyBytesMax.Load() {
+		err := s.retry(ctx, "POST", pathOf("append", stream), body, nil)
+		if second == nil || !errors.Is(err, remote.ErrTooLarge) {
+			s.moved.Add(uint64(size))
+			return err
+		}
+		s.bodyBytesMax.Store(size / 2)
+	}
+	if err := s.send(ctx, stream, first); err != nil {
+		return err
+	}
+	return s.send(ctx, stream, second)
+}
+
+// halves splits a batch that has records of one kind. It returns nil for less than two records.
+func halves(b *archive.Batch) (first, second *archive.Batch) {
+	c, o, q := len(b.Chunks)/2, len(b.Offsets)/2, len(b.Sequences)/2
+	if c+o+q == 0 {
+		return nil, nil
+	}
+	return &archive.Batch{Chunks: b.Chunks[:c], Offsets: b.Offsets[:o], Sequences: b.Sequences[:q]},
+		&archive.Batch{Chunks: b.Chunks[c:], Offsets: b.Offsets[o:], Sequences: b.Sequences[q:]}
+}
+
+// sendMessages sends the chunks that the stream lacks.
+func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup.Stream) (*archive.Contents, error) {
+	cut, err := s.cut(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	j.report.Resumed = cut.Description.Messages()
+	batch, size := &archive.Batch{}, 0
+	var sent steps
+	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
+		if c.BaseOffset < cut.Description.Next {
+			sent.add(c)
+			return nil
+		}
+		if size > 0 && size+c.Size() > backup.BatchBytes {
+			if err := s.send(ctx, stream, batch); err != nil {
+				return err
+			}
+			if err := j.awaitSaved(ctx, s, &sent); err != nil {
+				return err
+			}
+			batch, size = &archive.Batch{}, 0
+		}
+		sent.add(c)
+		batch.Chunks, size = append(batch.Chunks, *c), size+c.Size()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if contents.Checksum != j.report.checksum {
+		return nil, terminal.Fail(terminal.Failed, "%s changed during the import", j.path).Suggest(startOver)
+	}
+	return contents, s.send(ctx, stream, batch)
+}
+
+const startOver = "delete the stream and start again"
+
+func (j *importJob) verifyMessages(ctx context.Context, s *session, stream *backup.Stream) error {
+	held := archive.NewDigester(j.begin.First)
+	if err := s.read(ctx, stream, j.begin.First, j.begin.Next, held.Add); err != nil {
+		return err
+	}
+	if held.Extent() != j.begin.Extent {
+		return terminal.Fail(terminal.Failed, "the cluster holds %s, but the file has %s", held.Extent().Digest, j.begin.Digest).Suggest(startOver)
+	}
+	return nil
+}
+
+// verifyEarlier checks a stream that an earlier run has finished. The report has no digest
+// if the messages can't be read any more.
+func (j *importJob) verifyEarlier(ctx context.Context, s *session, stream *backup.Stream) error {
+	err := j.verifyMessages(ctx, s, stream)
+	if errors.Is(err, errOvertaken) {
+		s.note("retention has deleted messages of %q since it was restored; use another name to get them back", j.name)
+	} else if !hasCode(err, terminal.NotAllowed) {
+		return err
+	}
+	j.report.Digest = ""
+	return nil
+}
+
+// referencesAtOnce keeps a batch of the longest references below 5 MB.
+const referencesAtOnce = 16 << 10
+
+func (s *session) sendTracking(ctx context.Context, stream *backup.Stream, contents *archive.Contents) error {
+	for part := range slices.Chunk(contents.Sequences, referencesAtOnce) {
+		if err := s.send(ctx, stream, &archive.Batch{Sequences: part}); err != nil {
+			return err
+		}
+	}
+	for part := range slices.Chunk(contents.Offsets, referencesAtOnce) {
+		if err := s.send(ctx, stream, &archive.Batch{Offsets: part}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verifyTracking finds references that the cluster has evicted because its limits are lower.
+func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, want *archive.Contents) error {
+	held, err := s.cut(ctx, stream)
+	if err != nil {
+		return err
+	}
+	offsets := liveOffsets(want)
+	for _, o := range held.Offsets {
+		delete(offsets, o)
+	}
+	return noRoomForReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
+}
+
+// liveOffsets leaves out the offsets of deleted messages, which a cluster may drop at once; see
+// tracking.grace.
+func liveOffsets(c *archive.Contents) map[archive.Offset]bool {
+	offsets := map[archive.Offset]bool{}
+	for _, o := range c.Offsets {
+		if o.Offset >= c.First && (!o.AtStart() || c.First == 0) {
+			offsets[o] = true
+		}
+	}
+	return offsets
+}

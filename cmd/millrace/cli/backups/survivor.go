@@ -1,0 +1,99 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// survivor is one attempt to read the best copy of a stream that has no leader.
+type survivor struct {
+	backup.Source
+	// lost counts the offsets that could not be read. They lie from firstLost up to lastLost.
+	lost                uint64
+	firstLost, lastLost chunk.Offset
+}
+
+func (v *survivor) path(call string, stream *backup.Stream) string {
+	return fmt.Sprintf("%s&node=%s&epoch=%d&lsn=%d", pathOf(call, stream), url.QueryEscape(v.Best.Node), uint64(v.Best.Epoch), uint64(v.Best.LSN))
+}
+
+func (v *survivor) lose(from, to chunk.Offset) {
+	if v.lost == 0 {
+		v.firstLost = from
+	}
+	v.lost += uint64(to - from)
+	v.lastLost = to - 1
+}
+
+// mayLack says what may be missing from a copy that ends before an offset. It follows the words "read from".
+func (v *survivor) mayLack(next chunk.Offset) string {
+	text := fmt.Sprintf("the copy on %s, without a majority%s: confirmed messages from offset %d on may be missing, and the last ones may be unconfirmed",
+		v.Best.Node, silence(v.Away), next)
+	if v.lost > 0 {
+		text += fmt.Sprintf("; %s from %d to %d could not be read", output.Plural(v.lost, "offset"), v.firstLost, v.lastLost)
+	}
+	if v.Best.NoTracking {
+		return text + "; its stored offsets and publisher sequences are missing"
+	}
+	return text + "; its stored offsets may be old"
+}
+
+func (s *session) survivorCut(ctx context.Context, stream *backup.Stream, v *survivor) (*archive.Batch, error) {
+	cut, err := s.cutAt(ctx, v.path("cut", stream))
+	if err == nil {
+		cut.Description.MayLack = v.mayLack(cut.Description.Next)
+	}
+	return cut, err
+}
+
+// exportSurvivor writes all that a copy can read. Damage becomes a hole. The file names no
+// incarnation, so no later run continues it and takes such a hole for the stream's own.
+func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *survivor, file *os.File) (*streamReport, error) {
+	cut, err := s.survivorCut(ctx, stream, v)
+	if err != nil {
+		return nil, err
+	}
+	buffer, err := bufferAt(file, 0)
+	if err != nil {
+		return nil, err
+	}
+	w, end := archive.NewWriter(buffer, cut.Description.Version(), 0, cut.Description.First), cut.Description.Next
+	var last chunk.LSN
+	for w.Next() < end {
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d", v.path("chunks", stream), w.Next(), end))
+		if err != nil {
+			return nil, err
+		}
+		if len(batch.Chunks) == 0 {
+			// The sequence of an unsaved message would make the stream drop it when it is sent again.
+			cut.Sequences = slices.DeleteFunc(cut.Sequences, func(q archive.Sequence) bool { return q.LSN > last })
+			v.lose(w.Next(), end)
+			break
+		}
+		for _, c := range batch.Chunks {
+			if c.Start() > w.Next() {
+				v.lose(w.Next(), c.Start())
+				c.Hole = c.BaseOffset - w.Next()
+				c.MarksLost = true
+			}
+			if err := w.Add(&c); err != nil {
+				return nil, err
+			}
+			last = c.LSN
+		}
+	}
+	saved := archive.Contents{Offsets: cut.Offsets}
+	saved.Next = w.Next()
+	saved.RewindOffsets()
+	cut.Offsets = saved.Offsets
+	cut.Description.MayLack = v.mayLack(w.Next())
+	return finishExport(w, cut, buffer, file)
+}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/messages"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node/bucket"
+	"github.com/millrace/millrace/node/bucket/saving"
+)
+
+func bucketCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("bucket", "look after the continuous backup in S3 or a folder",
+		command.Examples(
+			"millrace server --bucket-url s3://backups/prod", "turns it on",
+			"millrace bucket check", "every node tries each request",
+			"millrace bucket status", "what is saved of each stream",
+			"millrace bucket verify orders --read", "check every byte"),
+		bucketStatus(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t), messages.BucketCatCommand(t))
+}
+
+// fetchBucket fails unless the cluster saves to a bucket.
+func fetchBucket(cmd *cobra.Command, q *apiCall) (*bucket.Status, error) {
+	var status bucket.Status
+	if err := q.Call(cmd.Context(), "GET", bucket.Path, nil, &status); err != nil {
+		return nil, err
+	}
+	if status.URL == "" {
+		return nil, terminal.Fail(terminal.NotFound, "the cluster saves to no bucket").Suggest("start all nodes with --bucket-url s3://BUCKET/PREFIX")
+	}
+	return &status, nil
+}
+
+func bucketStatus(t *terminal.Terminal) *cobra.Command {
+	var q apiCall
+	cmd := &cobra.Command{
+		Use: "status", Short: "show what the bucket holds of each stream", Args: command.Arguments(0, 0),
+		Long: `Shows each stream's messages in the bucket. HISTORY counts those that have left the disks. UNSAVED is the age
+of the oldest change that the bucket lacks. The figures come from the nodes, and cost no request to the bucket.
+The exit code is 8 if saving is halted, or a stream is late, damaged or without its leader.`,
+		Example: command.Examples("millrace bucket status", "", "millrace bucket status --watch", ""),
+	}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		status, err := fetchBucket(cmd, &q)
+		if err != nil {
+			return err
+		}
+		out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("STATE"), output.Right("MESSAGES"), output.Right("SAVED").Named("bytes"),
+			output.Right("HISTORY").Named("history_messages"), output.Right("UNSAVED").Named("unsaved_ms"), output.Wide(output.Right("FIRST").Named("first_offset")), output.Wide(output.Right("NEXT").Named("next_offset")), output.Left("NOTE"))
+		troubled := 0
+		for _, s := range status.Streams {
+			unsaved := output.DurationCell(s.UnsavedMS, output.Period(time.Duration(s.UnsavedMS)*time.Millisecond))
+			out.Add(s, s.Stream, s.VHost, string(s.State), output.CountCell(s.Messages), output.SizeCell(s.Bytes), output.CountCell(s.HistoryMessages), unsaved, output.CountCell(s.First), output.CountCell(s.Next), s.Reason)
+			if s.State.Troubled() {
+				troubled++
+			}
+		}
+		fmt.Fprint(t.Err, terminal.Sprintf("saving to %s/%s\n", status.URL, status.Folder))
+		switch err := out.Print(t.Out, q.format); {
+		case err != nil:
+			return err
+		case status.Halt != "":
+			return terminal.Fail(terminal.Degraded, "saving is halted: %s", status.Halt).Suggest("millrace bucket resume")
+		case troubled > 0:
+			return terminal.Fail(terminal.Degraded, "the bucket may lack messages of %s", output.Plural(troubled, "stream")).Suggest("millrace status")
+		}
+		return nil
+	}
+	return cmd
+}
+
+func bucketCheck(t *terminal.Terminal) *cobra.Command {
+	var q apiCall
+	cmd := &cobra.Command{
+		Use: "check", Short: "try each kind of request from every node", Args: command.Arguments(0, 0),
+		Long: `Every node writes, copies, reads, lists and deletes some small objects, and looks for the cluster's claim.
+The command also warns of lifecycle rules and of versioning, if the nodes may read those settings.
+The exit code is 8 if a node fails.`,
+		Example: command.Examples("millrace bucket check", ""),
+	}
+	q.addFlags(cmd, t)
+	q.DefaultTimeout(cmd, time.Minute)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var checks []bucket.Check
+		if err := q.Call(cmd.Context(), "POST", bucket.Path+"/check", nil, &checks); err != nil {
+			return err
+		}
+		out := output.NewListing(output.Left("NODE"), output.Left("URL"), output.Right("TOOK").Named("took_ms"), output.Left("RESULT"))
+		var warnings, failures []string
+		for _, c := range checks {
+			out.Add(c, c.Node, cmp.Or(c.URL, output.None), output.DurationCell(c.TookMS, fmt.Sprint(c.TookMS, " ms")), cmp.Or(c.Error, "ok"))
+			warnings = append(warnings, c.Warnings...)
+			if c.Error != "" {
+				failures = append(failures, c.Node+": "+c.Error)
+			}
+		}
+		slices.Sort(warnings)
+		for _, w := range slices.Compact(warnings) {
+			fmt.Fprint(t.Err, terminal.Sprintf("warning: %s\n", w))
+		}
+		if err := out.Print(t.Out, q.format); err != nil || len(failures) == 0 {
+			return err
+		}
+		return terminal.Fail(terminal.Degraded, "%s can't use the bucket", output.Plural(len(failures), "node")).Because(failures[0])
+	}
+	return cmd
+}
+
+func bucketVerify(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	var read bool
+	cmd := &cobra.Command{
+		Use: "verify [STREAM]", Short: "find gaps and damage in the bucket", Args: command.Arguments(0, 1),
+		Long: `Lists the objects of one stream or of all, and finds those that are missing, cut, archived or foreign.
+With --read a node also downloads every object, and checks its bytes. No object is changed.
+A stream with a fault keeps its messages on disk. A damaged part also halts its saving until bucket resume.
+The exit code is 8 if something is missing or damaged.`,
+		Example: command.Examples("millrace bucket verify", "", "millrace bucket verify orders --read", ""),
+	}
+	q.addFlags(cmd, t)
+	q.DefaultTimeout(cmd, remote.LogTimeout)
+	cmd.Flags().BoolVar(&read, "read", false, "download every object, and check its bytes")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 && args[0] == "" {
+			return terminal.Usage("the stream's name is empty")
+		}
+		v, err := verifyBucket(cmd, &q.apiCall, bucket.Verify{VHost: q.vhost, Stream: strings.Join(args, ""), Read: read})
+		if err != nil {
+			return err
+		}
+		var text strings.Builder
+		faults, remedy := 0, "millrace bucket resume"
+		for _, f := range v.Findings {
+			text.WriteString(terminal.Sprintf("%s: %s\n", cmp.Or(f.Stream, "bucket"), f.Text))
+			if !f.Foreign {
+				faults++
+			}
+			if f.Damaged != "" {
+				remedy = "millrace bucket resume --read"
+			}
+		}
+		fmt.Fprintf(&text, "checked the keys of %s", output.Plural(v.Streams, "stream"))
+		if read {
+			fmt.Fprintf(&text, ", and read %s (%s)", output.Plural(v.Objects, "object"), output.Size(uint64(v.Bytes)))
+		}
+		if err := printText(&q.apiCall, v, text.String()+"\n"); err != nil || faults == 0 {
+			return err
+		}
+		return terminal.Fail(terminal.Degraded, "the bucket has %s", output.Plural(faults, "fault")).Suggest(remedy)
+	}
+	return cmd
+}
+
+// verifyBucket joins all pages.
+func verifyBucket(cmd *cobra.Command, q *apiCall, request bucket.Verify) (*saving.Verification, error) {
+	all := &saving.Verification{Findings: []saving.Finding{}}
+	for {
+		var page saving.Verification
+		if err := q.Call(cmd.Context(), "POST", bucket.Path+"/verify", request, &page); err != nil {
+			return nil, err
+		}
+		all.Streams += page.Streams
+		all.Objects += page.Objects
+		all.Bytes += page.Bytes
+		all.Findings = append(all.Findings, page.Findings...)
+		if page.After == "" {
+			return all, nil
+		}
+		request.After = page.After
+	}
+}

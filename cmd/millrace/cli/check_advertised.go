@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+func checkAdvertised(t *terminal.Terminal) *cobra.Command {
+	return newCheck(t, "advertised", "can this machine reach the advertised addresses?",
+		`A client may connect to any address. The node then sends it to the
+advertised.host and advertised.port of the stream's leader. This command dials
+the advertised address of every node from this machine, and checks that the
+right node answers; behind a load balancer, any node may. Critical: an address
+is unreachable, or a different node answers there.`,
+		"millrace check advertised --addr http://n1.example.com:7080", "on a client's machine", 0, inVHost,
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
+			var c admin.Cluster
+			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
+				return err
+			}
+			password, err := p.Login.Password(p.Terminal)
+			if err != nil {
+				return err
+			}
+			reached := make([]error, len(c.Members))
+			var all sync.WaitGroup
+			for i, m := range c.Members {
+				all.Go(func() {
+					reached[i] = p.reach(cmd.Context(), m.Addresses["stream"], password)
+				})
+			}
+			all.Wait()
+			judgeAdvertised(f, c.Members, reached)
+			return nil
+		})
+}
+
+// reach connects like a client and checks that the node at addr advertises addr.
+func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return fmt.Errorf("%q is not an address: %w", addr, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
+	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
+		return fmt.Errorf("%s does not resolve on this machine: %w", host, err)
+	}
+	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.Login.User, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.Timeout})
+	var closed *client.ClosedError
+	switch code := client.Code(err); {
+	case err == nil:
+	case code != 0 && code != wire.CodeOK, errors.As(err, &closed):
+		return nil // a broker answers there, though it does not let this user in
+	default:
+		return err
+	}
+	defer conn.Close()
+	if own := conn.Server.AdvertisedAddr; own != addr {
+		return fmt.Errorf("another node answers there, which calls itself %s", own)
+	}
+	return nil
+}
+
+// judgeAdvertised reports the addresses that clients on this machine can't use.
+func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
+	good, users := 0, map[string]int{}
+	for _, m := range members {
+		users[m.Addresses["stream"]]++
+	}
+	for i, m := range members {
+		switch addr := m.Addresses["stream"]; {
+		case m.State != admin.StateOf(true) && (reached[i] != nil || users[addr] > 1):
+			f.because(checkWarning, "%s is down", m.Node)
+		case reached[i] == nil:
+			good++
+		default:
+			f.because(checkCritical, "%s tells clients to connect to %s: %v (see advertised.host and advertised.port)", m.Node, addr, reached[i])
+		}
+	}
+	f.Summary = fmt.Sprintf("%s reached at the address that it tells clients", output.Plural(good, "node"))
+	if len(members) > 1 && len(users) == 1 && good > 0 { // a load balancer chose which nodes answered
+		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses["stream"], len(members))
+	}
+	f.figure("nodes", float64(len(members)))
+	f.figure("nodes_reached", float64(good))
+}

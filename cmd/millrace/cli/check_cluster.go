@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+func checkCluster(t *terminal.Terminal) *cobra.Command {
+	return newCheck(t, "cluster", "are all nodes and streams healthy?",
+		`Critical: clients suffer or messages are at risk. A stream or the metadata has no
+leader, a replica has stopped, a disk has failed, or the node that is asked is not
+ready. Warning: a node is down or low on disk, or a replica does not count.`,
+		"millrace check cluster --format nagios", "for a monitoring system", 0, nil,
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
+			var c admin.Cluster
+			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
+				if errors.Is(err, remote.ErrNotReady) {
+					f.Level = checkCritical
+				}
+				return err
+			}
+			judgeCluster(f, &c)
+			return nil
+		})
+}
+
+// problemsOf returns a cluster's problems with their levels. Older nodes send no levels, so it
+// derives one from the cluster's state.
+func problemsOf(c *admin.Cluster) []admin.Problem {
+	if c.ProblemDetails != nil {
+		return c.ProblemDetails
+	}
+	level := admin.LevelWarning
+	if c.Removed || !c.Seen || c.WithoutLeader > 0 {
+		level = admin.LevelCritical
+	}
+	var list []admin.Problem
+	for _, text := range c.Problems {
+		list = append(list, admin.Problem{Level: level, Text: text})
+	}
+	return list
+}
+
+func judgeCluster(f *checkResult, c *admin.Cluster) {
+	f.Summary = fmt.Sprintf("%s up, %s led", output.Plural(len(c.Members), "node"), output.Plural(c.Streams, "stream"))
+	for _, p := range problemsOf(c) {
+		level := checkWarning
+		if p.Level == admin.LevelCritical {
+			level = checkCritical
+		}
+		f.because(level, "%s", p.Text)
+	}
+	f.figure("nodes", float64(len(c.Members)))
+	f.figure("nodes_up", float64(nodesUp(*c)))
+	f.figure("streams", float64(c.Streams))
+	f.figure("streams_without_leader", float64(c.WithoutLeader))
+	f.figure("streams_under_replicated", float64(c.UnderReplicated))
+}

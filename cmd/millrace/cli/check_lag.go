@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// lagLimits are the thresholds of check lag. Zero means no limit.
+type lagLimits struct {
+	warning, critical       uint64 // messages
+	warningAge, criticalAge time.Duration
+}
+
+func checkLag(t *terminal.Terminal) *cobra.Command {
+	var limits lagLimits
+	var reference, stream, warningAge, criticalAge string
+	return newCheck(t, "lag", "is any consumer too far behind?",
+		`Checks every reference that has stored an offset, connected or not. It reports
+the consumers whose lag reaches a threshold, in messages or in age. Unless something
+is critical, the result is unknown if no consumer matches, if a stream has no
+leader, or if an age has a threshold and can't be read.
+
+A consumer of a super stream is checked in each partition. Where it has stored no
+offset, all messages count as unread.`,
+		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
+		func(_ *checkFlags, cmd *cobra.Command) {
+			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
+			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "lag in messages that is critical; 0 = never")
+			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message that gives a warning, such as 5m or 2h")
+			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "age of the first unread message that is critical")
+			cmd.Flags().StringVar(&reference, "group", "", "only this reference")
+			cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
+		},
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
+			for _, age := range []struct {
+				text string
+				into *time.Duration
+			}{{warningAge, &limits.warningAge}, {criticalAge, &limits.criticalAge}} {
+				d, ok := command.ParsePeriod(age.text)
+				if age.text != "" && !ok {
+					return terminal.Usage("%q is not an age, such as %s", age.text, command.PeriodExample)
+				}
+				*age.into = d
+			}
+			list, leaderless, err := p.readers(cmd.Context(), "", stream)
+			if err != nil {
+				return err
+			}
+			for _, name := range leaderless {
+				f.because(checkUnknown, "%s has no leader to ask", name)
+			}
+			judgeLag(f, list, reference, limits)
+			return nil
+		})
+}
+
+func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
+	most, oldest, ageless := uint64(0), time.Duration(0), 0
+	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
+	for _, l := range list {
+		if reference != "" && l.Reference.Reference != reference {
+			continue
+		}
+		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Reference.Reference}] = true
+		age, ageText := time.Duration(0), "age unknown"
+		if l.LagMS != nil {
+			age = time.Duration(*l.LagMS) * time.Millisecond
+			ageText = output.Period(age)
+		} else {
+			ageless++
+		}
+		most, oldest = max(most, *l.Lag), max(oldest, age)
+		reaches := func(messages uint64, old time.Duration) bool {
+			return messages > 0 && *l.Lag >= messages || old > 0 && age >= old
+		}
+		level := 0
+		if reaches(limits.warning, limits.warningAge) {
+			level = checkWarning
+		}
+		if reaches(limits.critical, limits.criticalAge) {
+			level = checkCritical
+		}
+		if level > 0 {
+			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), ageText)
+		}
+		if l.LagMS == nil && level != checkCritical && (limits.warningAge > 0 || limits.criticalAge > 0) {
+			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Reference.Reference, l.Stream)
+		}
+	}
+	seen := len(consumers)
+	if seen == 0 && reference != "" {
+		f.because(checkUnknown, "found no stored offset of %s", reference)
+	} else if seen == 0 {
+		f.because(checkUnknown, "found no stored offset")
+	}
+	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", output.Plural(seen, "consumer"), output.Plural(most, "message"), output.Period(oldest))
+	if ageless > 0 {
+		f.Summary += fmt.Sprintf(", apart from %s of unknown age", output.Plural(ageless, "lag"))
+	}
+	f.figure("readers", float64(seen))
+	f.figure("lag_messages", float64(most))
+	f.figure("lag_seconds", oldest.Seconds())
+}

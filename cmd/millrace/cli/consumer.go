@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+func consumerCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("consumer", "see how far consumers are, connected or not",
+		command.Examples(
+			"millrace consumer list", "who is connected and reads?",
+			"millrace consumer lag", "who is furthest behind?",
+			"millrace consumer lag --group billing", "one consumer on all of its streams",
+			"millrace consumer groups", "which member of each group is active?"),
+		consumerList(t), consumerLag(t), consumerGroups(t), consumerActivate(t))
+}
+
+func consumerList(t *terminal.Terminal) *cobra.Command {
+	var c clientFlags
+	var stream, reference string
+	var over uint64
+	cmd := &cobra.Command{
+		Use: "list", Short: "list the consumers that are connected, on all nodes", Args: command.Arguments(0, 0),
+		Long: `Lists the subscriptions on all nodes. LAG is how many committed messages the node has not
+sent yet. To see how far consumers have stored their offsets, connected or not, use consumer
+lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
+SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does not answer.`,
+		Example: command.Examples(
+			"millrace consumer list --stream orders", "who reads it?",
+			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
+	}
+	c.addFlags(cmd, t)
+	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
+	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
+	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
+			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
+			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
+		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
+			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
+				over > 0 && (k.Lag == nil || *k.Lag <= over) {
+				return nil
+			}
+			offset, lag := "-", "-"
+			if k.Offset != nil && k.Lag != nil {
+				offset, lag = output.Count(*k.Offset), output.Count(*k.Lag)
+			}
+			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
+				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}
+		})
+	}
+	return cmd
+}

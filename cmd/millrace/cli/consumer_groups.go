@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// groupQuery asks for groups of single active consumers.
+type groupQuery struct {
+	vhostCall
+	stream, group string
+}
+
+func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.vhostCall.addFlags(cmd, t)
+	command.AnyVHost(cmd)
+	cmd.Flags().StringVar(&q.group, "group", "", "only groups of this name")
+	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream")
+}
+
+func (q *groupQuery) ask(ctx context.Context, cmd *cobra.Command) (groups []admin.Group, err error) {
+	with := url.Values{}
+	if cmd.Flags().Changed("vhost") {
+		with.Set("vhost", q.vhost)
+	}
+	if q.stream != "" {
+		with.Set("stream", q.stream)
+	}
+	if err := q.Call(ctx, "GET", "/api/v1/groups?"+with.Encode(), nil, &groups); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(groups, func(g admin.Group) bool { return q.group != "" && g.Name != q.group }), nil
+}
+
+func consumerGroups(t *terminal.Terminal) *cobra.Command {
+	var q groupQuery
+	cmd := &cobra.Command{
+		Use: "groups", Short: "list groups of single active consumers", Args: command.Arguments(0, 0),
+		Long: `Lists the groups of single active consumers. The members of a group read one stream under
+one name, from any node, and one of them is active at a time. consumer list -o wide says
+why each is active or waits.`,
+		Example: command.Examples(
+			"millrace consumer groups", "all virtual hosts",
+			"millrace consumer groups --stream orders -o json", "with every member"),
+	}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		groups, err := q.ask(cmd.Context(), cmd)
+		if err != nil {
+			return err
+		}
+		return q.printGroups(groups)
+	}
+	return cmd
+}
+
+func (l *apiCall) printGroups(groups []admin.Group) error {
+	out := output.NewListing(output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST")))
+	for _, g := range groups {
+		partition, active, node := "-", "-", "-"
+		if g.Partition != nil {
+			partition = strconv.Itoa(*g.Partition)
+		}
+		for _, m := range g.Members {
+			if m.Role == "active" && (m.Reach == "connected" || active == "-") {
+				active, node = m.Connection, m.Node
+			}
+		}
+		out.Add(g, g.Name, g.Stream, partition, strconv.Itoa(len(g.Members)), active, node, g.VHost)
+	}
+	return l.print(out)
+}
+
+func consumerActivate(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	cmd := &cobra.Command{
+		Use: "activate STREAM REFERENCE", Short: "choose the active member of a consumer group again", Args: command.Arguments(2, 2),
+		Long: `Makes the next member of a group active if the last one was told to stop and does not
+answer. The last one gets no messages meanwhile. If a member is active already, nothing
+changes.`,
+		Example: command.Examples("millrace consumer activate orders billing", "billing is the name that its consumers share"),
+	}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var g admin.Group
+		if err := q.Call(cmd.Context(), "POST", remote.StreamPath(q.vhost, args[0])+"/groups/activate", admin.ActivateGroup{Group: args[1]}, &g); err != nil {
+			return err
+		}
+		return q.printGroups([]admin.Group{g})
+	}
+	return cmd
+}

@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// handoverPause is the time between two tries. A handover usually takes less than a second.
+const handoverPause = 100 * time.Millisecond
+
+// change is Call for a change of references. It waits up to --timeout for a planned handover.
+func (c *confirmedCall) change(ctx context.Context, method, path string, body, into any) error {
+	return acrossHandover(ctx, c.Timeout, func() error { return c.Call(ctx, method, path, body, into) })
+}
+
+// acrossHandover repeats a call that a leader refused because it is handing its stream over,
+// until the next leader answers.
+func acrossHandover(ctx context.Context, patience time.Duration, call func() error) error {
+	err := call()
+	if !errors.Is(err, remote.ErrHandingOver) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for err != nil && terminal.Explain(err).Code == terminal.Unreachable {
+		select {
+		case <-time.After(handoverPause):
+			err = call()
+		case <-ctx.Done():
+			return err
+		}
+	}
+	return err
+}

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// helpTemplate puts the examples first: most who ask for help want a line to
+// copy.
+const helpTemplate = `{{with .Example}}{{.}}
+
+{{end}}{{with (or .Long .Short)}}{{.}}
+
+{{end}}usage: {{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}
+{{if .HasAvailableSubCommands}}{{range .Commands}}{{if .IsAvailableCommand}}
+  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
+{{end}}{{if .HasAvailableLocalFlags}}
+{{flagHelp .LocalFlags | trimTrailingWhitespaces}}
+{{end}}`
+
+func init() { cobra.AddTemplateFunc("flagHelp", flagHelp) }
+
+// flagHelp explains a command's own flags, and only names those for connecting.
+func flagHelp(flags *pflag.FlagSet) string {
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	var connecting []string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isConnecting(flags, f.Name) {
+			connecting = append(connecting, "--"+f.Name)
+		} else {
+			own.AddFlag(f)
+		}
+	})
+	if connecting == nil {
+		return own.FlagUsages()
+	}
+	return own.FlagUsages() + "\nmillrace help connecting explains " + strings.Join(connecting, " ")
+}
+
+// isConnecting reports whether a flag says how to reach a node or log in.
+func isConnecting(flags *pflag.FlagSet, name string) bool {
+	switch name {
+	case "profile", "addr", "user", "password-file", "tls", "ca", "cert", "key", "insecure":
+		return flags.Lookup("profile") != nil
+	case "stream": // beside --addr, it takes a stream's name
+		return flags.Lookup("profile") != nil && flags.Lookup("addr") == nil
+	}
+	return false
+}
+
+// connectingTopic returns the page "millrace help connecting".
+func connectingTopic(t *terminal.Terminal) *cobra.Command {
+	api, port := pflag.NewFlagSet("", pflag.ContinueOnError), pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(remote.API).AddFlags(api, t)
+	new(remote.StreamPort).AddFlags(port, t, "")
+	api.AddFlagSet(port)
+	api.Lookup("timeout").Hidden, api.Lookup("vhost").Hidden = true, true // each command explains its own
+	topic := &cobra.Command{
+		Use: "connecting", Short: "the flags for reaching a node and logging in",
+		Long: `publish, consume and bench connect to the stream port, with --stream and --tls. The other
+commands call the HTTP API, with --addr. A flag beats the environment, which beats the
+profile. millrace profile add saves these flags under a name.
+
+` + api.FlagUsages(),
+	}
+	topic.SetHelpTemplate("{{.Long}}")
+	return topic
+}

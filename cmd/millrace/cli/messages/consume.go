@@ -1,0 +1,175 @@
+package messages
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/admin/console"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+type consumeOptions struct {
+	access     remote.StreamPort
+	offset     string
+	last       uint64
+	since      string
+	match      string
+	name       string
+	count      uint64
+	follow     bool
+	raw        bool
+	format     string
+	filters    []string
+	until      string
+	fields     []string
+	properties []string
+
+	// The flags above, parsed.
+	end        limit
+	conditions console.Filter
+}
+
+var consumeFormats = []string{"text", "json", "hex"}
+
+// ConsumeCommand returns "millrace consume".
+func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
+	var o consumeOptions
+	cmd := &cobra.Command{
+		Use: "consume STREAM", Short: "read messages", Args: command.Arguments(1, 1),
+		Long: `Reads messages from an offset to the stream's present end, or for ever with -f. With
+--name it begins after the offset that is stored under that name, and stores how far it
+got, also past messages that it hides. --offset, --last and --since then only count
+if no offset is stored.
+
+--field and --property take the console's conditions: status=paid, total>100, name~van,
+customer.city!=Bonn, or only a name that must exist. All conditions must hold.
+
+STREAM may be a super stream. The command then reads all partitions, each in its own
+order. Positions and stored offsets apply to each partition, and --count to all together.
+
+-o json shows the AMQP 1.0 properties too. It puts a body that is not UTF-8 into
+body_base64.
+
+A terminal shows each message on one line, with an escape such as \n or \u001b for every
+control character. A file or a pipe gets the bytes as they are.
+
+If its node stops, the command goes on at another one, right after the last message that
+it showed: none is missing and none comes twice. It exits with 6 if no node answers for
+--timeout, or can't read the messages for twice as long. It exits with 3 if the stream was
+deleted, even if there is a new stream of the same name.`,
+		Example: command.Examples(
+			"millrace consume orders --offset first", "all that is there",
+			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",
+			"millrace consume orders --since 1h --match refund", "search the last hour",
+			"millrace consume orders --since 2h --until 1h", "the hour before that",
+			"millrace consume orders --field 'total>100'", "by a field of a JSON body",
+			"millrace consume orders --offset 1000 --count 10", "ten messages",
+			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
+			"millrace consume orders --name billing -f", "go on where billing stopped"),
+	}
+	o.access.AddFlags(cmd.Flags(), t, "read")
+	o.access.UseReconnectTimeout(cmd)
+	o.addPrintFlags(cmd.Flags())
+	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
+	cmd.Flags().StringVar(&o.until, "until", "", "stop before this offset or @TIME, or before the time this long ago, such as 10m")
+	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
+	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
+	cmd.Flags().StringArrayVar(&o.filters, "filter", nil, "only chunks that may hold this filter value")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		spec, err := o.check(cmd.Flags())
+		if err != nil {
+			return err
+		}
+		o.end, err = o.parseUntil()
+		if err != nil {
+			return err
+		}
+		return o.run(cmd.Context(), t, args[0], spec)
+	}
+	return cmd
+}
+
+// addPrintFlags declares the flags that consume shares with bucket cat.
+func (o *consumeOptions) addPrintFlags(flags *pflag.FlagSet) {
+	flags.Uint64Var(&o.last, "last", 0, "start so many messages before the end")
+	flags.StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
+	flags.StringVar(&o.match, "match", "", "show only messages whose body contains this text")
+	flags.StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
+	flags.StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
+	flags.Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
+	flags.BoolVar(&o.raw, "raw", false, "show messages as they are, not the AMQP 1.0 body")
+	flags.StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
+}
+
+// check checks the flags, and returns where to start.
+func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
+	if !slices.Contains(consumeFormats, o.format) {
+		return wire.OffsetSpec{}, terminal.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
+	}
+	conditions, err := console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
+	if err != nil {
+		return wire.OffsetSpec{}, terminal.Usage("%w", err)
+	}
+	o.conditions = conditions
+	return o.spec(flags.Changed("last"))
+}
+
+// run reads a stream, or else all partitions of the super stream with that name.
+func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream string, spec wire.OffsetSpec) error {
+	cfg, err := o.access.Config("millrace consume")
+	if err != nil {
+		return err
+	}
+	if len(o.filters) > 0 {
+		fmt.Fprintln(t.Err, "note: a filter selects whole chunks, so other messages may appear too")
+	}
+	out := newPrinter(o, t)
+	r := newReader(o, t, out, stream, spec)
+	err = r.run(ctx, cfg)
+	if r.from.Load() != nil || client.Code(err) != wire.CodeStreamDoesNotExist {
+		return o.access.Problem(err, stream)
+	}
+	conn, partitions, err := dialSuperStream(ctx, cfg, stream, err)
+	if err != nil {
+		return o.access.Problem(err, stream)
+	}
+	conn.Close()
+	out.nameStreams = true
+	var readers []*reader
+	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) { // a stream may have several keys
+		readers = append(readers, newReader(o, t, out, partition, spec))
+	}
+	return runAll(ctx, cfg, readers)
+}
+
+// runAll runs readers side by side. The first failure stops the others.
+func runAll(ctx context.Context, cfg client.Config, readers []*reader) (first error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var all sync.WaitGroup
+	var failed sync.Once
+	for _, r := range readers {
+		all.Go(func() {
+			if err := r.run(ctx, cfg); err != nil {
+				failed.Do(func() { first = r.o.access.Problem(err, r.name) })
+				cancel()
+			}
+		})
+		<-r.started // a node limits the logins that an address has in progress
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	all.Wait()
+	return first
+}

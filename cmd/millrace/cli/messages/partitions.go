@@ -1,0 +1,121 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/routing"
+)
+
+// dialSuperStream connects and lists the partitions of a super stream. If there is no such super
+// stream, it returns missing.
+func dialSuperStream(ctx context.Context, cfg client.Config, name string, missing error) (*client.Conn, []string, error) {
+	conn, err := client.Dial(ctx, cfg)
+	if err != nil {
+		return nil, nil, err
+	}
+	partitions, err := conn.Partitions(ctx, name)
+	if err == nil {
+		return conn, partitions, nil
+	}
+	conn.Close()
+	if client.Code(err) == wire.CodeStreamDoesNotExist {
+		err = missing
+	}
+	return nil, nil, err
+}
+
+// A router finds the partitions for routing keys.
+type router struct {
+	cfg        client.Config
+	name       string
+	partitions []string
+	hashed     bool
+	bound      map[string]string // the binding keys seen so far
+}
+
+func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*router, error) {
+	missing := terminal.Fail(terminal.NotFound, "there is no super stream %q", name).Suggest("millrace super list", "without a routing key, if it is a plain stream")
+	missing.Err = remote.ErrMissing
+	conn, partitions, err := dialSuperStream(ctx, cfg, name, missing)
+	if err != nil {
+		return nil, err
+	}
+	conn.Close()
+	hashed := cmp.Or(strategy, routing.Default(name, partitions)) == routing.Hash && len(partitions) > 0
+	return &router{cfg, name, partitions, hashed, map[string]string{}}, nil
+}
+
+// routePause is the time between two attempts to look up a binding key.
+const routePause = 100 * time.Millisecond
+
+// route looks up a binding key. The outlets follow the cluster, so it asks their nodes first.
+func (r *router) route(ctx context.Context, key string, outlets []*outlet) ([]string, error) {
+	for _, out := range outlets {
+		if conn := out.Conn(); conn != nil {
+			if partitions, err := conn.Route(ctx, r.name, key); !isOutage(err) {
+				return partitions, err
+			}
+		}
+	}
+	conn, err := client.Dial(ctx, r.cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Route(ctx, r.name, key)
+}
+
+// isOutage reports whether a request has failed for a reason that may pass.
+func isOutage(err error) bool {
+	code := client.Code(err)
+	return err != nil && !errors.Is(err, client.ErrName) &&
+		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
+}
+
+// partition returns the partition of a key. It outlasts an outage that is shorter than patience.
+func (r *router) partition(ctx context.Context, key string, outlets []*outlet, patience time.Duration) (string, error) {
+	if r.hashed {
+		return routing.ByHash(key, r.partitions)[0], nil
+	}
+	if partition, ok := r.bound[key]; ok {
+		return partition, nil
+	}
+	began := time.Now()
+	partitions, err := r.route(ctx, key, outlets)
+	for isOutage(err) && time.Since(began) < patience {
+		select {
+		case <-ctx.Done():
+			return "", err
+		case <-time.After(routePause):
+		}
+		partitions, err = r.route(ctx, key, outlets)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case len(partitions) == 0:
+		return "", command.NoRoute(r.name, r.cfg.VirtualHost, key)
+	case len(partitions) > 1:
+		return "", terminal.Fail(terminal.Conflict, "the key %q is bound to several partitions: %q", key, partitions).Suggest("publish to each of them by its name")
+	}
+	r.bound[key] = partitions[0]
+	return partitions[0], nil
+}
+
+// explainMissing asks for a routing key if the missing stream is a super stream.
+func explainMissing(ctx context.Context, cfg client.Config, name string, missing error) error {
+	conn, _, err := dialSuperStream(ctx, cfg, name, missing)
+	if err != nil {
+		return missing
+	}
+	conn.Close()
+	return terminal.Usage("%q is a super stream, so its messages need a routing key", name).Suggest("--routing-key KEY", "--routing-field NAME or --routing-separator TEXT    for a key in each line")
+}

@@ -1,0 +1,186 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/wire"
+)
+
+// spec parses --offset and --since. reader.start resolves --last.
+func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
+	switch {
+	case hasLast && o.since+o.offset != "", o.since != "" && o.offset != "":
+		return wire.OffsetSpec{}, terminal.Usage("--offset, --last and --since each say where to start").Suggest("only one of them")
+	case hasLast:
+		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
+	case o.since != "":
+		age, ok := command.ParsePeriod(o.since)
+		if !ok {
+			return wire.OffsetSpec{}, terminal.Usage("--since %s is not a duration with a unit", o.since).
+				Suggest("such as "+command.PeriodExample, "--offset @2026-11-30T10:00:00Z    start at a date")
+		}
+		return wire.FromTimestamp(max(time.Now().Add(-age).UnixMilli(), 0)), nil
+	}
+	text := o.offset
+	if text == "" {
+		text = map[bool]string{false: "first", true: "next"}[o.follow && o.name == ""]
+	}
+	switch text {
+	case "first":
+		return wire.OffsetSpec{Type: wire.OffsetFirst}, nil
+	case "last":
+		return wire.OffsetSpec{Type: wire.OffsetLast}, nil
+	case "next":
+		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
+	}
+	if ms, ok := command.ParseMoment(text); ok {
+		// Only a number can have the wrong unit, and 0 is the same in all. With -f, a future time makes sense.
+		if err := usertext.CheckMoment(ms); err != nil && ms != 0 && !strings.Contains(text, "T") {
+			return wire.OffsetSpec{}, terminal.Usage("--offset %s: %w", text, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+		}
+		return wire.FromTimestamp(ms), nil
+	}
+	if n, ok := usertext.ParseOffset(text); ok {
+		return wire.FromOffset(n), nil
+	}
+	return wire.OffsetSpec{}, terminal.Usage("--offset %s is not a position in a stream", text).
+		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
+}
+
+// A limit is the first offset and the first time that a command does not read.
+type limit struct {
+	offset    uint64
+	timestamp int64
+}
+
+var noLimit = limit{math.MaxUint64, math.MaxInt64}
+
+func (o *consumeOptions) parseUntil() (limit, error) {
+	if o.until == "" {
+		return noLimit, nil
+	}
+	if offset, ok := usertext.ParseOffset(o.until); ok {
+		return limit{offset, noLimit.timestamp}, nil
+	}
+	ms, isMoment := command.ParseMoment(o.until)
+	age, isAge := command.ParsePeriod(o.until)
+	switch err := usertext.CheckMoment(ms); {
+	case isAge:
+		ms = time.Now().Add(-age).UnixMilli()
+	case !isMoment:
+		return limit{}, terminal.Usage("--until %s is not a position in a stream", o.until).Suggest("a number, @2026-11-30T10:00:00Z, or an age such as 10m")
+	case err != nil && !strings.Contains(o.until, "T"):
+		return limit{}, terminal.Usage("--until %s: %w", o.until, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+	}
+	if o.follow {
+		return limit{}, terminal.Usage("-f can't end at a time, because a quiet stream would never show that it has passed").Suggest("--until OFFSET, or no -f")
+	}
+	return limit{noLimit.offset, ms}, nil
+}
+
+// start finds out where to begin, and where to end.
+func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
+	spec, back := r.spec, r.o.last
+	if r.o.name != "" {
+		offset, err := conn.QueryOffset(ctx, r.o.name, r.name)
+		switch {
+		case err == nil:
+			spec, back = wire.FromOffset(max(offset+1, offset)), 0 // the highest offset must not wrap to 0
+		case client.Code(err) != wire.CodeNoOffset:
+			return spec, err
+		}
+	}
+	if spec.Type == wire.OffsetTimestamp {
+		r.notBefore = spec.Timestamp
+	}
+	stats, err := conn.Stats(ctx, r.name)
+	if err != nil && (back > 0 || !r.o.follow) { // -f needs them only for notes
+		return spec, err
+	}
+	last, told := stats[wire.StatCommittedOffset]
+	told = told && err == nil
+	next := uint64(last + 1)
+	switch {
+	case back > 0 && !told:
+		return spec, terminal.Fail(terminal.Failed, "--last needs the stream's last offset, which this broker does not report").Suggest("--offset last    read the last chunk")
+	case back > 0:
+		if spec, err = r.beforeEnd(ctx, conn, stats, next); err != nil {
+			return spec, err
+		}
+	case told && spec.Type == wire.OffsetAt:
+		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
+	}
+	if until := r.o.end.offset; until != noLimit.offset {
+		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
+			return spec, errNothing
+		}
+		r.end = until
+	}
+	if told && spec.Type != wire.OffsetNext && (spec.Type != wire.OffsetAt || spec.Offset < next) {
+		r.due = min(next, r.o.end.offset)
+	}
+	switch {
+	case r.o.follow:
+	case stats[wire.StatCommittedChunkID] < 0, spec.Type == wire.OffsetNext:
+		return spec, errNothing
+	case !told:
+		r.sparse = true
+	default:
+		return spec, r.endAt(ctx, conn, spec, next)
+	}
+	return spec, nil
+}
+
+// beforeEnd resolves --last. It counts offsets if it can't count messages: another broker's last
+// offset may have no message, and the count may use only a quarter of the time for subscribing.
+func (r *reader) beforeEnd(ctx context.Context, conn *client.Conn, stats map[string]int64, next uint64) (wire.OffsetSpec, error) {
+	byOffsets := wire.FromOffset(next - min(r.o.last, next))
+	if _, millrace := stats[wire.StatIncarnation]; !millrace {
+		return byOffsets, nil
+	}
+	all := span{min(uint64(stats[wire.StatFirstChunkID]), next), next}
+	from, err := startOfLast(ctx, conn, r.name, all, r.o.last, time.After(r.o.access.Timeout/4))
+	if errors.Is(err, errLate) {
+		r.out.note("--last counts the offsets of %s, which may have holes; a longer --timeout lets it count messages", r.name)
+		return byOffsets, nil
+	}
+	return wire.FromOffset(from), err
+}
+
+// noteOutside tells the user if the stream does not have an offset. first is negative if the stream
+// is empty.
+func (r *reader) noteOutside(offset uint64, first int64, next uint64) {
+	switch oldest := min(uint64(first), next); {
+	case offset > next, offset == next && r.o.name == "" && !r.o.follow:
+		r.out.note("offset %d is beyond the end of %s, whose next message gets offset %d", offset, r.name, next)
+	case offset < oldest:
+		r.out.note("offsets %d to %d of %s are deleted", offset, oldest-1, r.name)
+	}
+}
+
+var errNothing = errors.New("nothing to read")
+
+// endAt makes the reader stop before next, which follows the last committed record, or before --until.
+func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
+	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
+	if spec.Type == wire.OffsetTimestamp && resolves {
+		if offset, err := conn.ResolveOffset(ctx, r.name, spec); err == nil {
+			spec = wire.FromOffset(offset)
+		}
+	}
+	if next == 0 || spec.Type == wire.OffsetAt && spec.Offset >= next {
+		return errNothing
+	}
+	r.end = min(next, r.o.end.offset)
+	r.sparse = spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0
+	return nil
+}

@@ -1,0 +1,525 @@
+package messages
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// frameMax is the frame size that publish asks for, and the most that a node allows. A broker with
+// a lower limit negotiates it down.
+const frameMax = 16 << 20
+
+type publishOptions struct {
+	access                         remote.StreamPort
+	format, name                   string
+	filter                         string
+	resume, raw, json              bool
+	routingKey, routing            string
+	routingField, routingSeparator string
+	properties                     []string
+	sections                       []byte // properties, encoded
+}
+
+// PublishCommand returns "millrace publish".
+func PublishCommand(t *terminal.Terminal) *cobra.Command {
+	var o publishOptions
+	cmd := &cobra.Command{
+		Use: "publish STREAM [FILE | -]", Short: "publish lines: a message for each",
+		Args: command.Arguments(1, 2),
+		Long: `Publishes each line of a file, or of standard input, as a message. It waits until all are
+confirmed, which means that they are on the disks of a majority. Each line becomes the data
+section of an AMQP 1.0 message, as with the public clients. A line must fit into a frame.
+
+The input may be UTF-8 or UTF-16, with LF or CRLF at the ends of lines. The messages are UTF-8,
+without byte-order marks. A line in another encoding is sent as it is, with a note. --raw
+converts nothing: every byte but the LF goes into a message.
+
+--properties sets the standard properties message_id, correlation_id, subject, to, reply_to,
+group_id, reply_to_group_id, content_type and content_encoding. Any other key becomes an
+application property. With --json, each line is a message as consume -o json prints it, with
+its own properties and any body. With --raw on both sides, the copy is exact to the byte.
+
+With --routing-key, STREAM is a super stream, and all lines go to that key's partition.
+--routing-field and --routing-separator take a key from each line instead.
+
+If its node stops or the stream's leader moves, the command goes on at another node and
+sends the unconfirmed lines again. With --name each line is stored once. Without it, some of
+these lines may be stored twice, and the output says how many. If nothing is confirmed for
+--timeout, because too many nodes are down, the command exits with 6. It then says which
+lines are confirmed; the others may be stored as well.`,
+		Example: command.Examples(
+			"seq 1 100000 | millrace publish orders", "a message for each line",
+			"millrace publish orders events.log", "lines of a file",
+			"millrace publish orders --properties region=eu", "with an application property",
+			"millrace publish sales --routing-key customer-17", "to a super stream",
+			"millrace publish sales --routing-field customer.id", "lines of JSON, each to its own partition",
+			"millrace consume old -o json | millrace publish new --json", "copy messages with their properties",
+			"tail -f events.log | millrace publish orders", "as they come",
+			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
+	}
+	o.access.AddFlags(cmd.Flags(), t, "write")
+	o.access.UseReconnectTimeout(cmd)
+	command.AddFormat(cmd, &o.format)
+	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference, which lets the broker drop duplicates")
+	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
+	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
+	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines byte for byte, not as AMQP 1.0 data sections")
+	cmd.Flags().StringArrayVar(&o.properties, "properties", nil, "a property of all messages, as `KEY=VALUE`; repeat the flag for more")
+	cmd.Flags().StringVar(&o.routingKey, "routing-key", "", "publish to the partition of a super stream that this key leads to")
+	cmd.Flags().StringVar(&o.routingField, "routing-field", "", "each line is JSON, and this field is its routing key; dots lead into objects")
+	cmd.Flags().StringVar(&o.routingSeparator, "routing-separator", "", "each line is a routing key, this text, and the message")
+	cmd.Flags().BoolVar(&o.json, "json", false, "each line is a message in the JSON of consume -o json")
+	command.AddRouting(cmd.Flags(), &o.routing)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		in := t.In
+		if len(args) == 2 && args[1] != "-" {
+			file, err := os.Open(args[1])
+			if errors.Is(err, os.ErrNotExist) {
+				return terminal.Fail(terminal.NotFound, "there is no file %q: %w", args[1], err).
+					Suggest("echo " + terminal.ShellWord(args[1]) + " | millrace publish " + terminal.ShellWord(args[0]) + "    if that is the message")
+			}
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			in = file
+		}
+		return o.run(cmd.Context(), t, args[0], in)
+	}
+	return cmd
+}
+
+// check rejects flags that don't go together, and encodes the properties.
+func (o *publishOptions) check() (err error) {
+	switch {
+	case o.resume && o.name == "":
+		return terminal.Usage("--resume needs the name that the lines were sent under").Suggest("--name import")
+	case o.routingKey != "" && o.keyPerLine(), o.routingField != "" && o.routingSeparator != "":
+		return terminal.Usage("--routing-key, --routing-field and --routing-separator each give the key").Suggest("only one of them")
+	case o.json && len(o.properties) > 0:
+		return terminal.Usage("with --json, each line has its own properties").Suggest("without --properties")
+	case o.routing != "" && o.routingKey == "" && !o.keyPerLine():
+		return terminal.Usage("--routing needs a key").Suggest("--routing-key KEY")
+	case o.raw && len(o.properties) > 0:
+		return terminal.Usage("a raw message has no properties").Suggest("without --raw")
+	}
+	o.sections, err = encodeProperties(o.properties)
+	return err
+}
+
+func (o *publishOptions) keyPerLine() bool { return o.routingField+o.routingSeparator != "" }
+
+// published is the command's answer.
+type published struct {
+	Stream    string  `json:"stream"`
+	Messages  uint64  `json:"messages"`
+	Confirmed uint64  `json:"confirmed"`
+	Refused   uint64  `json:"refused"`
+	Seconds   float64 `json:"seconds"`
+	// Before counts the confirmed lines that an earlier run had stored. Repeated counts the lines
+	// that may be stored twice.
+	Before   uint64 `json:"stored_before,omitempty"`
+	Repeated uint64 `json:"maybe_stored_twice,omitempty"`
+}
+
+func (r *published) print(w io.Writer) error {
+	text := fmt.Sprintf("%s confirmed in %.2f s", output.Plural(r.Confirmed, "message"), r.Seconds)
+	if r.Before > 0 {
+		text += fmt.Sprintf(", %d of them stored by an earlier run", r.Before)
+	}
+	if r.Repeated > 0 {
+		text += fmt.Sprintf("\n%s sent again after a failure and may be stored twice; --name NAME stores each once", output.Plural(r.Repeated, "message"))
+	}
+	_, err := fmt.Fprintln(w, text)
+	return err
+}
+
+func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream string, in io.Reader) error {
+	cfg, err := o.access.Config("millrace publish")
+	if err != nil {
+		return err
+	}
+	cfg.FrameMax = frameMax
+	p := publishRun{publishOptions: o, cfg: cfg, stream: stream}
+	if o.routingKey != "" || o.keyPerLine() {
+		p.router, err = newRouter(ctx, cfg, stream, o.routing)
+	}
+	if err == nil && o.routingKey != "" {
+		p.stream, err = p.router.partition(ctx, o.routingKey, nil, 0)
+	}
+	if err != nil {
+		return o.access.Problem(err, stream)
+	}
+	p.notes = t.Err
+	lines := newLineReader(in, o.raw && !o.json, t.Err)
+	if o.json || o.routingField != "" {
+		lines.notes = nil // such a line is refused, not sent
+	}
+	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waitingFor}
+	ctx, end := watch.Start(ctx)
+	defer end()
+	shown := terminal.ShowProgress(t, func() string {
+		return fmt.Sprintf("%s sent, %s confirmed, %s", output.Count(p.sent.Load()), output.Count(p.confirmed.Load()), output.Rate(p.confirmed.Load(), p.took()))
+	})
+	err = p.untilDone(ctx, lines)
+	shown.End()
+	result := p.result()
+	if err != nil {
+		return p.explainFailure(ctx, err, result)
+	}
+	if err := output.PrintOne(t.Out, o.format, result, result.print); err != nil {
+		return err
+	}
+	if result.Refused > 0 {
+		return terminal.Fail(terminal.Failed, "%s refused: %s", output.Plural(result.Refused, "message"), wire.ResponseCode(p.refusedWith.Load()))
+	}
+	return nil
+}
+
+// publishRun is the state of one run of the command.
+type publishRun struct {
+	*publishOptions
+	cfg                      client.Config
+	stream                   string
+	router                   *router // nil without a routing key
+	notes                    io.Writer
+	begin                    time.Time // written before outlets
+	sent, confirmed, refused atomic.Uint64
+	refusedWith              atomic.Uint32
+	before                   atomic.Uint64             // lines that an earlier run has stored
+	outlets                  atomic.Pointer[[]*outlet] // nil until all are declared
+}
+
+// An outlet publishes to one stream or partition. Line n has the publishing id base + n.
+type outlet struct {
+	*client.ReliablePublisher
+	stream string
+	base   uint64
+	stored uint64        // the broker's last publishing id at the start
+	newest atomic.Uint64 // the id of the last line that came here
+}
+
+// declared returns the outlets, or nil before the first line is read.
+func (p *publishRun) declared() []*outlet {
+	if outlets := p.outlets.Load(); outlets != nil {
+		return *outlets
+	}
+	return nil
+}
+
+// each calls do for every outlet, and returns the first error.
+func (p *publishRun) each(do func(*outlet) error) (first error) {
+	for _, out := range p.declared() {
+		first = cmp.Or(first, do(out))
+	}
+	return first
+}
+
+// result returns the counts so far.
+func (p *publishRun) result() published {
+	r := published{
+		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
+		Seconds: p.took().Seconds(), Before: p.before.Load(),
+	}
+	for _, out := range p.declared() {
+		r.Repeated += out.Repeated()
+	}
+	return r
+}
+
+// took returns the time since the publishers were declared.
+func (p *publishRun) took() time.Duration {
+	if p.declared() == nil {
+		return 0
+	}
+	return time.Since(p.begin)
+}
+
+// waitingFor is the watchdog's Poll.
+func (p *publishRun) waitingFor() (counter uint64, what string) {
+	if p.declared() == nil {
+		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
+	}
+	counter = 1 + p.confirmed.Load() + p.refused.Load()
+	for _, out := range p.declared() {
+		if err := out.Outage(); err != nil {
+			return counter, fmt.Sprintf("a node that takes messages for %s: %v", out.stream, err)
+		}
+		if n := out.Unconfirmed(); n > 0 {
+			what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), out.stream)
+		}
+	}
+	return counter, what
+}
+
+// closingTime is how long a cancelled run gets to return its own error.
+const closingTime = time.Second
+
+// untilDone calls publishAll, and abandons it shortly after ctx ends. A read of standard input can't be
+// cancelled and may block until the process exits.
+func (p *publishRun) untilDone(ctx context.Context, in *lineReader) error {
+	done := make(chan error, 1)
+	go func() { done <- p.publishAll(ctx, in) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(closingTime):
+		return ctx.Err()
+	}
+}
+
+// publishAll sends everything and waits until it is confirmed or refused.
+func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
+	streams := []string{p.stream}
+	if p.keyPerLine() {
+		streams = slices.Compact(slices.Sorted(slices.Values(p.router.partitions))) // a stream may have several keys
+	}
+	var outlets []*outlet
+	for _, stream := range streams {
+		out, err := p.declare(ctx, stream)
+		if err != nil {
+			return err
+		}
+		defer out.Close()
+		defer context.AfterFunc(ctx, out.Close)() // only Close unblocks a Send that waits for the window
+		outlets = append(outlets, out)
+	}
+	p.begin = time.Now()
+	p.outlets.Store(&outlets)
+	err := p.send(ctx, in)
+	if _, badLine := errors.AsType[*terminal.Problem](err); err != nil && !badLine {
+		return err
+	}
+	flushed := p.each((*outlet).Flush) // so that the partitions confirm side by side
+	return cmp.Or(p.each(func(out *outlet) error { return out.Drain(ctx) }), flushed, err)
+}
+
+// askMirrorAfter is how long a declaration may take before the command asks whether the stream is a
+// mirror. The question costs a connection, which most runs don't need.
+const askMirrorAfter = 200 * time.Millisecond
+
+var errMirror = errors.New("the stream is a mirror")
+
+// isMirror is false if the broker does not say, as for a user without the read permission.
+func isMirror(ctx context.Context, cfg client.Config, stream string) bool {
+	conn, err := client.Dial(ctx, cfg)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	stats, err := conn.Stats(ctx, stream)
+	return err == nil && stats[wire.StatMirror] == 1
+}
+
+func (p *publishRun) declare(ctx context.Context, stream string) (*outlet, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer time.AfterFunc(askMirrorAfter, func() {
+		if isMirror(ctx, p.cfg, stream) {
+			cancel(errMirror)
+		}
+	}).Stop()
+	// The watchdog times out first. It tracks confirms across all reconnections.
+	how := client.Recovery{Patience: 2 * p.access.Timeout}
+	pub, err := client.NewReliablePublisher(ctx, p.cfg, how, client.PublisherConfig{
+		Stream: stream, Reference: p.name,
+		Confirmed: func(ids []uint64) { p.confirmed.Add(uint64(len(ids))) },
+		Refused: func(list []wire.PublishingError) {
+			p.refused.Add(uint64(len(list)))
+			p.refusedWith.Store(uint32(list[0].Code))
+		},
+	})
+	if err != nil && errors.Is(context.Cause(ctx), errMirror) {
+		return nil, terminal.Fail(terminal.Conflict, "stream %q is a mirror, so it takes no messages", stream).
+			Suggest("publish to its source", "millrace mirror promote --help    how to open it to publishers")
+	}
+	if client.Code(err) == wire.CodeStreamDoesNotExist {
+		return nil, explainMissing(ctx, p.cfg, stream, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out := &outlet{ReliablePublisher: pub, stream: stream, stored: pub.Last()}
+	if !p.resume {
+		out.base = out.stored
+	}
+	return out, nil
+}
+
+// send publishes line by line. It flushes whenever the input buffer is empty, so that lines from a
+// slow pipe are not delayed. A fault of the input is a terminal.Problem.
+func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
+	var message []byte
+	var blank uint64 // the first empty line, where JSON is expected
+	for n := uint64(1); ; n++ {
+		if lines.drained() { // checking ctx for every line would cost 10 %
+			if err := cmp.Or(ctx.Err(), p.each((*outlet).Flush)); err != nil {
+				return err
+			}
+		}
+		text, err := lines.next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", n, err)
+		case len(text) > frameMax:
+			return tooLarge(n, client.ErrTooLarge)
+		case (p.json || p.routingField != "") && len(bytes.TrimSpace(text)) == 0:
+			blank = cmp.Or(blank, n) // it does no harm at the end, but lines are counted by their numbers
+			continue
+		case blank != 0:
+			return terminal.Fail(terminal.Failed, "can't publish line %d: it is empty", blank)
+		case n == 1 && !p.json && isRecord(text):
+			fmt.Fprintln(p.notes, "note: each line of JSON becomes a body; --json publishes the messages that the lines describe")
+		}
+		key, text, err := p.cutKey(text)
+		if err == nil {
+			message, err = p.encode(message[:0], text)
+		}
+		if err != nil {
+			return terminal.Fail(terminal.Failed, "can't publish line %d: %w", n, err)
+		}
+		if err := p.sendLine(ctx, n, key, message); err != nil {
+			return err
+		}
+	}
+}
+
+func (p *publishRun) sendLine(ctx context.Context, n uint64, key string, message []byte) error {
+	out, err := p.outletFor(ctx, key)
+	if err != nil {
+		return err
+	}
+	id := out.base + n
+	if id <= out.stored {
+		p.sent.Add(1)
+		p.before.Add(1)
+		p.confirmed.Add(1)
+		return nil
+	}
+	before := out.newest.Swap(id)
+	p.sent.Add(1)
+	err = p.sendOne(out.ReliablePublisher, id, message)
+	if errors.Is(err, client.ErrTooLarge) && out.Err() == nil {
+		p.sent.Store(n - 1) // it was counted, but not sent
+		out.newest.Store(before)
+		return tooLarge(n, err)
+	}
+	return err
+}
+
+func tooLarge(line uint64, err error) error {
+	return terminal.Fail(terminal.Failed, "line %d does not fit into a frame: %w", line, err).Suggest("shorter lines, or a higher stream.frame_max on the nodes")
+}
+
+func (p *publishRun) outletFor(ctx context.Context, key string) (*outlet, error) {
+	outlets := p.declared()
+	if key == "" {
+		return outlets[0], nil
+	}
+	partition, err := p.router.partition(ctx, key, outlets, 2*p.access.Timeout) // the watchdog times out first
+	if err != nil {
+		return nil, p.access.Problem(err, p.stream)
+	}
+	i := slices.IndexFunc(outlets, func(out *outlet) bool { return out.stream == partition })
+	if i < 0 {
+		return nil, terminal.Fail(terminal.Conflict, "the key leads to %q, which was no partition when the command started", partition)
+	}
+	return outlets[i], nil
+}
+
+func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, message []byte) error {
+	if o.filter != "" {
+		return pub.SendFiltered(id, o.filter, message)
+	}
+	return pub.Send(id, message)
+}
+
+// explainFailure explains why a run stopped early.
+func (p *publishRun) explainFailure(ctx context.Context, err error, result published) error {
+	var b, waited *terminal.Problem
+	so := p.confirmedLines(result)
+	unanswered := p.declared() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
+	switch {
+	case errors.As(context.Cause(ctx), &waited) && !unanswered:
+		b = p.suggestMirror(waited.Because(so), err).
+			Suggest("millrace replica list "+command.InVHost(p.stream, p.access.VHost)+"    which replicas are there", "--timeout 5m    wait longer")
+	case ctx.Err() != nil && waited == nil:
+		b = terminal.Fail(terminal.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
+	case errors.Is(err, client.ErrTakenOver):
+		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
+	default:
+		b = p.suggestMirror(terminal.Explain(p.access.Problem(err, p.stream)), err)
+		if p.declared() != nil {
+			b.Because(so)
+		}
+	}
+	if p.resume {
+		return b.Suggest("the same command again: what is stored is not stored twice")
+	}
+	return b
+}
+
+// suggestMirror adds advice if a node has refused a publisher as "not available". The protocol has
+// that one code for a mirror and for a stream between two leaders.
+func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Problem {
+	refused := func(err error) bool { return client.Code(err) == wire.CodeStreamNotAvailable }
+	stream := p.stream
+	if at := slices.IndexFunc(p.declared(), func(out *outlet) bool { return refused(out.Outage()) }); at >= 0 {
+		stream = p.declared()[at].stream
+	} else if !refused(err) {
+		return b
+	}
+	return b.Suggest("millrace stream describe " + command.InVHost(stream, p.access.VHost) + "    whether it is a mirror, which takes messages only after a promotion")
+}
+
+// confirmedLines says which lines are stored for certain.
+func (p *publishRun) confirmedLines(result published) string {
+	upTo := result.Messages
+	for _, out := range p.declared() {
+		if settled := out.SettledUpTo(); settled < out.newest.Load() {
+			upTo = min(upTo, settled-min(out.base, settled))
+		}
+	}
+	text := fmt.Sprintf("lines 1 to %d are confirmed", upTo)
+	if result.Refused > 0 {
+		text += fmt.Sprintf(", except %d that were refused", result.Refused)
+	}
+	rest := output.Plural(result.Messages-upTo, "line")
+	switch {
+	case result.Messages == 0:
+		return "no line was sent"
+	case upTo == 0:
+		return fmt.Sprintf("no line is confirmed; %s may be stored all the same", rest)
+	case upTo < result.Messages:
+		text += fmt.Sprintf("; %s after them may be stored all the same", rest)
+	}
+	return text
+}

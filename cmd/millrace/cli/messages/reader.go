@@ -1,0 +1,205 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// A reader follows one stream. deliver runs on the connection's goroutine, and wait runs on
+// the command's.
+type reader struct {
+	o    *consumeOptions
+	t    *terminal.Terminal
+	out  *printer
+	name string // of the stream
+	spec wire.OffsetSpec
+	end  uint64 // stop once the record before this offset was printed; 0: no end
+	due  uint64 // the messages below this offset existed at the start
+	// sparse means that the last record may never be delivered, so the reader stops at a silence; see silence.go.
+	sparse bool
+	// notBefore is the time to start at. A broker treats a time in the future like "next".
+	notBefore int64
+	started   chan struct{} // closed when the first subscription has succeeded or failed
+	done      chan struct{}
+	from      atomic.Pointer[client.ReliableConsumer] // nil until it is subscribed
+	// behind means that the node is silent, and has read only up to readTo, which is below due.
+	behind atomic.Bool
+	readTo atomic.Uint64
+
+	mu      sync.Mutex // guards what follows
+	arrived bool       // since the last call of wasSilent
+	stored  uint64     // the last stored offset + 1
+	last    uint64     // the last printed offset + 1
+	lastAt  time.Time
+	failed  error
+	ended   bool
+}
+
+func newReader(o *consumeOptions, t *terminal.Terminal, out *printer, stream string, spec wire.OffsetSpec) *reader {
+	return &reader{o: o, t: t, out: out, name: stream, spec: spec, started: make(chan struct{}), done: make(chan struct{})}
+}
+
+func (r *reader) run(ctx context.Context, cfg client.Config) error {
+	o := r.o
+	// Without a node, the consumer times out before the watchdog does.
+	watch := terminal.Watchdog{Terminal: r.t, Limit: 2 * o.access.Timeout, Poll: r.waitingFor}
+	ctx, end := watch.Start(ctx)
+	defer end()
+	properties := map[string]string{}
+	if o.name != "" {
+		properties["name"] = o.name
+	}
+	for i, f := range o.filters {
+		properties["filter."+strconv.Itoa(i)] = f
+	}
+	failed := make(chan error, 1)
+	c, err := client.NewReliableConsumer(ctx, cfg, client.Recovery{Patience: o.access.Timeout}, client.ConsumerConfig{
+		Stream: r.name, Start: r.start, Properties: properties, Deliver: r.deliver,
+		Ended: func(err error) { failed <- err },
+	})
+	close(r.started)
+	switch {
+	case errors.Is(err, errNothing):
+		return nil
+	case err != nil:
+		return err
+	}
+	defer c.Close()
+	r.from.Store(c)
+	return r.wait(ctx, failed)
+}
+
+// waitingFor is the watchdog's Poll. Waiting for new messages is not a stall.
+func (r *reader) waitingFor() (counter uint64, what string) {
+	c := r.from.Load()
+	if c == nil {
+		return 0, fmt.Sprintf("a node that has %s (%s)", r.name, r.o.access.Addr)
+	}
+	if err := c.Outage(); err != nil {
+		return 1 + r.readTo.Load(), fmt.Sprintf("a node that has %s: %v", r.name, err)
+	}
+	if r.behind.Load() {
+		what = fmt.Sprintf("the node to read %s from its disk, another node or the bucket; millrace status may say why", r.name)
+	}
+	return 1 + r.readTo.Load(), what
+}
+
+// wait blocks until the reader finishes or fails.
+func (r *reader) wait(ctx context.Context, failed <-chan error) error {
+	tick := time.NewTicker(silenceEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-r.done:
+			return r.finish(ctx)
+		case <-r.out.full:
+			return r.finish(ctx)
+		case err := <-failed:
+			return r.lost(err)
+		case <-ctx.Done(): // an interrupt is how -f ends
+			err := r.finish(ctx)
+			if stall, ok := errors.AsType[*terminal.Problem](context.Cause(ctx)); ok && err == nil {
+				return stall
+			}
+			return err
+		case <-tick.C:
+			switch {
+			case !r.wasSilent() || !r.hasAllDue(ctx):
+				tick.Reset(silenceEvery) // both may have waited
+			case r.sparse:
+				return r.finish(ctx)
+			default:
+				tick.Stop() // from now on a silence is only a quiet stream
+			}
+		}
+	}
+}
+
+// lost adds a warning to err if the reader printed messages beyond its stored offset.
+func (r *reader) lost(err error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	gone := errors.Is(err, client.ErrStreamReplaced) || client.Code(err) == wire.CodeStreamDoesNotExist
+	if r.o.name == "" || r.last == r.stored || gone {
+		return err
+	}
+	return terminal.Explain(r.o.access.Problem(err, r.name)).
+		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.last-1))
+}
+
+// lastStoreWithin bounds the final offset store after an interrupt.
+const lastStoreWithin = 2 * time.Second
+
+// finish stores the reader's position. It must not hold mu while it waits, because the goroutine
+// that runs deliver also reads the node's response.
+func (r *reader) finish(ctx context.Context) error {
+	r.mu.Lock()
+	r.ended = true
+	last, failed := r.last, r.failed
+	r.mu.Unlock()
+	if failed != nil || r.o.name == "" || last == 0 {
+		return failed
+	}
+	within := r.o.access.Timeout
+	if ctx.Err() != nil {
+		within = lastStoreWithin
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
+	defer cancel()
+	from := r.from.Load()
+	err := from.StoreOffset(r.o.name, last-1)
+	if err == nil {
+		err = from.AwaitStored(ctx)
+	}
+	if err != nil {
+		return terminal.Fail(terminal.Unreachable, "offset %d could not be stored under %q: %w", last-1, r.o.name, err).
+			Because("the next run may show messages again that this one has shown")
+	}
+	return nil
+}
+
+// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first.
+const (
+	storeRecords = 1000
+	storeEvery   = 5 * time.Second
+)
+
+func (r *reader) deliver(d *client.Delivery) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.arrived = true
+	r.behind.Store(false)
+	if r.ended || r.last == 0 && int64(d.Header.Timestamp) < r.notBefore {
+		return
+	}
+	if int64(d.Header.Timestamp) >= r.o.end.timestamp {
+		r.stop(nil)
+		return
+	}
+	last, err := r.out.printChunk(r.name, d, span{to: r.end})
+	r.last = max(r.last, last)
+	if err != nil || r.end > 0 && uint64(d.Header.Next()) >= r.end {
+		r.stop(err)
+		return
+	}
+	if r.o.name != "" && r.last > r.stored && (r.last-r.stored >= storeRecords || time.Since(r.lastAt) > storeEvery) {
+		r.stored, r.lastAt = r.last, time.Now()
+		if from := r.from.Load(); from != nil {
+			_ = from.StoreOffset(r.o.name, r.last-1) // wait reports the consumer's failure
+		}
+	}
+}
+
+func (r *reader) stop(err error) {
+	r.ended, r.failed = true, err
+	close(r.done)
+}

@@ -1,0 +1,244 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node/mirror"
+)
+
+// auditFlags are the flags of the commands that promote.
+type auditFlags struct {
+	mirrorFlags
+	accept []string
+}
+
+func (q *auditFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.mirrorFlags.addFlags(cmd, t)
+	flags := cmd.Flags()
+	flags.BoolVar(&q.request.DryRun, "dry-run", false, "print the report, and promote nothing")
+	flags.BoolVar(&q.request.LiftMaxAge, "lift-max-age", false, "take max-age from the streams in which it would delete messages at once")
+	flags.BoolVar(&q.request.ShortenRetention, "shorten-retention", false, "accept that streams keep less than their sources, even unread messages")
+	flags.StringSliceVar(&q.accept, "accept", nil, "go on in spite of findings of these kinds, with commas: left-out, offsets, routes, rights, publisher, writable")
+}
+
+// ask sends the request. A node of release 0.3 answers with the streams alone.
+func (q *auditFlags) ask(cmd *cobra.Command, call string) (*mirror.Promotion, error) {
+	for _, kind := range q.accept {
+		q.request.Accept = append(q.request.Accept, mirror.Kind(kind))
+	}
+	var answer json.RawMessage
+	if err := q.Call(cmd.Context(), "POST", mirror.Path+"/"+call, q.request, &answer); err != nil {
+		return nil, err
+	}
+	var p mirror.Promotion
+	if strings.HasPrefix(string(answer), "[") {
+		fmt.Fprintln(q.Terminal.Err, "note: the node runs an older version, which compares only the ends and the stored offsets")
+		return &p, json.Unmarshal(answer, &p.Streams)
+	}
+	return &p, json.Unmarshal(answer, &p)
+}
+
+// print shows a report. Formats for programs list the streams, and the findings go to standard error.
+func (q *auditFlags) print(p *mirror.Promotion, done string) error {
+	if err := q.printFindings(p); err != nil {
+		return err
+	}
+	if err := p.Refusal(); err != nil {
+		return terminal.Fail(terminal.Unsafe, "%w", err).Suggest(acceptances(p.Findings)...)
+	}
+	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Right("NEXT").Named("next_offset"),
+		output.Right("CONTINUES AT").Named("continues_at"), output.Left("RESULT"))
+	for _, o := range p.Streams {
+		if o.Error != "" {
+			out.Add(o, o.Stream, o.VHost, output.Unknown, output.Unknown, o.Error)
+			continue
+		}
+		if o.Warning != "" {
+			_, _ = terminal.Fprintf(q.Terminal.Err, "warning: %q: %s\n", o.Stream, o.Warning)
+		}
+		// Offsets have no commas here, because they are copied into other commands and programs.
+		out.Add(o, o.Stream, o.VHost, strconv.FormatUint(o.Next, 10), strconv.FormatUint(max(o.Next, o.ContinuesAt), 10), done)
+	}
+	return q.conclude(out, p.Streams, done)
+}
+
+// prose returns where text for people goes.
+func (q *auditFlags) prose() io.Writer {
+	if q.format == "table" || q.format == "wide" {
+		return q.Terminal.Out
+	}
+	return q.Terminal.Err
+}
+
+func (q *auditFlags) printFindings(p *mirror.Promotion) error {
+	if !p.ComparedAt.IsZero() {
+		fmt.Fprintf(q.prose(), "compared with the source at %s, %s ago: %s\n", p.ComparedAt.Format(time.RFC3339),
+			output.Period(max(time.Since(p.ComparedAt), 0)), output.Plural(len(p.Findings), "finding"))
+	}
+	if len(p.Findings) == 0 {
+		return nil
+	}
+	out := output.NewListing(output.Left("VERDICT"), output.Left("KIND"), output.Left("VHOST"), output.Left("STREAM"), output.Left("FINDING"))
+	for _, f := range p.Findings {
+		out.Add(f, string(f.Verdict), string(f.Kind), cmp.Or(f.VHost, output.None), cmp.Or(f.Stream, output.None), f.Text)
+	}
+	if err := out.Print(q.prose(), "table"); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(q.prose())
+	return err
+}
+
+// acceptances names the flags that let a refused promotion go on.
+func acceptances(findings []mirror.Finding) []string {
+	lines := []string{"remove the causes, and run the command again"}
+	for _, f := range findings {
+		if f.LiftHelps {
+			lines = append(lines, "--lift-max-age    keeps the messages")
+		}
+		if f.Accept != "" && f.Accept != "--force" {
+			lines = append(lines, fmt.Sprintf("%s    accepts the findings of the kind %s", f.Accept, f.Kind))
+		} else if f.Accept != "" {
+			lines = append(lines, "millrace mirror promote --force    does without what is not copied")
+		}
+	}
+	slices.Sort(lines[1:])
+	return slices.Compact(lines)
+}
+
+func mirrorPromote(t *terminal.Terminal) *cobra.Command {
+	var q auditFlags
+	cmd := &cobra.Command{
+		Use: "promote [FEED]", Short: "audit mirrors, and make them ordinary streams", Args: command.Arguments(0, 1),
+		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The command compares
+both sides, and reports what applications would notice: in streams, messages, stored offsets, limits,
+routes, rights, and publishers that are still there. If messages would be lost or applications locked
+out, it promotes nothing, exits with 7, and names the flag that accepts that.
+NEXT is the end of the copy, and CONTINUES AT the offset of the first own message.
+A feed ends with its last mirror.
+
+--force never refuses. If the source is gone, it reports from the last comparison. New messages follow
+a hole of at least 10^11 offsets, so that running consumers miss none. Undoing a demotion leaves no hole.
+Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
+		Example: command.Examples(
+			"millrace mirror promote old --dry-run", "only the report",
+			"millrace mirror promote old --lift-max-age", "a planned move that keeps old messages",
+			"millrace mirror promote dr --force", "the source is gone"),
+	}
+	q.addFlags(cmd, t)
+	q.addSelection(cmd)
+	cmd.Flags().BoolVar(&q.request.Force, "force", false, "promote whatever the report says")
+	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "continue at NEXT; consumers that have read further on the source then skip new messages")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		q.request.Feed = strings.Join(args, "")
+		if q.request.Feed == "" && !q.request.Force {
+			return terminal.Usage("name a feed").Suggest("millrace mirror list", "--force    promotes the mirrors without a feed")
+		}
+		p, err := q.ask(cmd, "promote?report=true")
+		if err != nil {
+			return err
+		}
+		return q.print(p, q.verb())
+	}
+	return cmd
+}
+
+func (q *auditFlags) verb() string {
+	switch {
+	case q.request.Undo:
+		return "opened on the source"
+	case q.request.DryRun:
+		return "would be promoted"
+	}
+	return "promoted"
+}
+
+func mirrorSwitch(t *terminal.Terminal) *cobra.Command {
+	var q auditFlags
+	cmd := &cobra.Command{
+		Use: "switch FEED", Short: "take over from a running Millrace cluster without loss", Args: command.Arguments(1, 1),
+		Long: `Demotes the feed's streams on the source, waits until messages and stored offsets are level, and promotes
+the mirrors. The two clusters never both take messages for a stream. The audit of mirror promote runs
+before and after the demotion. If it refuses, the source takes messages again, and the exit code is 7.
+
+If the command is interrupted, run it again. Until the first mirror is promoted, --undo opens the source
+instead. At the end it prints the command that makes the old site follow this one.`,
+		Example: command.Examples(
+			"millrace mirror switch dr --dry-run", "only the report",
+			"millrace mirror switch dr", "",
+			"millrace mirror switch dr --undo", "after an interruption"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().BoolVar(&q.request.Undo, "undo", false, "give up an unfinished switch, and open the source again")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		q.request.Feed = args[0]
+		var before mirror.Report
+		if err := q.Call(cmd.Context(), "GET", mirror.Path+"?feed="+url.QueryEscape(args[0]), nil, &before); errors.Is(err, remote.ErrMissing) {
+			return terminal.Explain(err).Because("a finished switch ends its feed")
+		} else if err != nil {
+			return err
+		}
+		p, err := q.ask(cmd, "switch")
+		if err != nil {
+			return adviseSwitch(err, args[0])
+		}
+		if err := q.print(p, q.verb()); err != nil || q.request.DryRun || q.request.Undo {
+			return err
+		}
+		_, err = terminal.Fprintf(q.prose(), "The old site can follow this one. With an address of this cluster that it can reach, run there:\n  %s\n", reverseCommand(&before.Feeds[0], q.Addr))
+		return err
+	}
+	return cmd
+}
+
+func adviseSwitch(err error, feed string) error {
+	problem := terminal.Explain(err)
+	if problem.Code == terminal.BadUsage {
+		return problem
+	}
+	again := "millrace mirror switch " + terminal.ShellWord(feed)
+	return problem.Suggest(again+"    finishes it", again+" --undo    opens the source again")
+}
+
+// reverseCommand returns the command that creates the feed in the other direction. If this feed used TLS
+// and addr does not, the address is left for the operator to fill in.
+func reverseCommand(f *mirror.Feed, addr string) string {
+	if u, err := url.Parse(addr); err == nil {
+		u.User = url.User(f.FromUser)
+		if u.Scheme != "https" && slices.ContainsFunc(f.FromHTTP, usesTLS) {
+			u.Scheme = "https"
+			u.Host = "HOST:PORT"
+		}
+		addr = u.String()
+	}
+	words := []string{"millrace", "mirror", "create", f.Name, "--all", "--replace"}
+	if !f.All {
+		words = append(words[:4], "--vhost", f.FromVHost, "--from-vhost", f.VHost)
+	}
+	if f.Match != "" {
+		words = append(words, "--match", f.Match)
+	}
+	words = append(words, "--from-http", addr, "--from-password-file", "FILE")
+	if usesTLS(addr) {
+		words = append(words, "--from-ca", "CA_FILE")
+	}
+	for i, word := range words {
+		words[i] = terminal.ShellWord(word)
+	}
+	return strings.Join(words, " ")
+}

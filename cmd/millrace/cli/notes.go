@@ -1,0 +1,142 @@
+package cli
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// This file has the notes that a command prints before a change whose result will not last, or
+// that leaves something behind. A look-up that fails gives no note, and must not stop the change.
+
+func (l *apiCall) note(format string, args ...any) {
+	_, _ = terminal.Fprintf(l.Terminal.Err, "note: "+format+"\n", args...)
+}
+
+// mayChange gives a dry run the refusal that a user without the tag administrator would get
+// from the change itself.
+func (l *apiCall) mayChange(ctx context.Context, dryRun bool) error {
+	if !dryRun {
+		return nil
+	}
+	err := l.Call(ctx, "GET", "/api/v1/permissions?user="+url.QueryEscape(l.Login.User), nil, nil)
+	if err != nil && terminal.Explain(err).Code == terminal.NotAllowed {
+		return err
+	}
+	return nil
+}
+
+// kept lists the deleted streams that are still kept and match.
+func (l *apiCall) kept(ctx context.Context, matches func(admin.DeletedStream) bool) []admin.DeletedStream {
+	var list admin.DeletedList
+	_ = l.Call(ctx, "GET", admin.DeletedPath, nil, &list)
+	return slices.DeleteFunc(list.Streams, func(s admin.DeletedStream) bool { return !matches(s) })
+}
+
+func namesOf(streams []admin.DeletedStream) (names []string) {
+	for _, s := range streams {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+// noteRemains says which messages stay on disks although streams are deleted for good.
+func (q *vhostCall) noteRemains(ctx context.Context, streams ...admin.Stream) {
+	var nodes []string
+	named := map[string]bool{}
+	for i := range streams {
+		nodes, named[streams[i].Name] = append(nodes, streams[i].Replicas...), true
+	}
+	if earlier := q.kept(ctx, func(s admin.DeletedStream) bool { return s.VHost == q.vhost && named[s.Name] }); len(earlier) > 0 {
+		q.note("the files of %s with the same name stay%s; millrace stream purge removes them", output.Plural(len(earlier), "earlier stream"), nameList(namesOf(earlier)))
+	}
+	q.noteDown(ctx, func(m admin.Member) bool { return slices.Contains(nodes, m.Node) })
+}
+
+// noteDown names the nodes that can't remove their files now.
+func (l *apiCall) noteDown(ctx context.Context, holds func(admin.Member) bool) {
+	c, _ := l.cluster(ctx)
+	for _, m := range c.Members {
+		if m.State != admin.StateOf(true) && holds(m) {
+			l.note("%s is down, so its copies of the messages stay on its disk until it returns", m.Node)
+		}
+	}
+}
+
+// noteLostCopies names the deleted streams whose majority depends on a node.
+func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
+	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
+		nodes := slices.Concat(s.Copies, s.Silent)
+		left := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(leaving, n) })
+		if gone := len(nodes) - len(left); gone != 1 {
+			return gone > 1
+		}
+		// Nodes before 0.4 never say SurvivesRemoval. There an even number ends too, because its majority would shrink.
+		return !s.SurvivesRemoval && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
+	})
+	if len(lost) > 0 {
+		l.note("without %s, %s may go for good%s; undelete first what you need", strings.Join(leaving, ", "), output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
+	}
+}
+
+// noteConnected warns that a running consumer will store its own offset again. super is nil for
+// a plain stream.
+func (q *vhostCall) noteConnected(ctx context.Context, stream string, super *admin.SuperStream, reference string) {
+	streams := []string{stream}
+	if super != nil {
+		streams = nil
+		for _, p := range partitionsOf(super) {
+			streams = append(streams, p.Name)
+		}
+	}
+	var all admin.Across[admin.Consumer]
+	_ = q.Call(ctx, "GET", "/api/v1/consumers", nil, &all)
+	if slices.ContainsFunc(all.Items, func(c admin.Consumer) bool {
+		return c.VHost == q.vhost && c.Reference == reference && slices.Contains(streams, c.Stream)
+	}) {
+		q.note("the consumer %s is connected, and its next store undoes this change; stop it first", reference)
+	}
+}
+
+// noteLoggedIn says that a user's connections outlive its password.
+func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
+	var all admin.Across[admin.Connection]
+	_ = l.Call(ctx, "GET", "/api/v1/connections", nil, &all)
+	var nodes []string
+	for _, c := range all.Items {
+		if c.User == user {
+			nodes = append(nodes, c.Node)
+		}
+	}
+	if count := len(nodes); count > 0 {
+		slices.Sort(nodes)
+		l.note("%s keeps %s on %s; millrace connection close ends one", user, output.Plural(count, "open connection"), strings.Join(slices.Compact(nodes), ", "))
+	}
+}
+
+// noteImported says that a start may bring back a user or a permission.
+func (l *apiCall) noteImported(ctx context.Context, what string) {
+	var status admin.Status
+	_ = l.Call(ctx, "GET", "/api/v1/status", nil, &status)
+	if status.DefinitionsFile != "" {
+		l.note("every start imports %s, and creates the %s again if that file has it; remove it there too, on every node", status.DefinitionsFile, what)
+	}
+}
+
+// tryDelete gives a dry run the refusals that the deletion of references would get.
+func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
+	if err := c.mayChange(ctx, c.dry); err != nil {
+		return err
+	}
+	for _, l := range list {
+		if c.dry && l.Kind == admin.KindWriter && l.Sessions > 0 {
+			return terminal.Fail(terminal.Conflict, "a publisher of %s uses the reference %q", l.Stream, l.Reference.Reference).Suggest("close the publisher first")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,277 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// effectRowsMax bounds the streams that a table of a policy's effect shows, unless it is wide.
+const effectRowsMax = 20
+
+func policyCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("policy", "set the retention of streams by a pattern of their names",
+		command.Examples(
+			"millrace policy set logs '^logs-' --max-age 7d", "for streams that exist and streams to come",
+			"millrace policy set cap '.*' --max-bytes 100GB --operator", "no stream keeps more",
+			"millrace policy list", "",
+			"millrace policy delete logs", ""),
+		policySet(t), policyList(t), policyDelete(t))
+}
+
+// policyFlags are the flags of the commands that change a policy.
+type policyFlags struct {
+	vhostCall
+	request admin.PolicyRequest
+	yes     bool
+}
+
+func (q *policyFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.vhostCall.addFlags(cmd, t)
+	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy, which caps policies and set limits, and replaces declared ones")
+	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
+	cmd.Flags().BoolVar(&q.yes, "yes", false, "do not ask for confirmation")
+}
+
+func policySet(t *terminal.Terminal) *cobra.Command {
+	var q policyFlags
+	cmd := &cobra.Command{
+		Use: "set NAME PATTERN", Short: "create or replace a policy", Args: command.Arguments(2, 2),
+		Long: `Gives limits to every stream whose name contains a match of the regular expression PATTERN.
+Only the matching policy with the highest priority counts. It replaces the stream's declared
+limits. "millrace stream retention --set" beats a policy, and an operator policy caps both.
+
+If a stream gets a lower limit, the command shows what would be deleted, and asks.`,
+		Example: command.Examples(
+			"millrace policy set logs '^logs-' --max-age 7d --dry-run", "shows what would be deleted",
+			"millrace policy set audit '^logs-audit$' --max-age 1y --priority 10", "an exception"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().String("max-bytes", "", "user bytes to keep, such as 20GB")
+	cmd.Flags().String("max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
+	cmd.Flags().Int64Var(&q.request.Priority, "priority", 0, "among matching policies, the highest counts")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if q.request.Definition, err = policyDefinition(cmd); err != nil {
+			return err
+		}
+		q.request.Pattern, q.request.ApplyTo = &args[1], "streams"
+		if err := q.keepOtherKeys(cmd, args[0]); err != nil {
+			return err
+		}
+		return q.change(cmd, args, "set", "set")
+	}
+	return cmd
+}
+
+// keepOtherKeys copies from the policy that is replaced the working keys for which there is no flag.
+// Without its alternate exchange, messages would be dropped.
+func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
+	var list []admin.Policy
+	if err := q.Call(cmd.Context(), "GET", admin.PoliciesPath, nil, &list); err != nil {
+		return err
+	}
+	for _, old := range list {
+		if old.VHost != q.vhost || old.Name != name || old.Operator != q.request.Operator {
+			continue
+		}
+		compiled, err := old.Compile()
+		if err != nil {
+			return err
+		}
+		limits := definitions.LimitValues(catalog.Arguments{})
+		for _, key := range compiled.Keys(catalog.KeyWorks) {
+			if _, isLimit := limits[key]; !isLimit {
+				q.request.Definition[key] = old.Definition[key]
+			}
+		}
+		if q.request.Definition[catalog.KeyAlternate] != nil {
+			q.request.ApplyTo = "all"
+		}
+		if old.ApplyTo == "exchanges" {
+			fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get the limits\n", q.request.ApplyTo)
+		}
+	}
+	return nil
+}
+
+func policyDefinition(cmd *cobra.Command) (definitions.Values, error) {
+	given, err := command.ParseRetentionFlags(cmd.Flags())
+	if err != nil {
+		return nil, err
+	}
+	if len(given) == 0 {
+		return nil, terminal.Usage("--max-age or --max-bytes is needed")
+	}
+	arguments, err := catalog.ParseArguments(given)
+	if err != nil {
+		return nil, terminal.Usage("%w", err)
+	}
+	values := definitions.LimitValues(arguments)
+	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool { return given[key] == "" })
+	return values, nil
+}
+
+func policyDelete(t *terminal.Terminal) *cobra.Command {
+	var q policyFlags
+	cmd := &cobra.Command{
+		Use: "delete NAME", Short: "delete a policy", Args: command.Arguments(1, 1),
+		Long: `Deletes a policy. Its streams get the next matching policy, or their declared limits.
+If those are lower, the command shows what would be deleted, and asks.`,
+		Example: command.Examples("millrace policy delete logs", "", "millrace policy delete cap --operator", ""),
+	}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return q.change(cmd, args, "delete", "deleted") }
+	return cmd
+}
+
+// change tries a change first. It allows lower limits only if the trial has shown some, so the
+// cluster refuses a change that has become harmful since.
+func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done string) error {
+	for _, text := range append(args, q.vhost) {
+		if !utf8.ValidString(text) { // JSON would turn it into another text
+			return terminal.Usage("%q is not UTF-8", text)
+		}
+	}
+	request, t := q.request, q.Terminal
+	request.VHost, request.Name, request.DryRun = q.vhost, args[0], true
+	what := terminal.Sprintf("%s %s", catalog.PolicyName{Operator: request.Operator}.Kind(), request.Name)
+	var effect admin.PolicyEffect
+	if err := q.Call(cmd.Context(), "POST", admin.PoliciesPath+"/"+verb, request, &effect); err != nil {
+		return err
+	}
+	if q.request.DryRun {
+		return printEffect(t.Out, q.format, &effect, "would "+verb+" "+what)
+	}
+	loss := lossText(effect.Streams)
+	if request.ShortenRetention = loss != ""; request.ShortenRetention && !q.yes {
+		if err := effectListing(effect.Streams, effectRowsMax).Print(t.Err, "table"); err != nil {
+			return err
+		}
+		if err := terminal.Confirm(t, fmt.Sprintf("If you %s %s, %s. %s", verb, what, loss, command.Final), request.Name); err != nil {
+			return err
+		}
+	}
+	request.DryRun = false
+	if err := q.Call(cmd.Context(), "POST", admin.PoliciesPath+"/"+verb, request, nil); err != nil {
+		return err
+	}
+	effect.DryRun = false
+	return printEffect(t.Out, q.format, &effect, done+" "+what)
+}
+
+// lossText says what lower limits delete. It is "" if no stream gets one.
+func lossText(streams []admin.StreamEffect) string {
+	var shortened, unknown int
+	var goes admin.Going
+	var later uint64
+	for _, s := range streams {
+		if s.Shortened {
+			shortened++
+		}
+		if s.Unknown != "" {
+			unknown++
+		}
+		goes.Messages += s.Goes.Messages
+		goes.UserBytes += s.Goes.UserBytes
+		later += s.GoesLater.Messages
+	}
+	if shortened == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("lower limits for %s delete %s (%s) at once", output.Plural(shortened, "stream"), output.Plural(goes.Messages, "message"), output.Size(goes.UserBytes))
+	if later > 0 {
+		text += ", and " + output.Count(later) + " more later"
+	}
+	if unknown > 0 {
+		text += ", and an unknown number in " + output.Plural(unknown, "stream") + " whose leader can't tell"
+	}
+	return text
+}
+
+// effectListing lists up to rowsMax streams, those that lose the most first.
+func effectListing(streams []admin.StreamEffect, rowsMax int) *output.Listing {
+	streams = slices.Clone(streams)
+	slices.SortStableFunc(streams, func(a, b admin.StreamEffect) int { return cmp.Compare(b.Goes.Messages, a.Goes.Messages) })
+	text := func(l admin.StreamLimits) string {
+		before, _, _ := strings.Cut(limitsText(l.MaxBytes, l.MaxAgeMS), ":")
+		return before
+	}
+	list := output.NewListing(output.Left("STREAM"), output.Left("BEFORE"), output.Left("AFTER"), output.Right("DELETES").Named("deleted_messages"))
+	for _, s := range streams[:min(rowsMax, len(streams))] {
+		var goes any = output.CountCell(s.Goes.Messages)
+		if s.Unknown != "" {
+			goes = output.Unknown
+		}
+		list.Add(s, s.Name, text(s.Before), text(s.After), goes)
+	}
+	return list
+}
+
+func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what string) error {
+	rows := len(effect.Streams)
+	if format == "csv" || format == "name" {
+		return effectListing(effect.Streams, rows).Print(w, format)
+	}
+	return output.PrintOne(w, format, effect, func(w io.Writer) error {
+		if format != "wide" {
+			rows = min(rows, effectRowsMax)
+		}
+		if rows > 0 {
+			if err := effectListing(effect.Streams, rows).Print(w, format); err != nil {
+				return err
+			}
+		}
+		if more := len(effect.Streams) - rows; more > 0 {
+			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
+		}
+		_, err := fmt.Fprintf(w, "%s: new limits for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "none keeps less"))
+		return err
+	})
+}
+
+func policyList(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	cmd := &cobra.Command{
+		Use: "list", Short: "list policies and operator policies", Args: command.Arguments(0, 0),
+		Long:    "Lists policies in the order in which they are tried. STREAMS counts those that a policy governs.",
+		Example: command.Examples("millrace policy list", "all virtual hosts"),
+	}
+	q.addFlags(cmd, t)
+	command.AnyVHost(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Left("KIND"), output.Left("PATTERN"), output.Right("PRIORITY"),
+			output.Right("STREAMS"), output.Left("DEFINITION"), output.Left("PASSED OVER"))
+		return printList(cmd, &q.apiCall, q.withVHost(cmd, admin.PoliciesPath), out, func(p admin.ListedPolicy) []any {
+			if p.ApplyTo == "exchanges" && !p.Operator && p.Definition[catalog.KeyAlternate] != nil {
+				p.PassedOver = "" // it works, and was never meant for streams
+			}
+			return []any{p.Name, p.VHost, catalog.PolicyName{Operator: p.Operator}.Kind(), *cmp.Or(p.Pattern, new("")), strconv.FormatInt(p.Priority, 10),
+				strconv.Itoa(p.Streams), valuesText(p.Definition), output.TextCell(p.PassedOver)}
+		})
+	}
+	return cmd
+}
+
+// valuesText formats a JSON object as KEY=VALUE pairs.
+func valuesText(values definitions.Values) string {
+	var pairs []string
+	for _, key := range values.Keys() {
+		pairs = append(pairs, key+"="+values.Text(key))
+	}
+	return strings.Join(pairs, " ")
+}

@@ -1,0 +1,95 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node/bucket/objects"
+	"github.com/millrace/millrace/node/bucket/restoring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Bucket holds the flags by which a command reads a bucket itself.
+type Bucket struct {
+	// Stream is the value of --incarnation, or 0.
+	Stream chunk.Incarnation
+	config objects.Config
+	getenv func(string) string
+}
+
+// AddFlags declares the flags.
+func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	b.getenv = t.Getenv
+	flags.StringVar(&b.config.Endpoint, "bucket-endpoint", "", "the store's address as https://HOST or http://HOST, with an optional port; default Amazon's")
+	flags.StringVar(&b.config.Region, "bucket-region", "", "the bucket's region; default AWS_REGION, else the store is asked")
+	flags.StringVar(&b.config.CA, "bucket-ca", "", "file with the authorities that the store's TLS certificate comes from")
+	flags.StringVar(&b.config.Credentials, "bucket-credentials", "", "env, role, or a file in the form of ~/.aws/credentials; default env")
+	flags.Func("incarnation", "take only the stream with this `ID` from a bucket, even if it was deleted", func(text string) error {
+		if err := b.Stream.UnmarshalText([]byte(text)); err != nil || b.Stream == 0 {
+			return errors.New("give the 16 hexadecimal digits of a stream's incarnation")
+		}
+		return nil
+	})
+}
+
+// Find returns the clusters' folders at a URL. With --incarnation it prefers the one that has that stream.
+// A node's variables, such as MILLRACE_BUCKET__ENDPOINT, stand in for missing flags.
+func (b *Bucket) Find(ctx context.Context, url string, patience time.Duration) ([]*restoring.Source, error) {
+	if _, err := objects.ParseURL(url); err != nil {
+		return nil, terminal.Usage("%w", err)
+	}
+	or := func(flag, name string) string { return cmp.Or(flag, b.getenv("MILLRACE_BUCKET__"+name)) }
+	c := b.config
+	c = objects.Config{URL: url, Endpoint: or(c.Endpoint, "ENDPOINT"), Region: or(c.Region, "REGION"), CA: or(c.CA, "CA"), Credentials: or(c.Credentials, "CREDENTIALS")}
+	sources, err := restoring.Find(ctx, c, patience)
+	if err != nil && strings.HasPrefix(url, "s3:") {
+		return nil, terminal.Explain(err).Suggest("--bucket-endpoint, --bucket-region, --bucket-ca, --bucket-credentials    give them as the nodes had them")
+	} else if err != nil {
+		return nil, err
+	}
+	if len(sources) == 0 {
+		return nil, terminal.Fail(terminal.NotFound, "%s holds no cluster's folder", url).Suggest("give the nodes' bucket.url")
+	}
+	if b.Stream == 0 || len(sources) == 1 {
+		return sources, nil
+	}
+	for _, s := range sources {
+		if has, err := s.Has(ctx, b.Stream); has || err != nil {
+			return []*restoring.Source{s}, BucketProblem(s, err)
+		}
+	}
+	return nil, terminal.Fail(terminal.NotFound, "no folder at %s has the stream %s", url, b.Stream).Suggest(url + "/CLUSTER/aside    has what millrace bucket resume gave up")
+}
+
+// SeveralClusters asks the user to choose a folder.
+func SeveralClusters(url string, sources []*restoring.Source) error {
+	p := terminal.Usage("%s holds the folders of several clusters; add one to the URL", url)
+	for _, s := range sources {
+		p.Suggest(terminal.ShellWord(s.URL) + "    began to save about " + output.TimeCell(int64(s.Began)).Text)
+	}
+	return p
+}
+
+// BucketProblem gives an error of package restoring its exit code.
+func BucketProblem(s *restoring.Source, err error) error {
+	switch {
+	case errors.Is(err, restoring.ErrStore):
+		return terminal.Fail(terminal.Unreachable, "%w", err)
+	case errors.Is(err, restoring.ErrNoStream):
+		p := terminal.Fail(terminal.NotFound, "%s has %w", s, err)
+		if !s.Aside {
+			p.Suggest(terminal.ShellWord(s.URL+"/aside") + "    has what millrace bucket resume gave up")
+		}
+		return p
+	case errors.Is(err, restoring.ErrCutGone):
+		return terminal.Fail(terminal.Failed, "%w", err).Suggest("delete the stream and start again")
+	}
+	return err
+}

@@ -1,0 +1,147 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// StreamPort holds the flags for connecting to any broker that speaks the stream protocol.
+type StreamPort struct {
+	t           *terminal.Terminal
+	login       credentials
+	tlsFlags    tlsFlags
+	tls         bool
+	Addr, VHost string
+	Timeout     time.Duration
+	flags       *pflag.FlagSet
+	needs       string
+	byToken     bool // set by Config
+}
+
+// AddFlags declares the flags for address, login, TLS, virtual host and timeout. needs names the
+// permission that the command requires.
+func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal, needs string) {
+	a.t, a.needs = t, needs
+	a.login.addFlags(flags, t)
+	a.tlsFlags.addFlags(flags, t)
+	flags.StringVar(&a.Addr, "stream", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
+	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure imply it (MILLRACE_TLS=1)")
+	a.flags = flags
+	flags.StringVar(&a.VHost, "vhost", "/", "virtual host")
+	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "how long to wait for an answer")
+}
+
+// reconnectTimeout is how long a reconnecting command waits for a node. It usually covers a restart.
+const reconnectTimeout = 30 * time.Second
+
+// UseReconnectTimeout sets the default and help text of --timeout for a command that reconnects.
+func (a *StreamPort) UseReconnectTimeout(cmd *cobra.Command) {
+	flag := cmd.Flags().Lookup("timeout")
+	flag.Usage = "how long to wait for an answer or a confirm, and how long to try reconnecting"
+	flag.DefValue, a.Timeout = reconnectTimeout.String(), reconnectTimeout
+}
+
+// Config returns the client's settings. The broker lists the connection under name.
+func (a *StreamPort) Config(name string) (client.Config, error) {
+	password, err := a.login.Password(a.t)
+	if err != nil {
+		return client.Config{}, err
+	}
+	cfg := client.Config{User: a.login.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
+	if token := a.login.tokenSource(password); token != nil {
+		a.byToken, cfg.Token = true, func() (string, error) { return token(), nil }
+	}
+	port := streamPort
+	if a.secure() {
+		port = streamPortTLS
+	}
+	if cfg.Addrs, err = streamAddresses(cmp.Or(strings.Trim(a.Addr, ", "), "localhost"), port); err != nil {
+		return cfg, err
+	}
+	a.Addr = strings.Join(cfg.Addrs, ", ")
+	if !a.secure() {
+		return cfg, nil
+	}
+	cfg.TLS, err = a.tlsFlags.Settings()
+	cfg.External = a.external()
+	return cfg, err
+}
+
+func (a *StreamPort) secure() bool { return a.tls || a.tlsFlags.given() }
+
+// external reports whether the certificate names the user, because nothing else does.
+func (a *StreamPort) external() bool {
+	return a.tlsFlags.cert != "" && !a.byToken && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
+}
+
+// Problem adds an exit code and advice to an error from package client.
+func (a *StreamPort) Problem(err error, stream string) error {
+	var p *terminal.Problem
+	if errors.As(err, &p) {
+		return err // already explained
+	}
+	var closed *client.ClosedError
+	addr, code := a.Addr, client.Code(err)
+	if errors.As(err, &closed) {
+		code = closed.Code
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, client.ErrStreamReplaced):
+		return terminal.Fail(terminal.NotFound, "stream %q: %w", stream, err).
+			Because("the new stream has other messages under the same offsets").
+			Suggest("millrace consume " + command.InVHost(stream, a.VHost) + " --offset first -f    read the new stream")
+	case code == wire.CodeStreamDoesNotExist:
+		return terminal.Fail(terminal.NotFound, "there is no stream %q: %w", stream, err).Suggest("millrace stream create "+command.InVHost(stream, a.VHost), "millrace stream list")
+	case code == wire.CodeAuthenticationFailure && a.byToken:
+		return terminal.Fail(terminal.NotAllowed, "%s does not accept the token: %w", addr, err).Because("it may have expired; the node's log has the reason (login failed)")
+	case code == wire.CodeAuthenticationFailure:
+		return terminal.Fail(terminal.NotAllowed, "%s does not accept user or password: %w", addr, err).Suggest("--user NAME --password-file FILE")
+	case code == wire.CodeVirtualHostAccessFailure:
+		return terminal.Fail(terminal.NotAllowed, "the virtual host does not exist, or this user has no permission for it: %w", err).Suggest("--vhost /")
+	case code == wire.CodeAccessRefused:
+		return a.accessRefused(err, stream)
+	case code == wire.CodeLoopbackOnly:
+		return terminal.Fail(terminal.NotAllowed, "this user can only log in on the node's own machine: %w", err).Suggest("--user NAME --password-file FILE")
+	case code == wire.CodeStreamNotAvailable:
+		return terminal.Fail(terminal.Unreachable, "%w", err).Suggest("millrace status    see which nodes are down or drained")
+	case code == wire.CodeStreamAlreadyExists, code == wire.CodePreconditionFailed:
+		return terminal.Fail(terminal.Conflict, "%w", err)
+	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
+		return terminal.Fail(terminal.Failed, "%w", err)
+	case errors.Is(err, client.ErrNoBroker):
+		return terminal.Fail(terminal.Unreachable, "%w", err).Because(timeoutReason).Suggest("--stream HOST,HOST      name more nodes", "--timeout 5m            wait longer")
+	case errors.Is(err, context.Canceled):
+		return err
+	}
+	if p := Untrusted(addr, err); p != nil {
+		return p
+	}
+	return streamKind.diagnose(addr, a.secure(), err)
+}
+
+// accessRefused names the permission that the user lacks.
+func (a *StreamPort) accessRefused(err error, stream string) error {
+	if a.byToken {
+		return terminal.Fail(terminal.NotAllowed, "the token needs a %s scope for %q in virtual host %q: %w", a.needs, stream, a.VHost, err)
+	}
+	who, user := terminal.Sprintf("user %q", a.login.User), a.login.User
+	if a.external() {
+		who, user = "the certificate's user", "USER"
+	}
+	return terminal.Fail(terminal.NotAllowed, "%s needs the %s permission for %q in virtual host %q: %w", who, a.needs, stream, a.VHost, err).
+		Suggest("millrace permission list --of "+command.InVHost(user, a.VHost)+"    as an administrator: see the patterns",
+			"millrace permission set --help    how to change them")
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/backups"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/messages"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// Main runs the command that args ask for and returns the exit code. An
+// interrupt or a termination signal cancels the command's context once; a
+// second one ends the process.
+func Main(args []string) int {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	go func() {
+		<-ctx.Done()
+		stop()
+	}()
+	t := terminal.OfProcess()
+	t.Interrupted = ctx.Done()
+	root := newRoot(t)
+	root.SetArgs(args)
+	cmd, err := root.ExecuteContextC(ctx)
+	suggestNames(t, cmd, err)
+	return terminal.Report(t.Err, err)
+}
+
+func newRoot(t *terminal.Terminal) *cobra.Command {
+	var version bool
+	root := &cobra.Command{
+		Use:   "millrace",
+		Short: "Millrace is a replicated stream broker: server, command line and benchmark in one.",
+		Long: `Millrace is a replicated stream broker: server, command line and benchmark in one.
+
+Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 not found, 4 exists already or
+conflicts, 5 not allowed, 6 unreachable or too slow, 7 refused because it would
+lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
+		Example: command.Examples(
+			"millrace dev", "one node on this machine, data in ./millrace-data",
+			"millrace stream create orders", "make a stream",
+			"seq 1000 | millrace publish orders", "a message for each line",
+			"millrace consume orders --offset first", "read it again"),
+		SilenceErrors: true,
+		SilenceUsage:  true,
+	}
+	root.SetOut(t.Out)
+	root.SetErr(t.Err)
+	root.SetIn(t.In)
+	root.SetHelpTemplate(helpTemplate)
+	root.SetUsageTemplate(helpTemplate)
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag belongs to a misspelt command
+			return command.NoSubcommand(cmd, cmd.Flags().Args())
+		}
+		return flagProblem(err).Suggest(cmd.CommandPath() + " --help")
+	})
+	root.CompletionOptions.HiddenDefaultCmd = true
+	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
+	root.AddCommand(
+		devCommand(t), serverCommand(t),
+		streamCommand(t), superCommand(t), exchangeCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
+		publisherCommand(t), connectionCommand(t),
+		messages.BenchCommand(t), versionCommand(t),
+		statusCommand(t), eventsCommand(t), diagnoseCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
+		mirrorCommand(t), bucketCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), exportCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
+	)
+	root.AddCommand(connectingTopic(t))
+	addWatch(t, root)
+	addCompletion(t, root)
+	command.ReadTimes(root)
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }
+	root.Args = command.NoSubcommand
+	root.Flags().BoolVar(&version, "version", false, "the same as millrace version")
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if version {
+			return printVersion(t, "table")
+		}
+		return command.Help(cmd, args)
+	}
+	return root
+}
+
+// kinds say for a flag's type what its value must be.
+var kinds = map[string]string{
+	"int": "a whole number", "int64": "a whole number",
+	"uint": "a whole number from 0 on", "uint32": "a whole number from 0 on", "uint64": "a whole number from 0 on",
+	"duration": "a time such as 10s, 5m or 2h", "bool": "true or false", "intSlice": "whole numbers, with commas between them",
+}
+
+// flagProblem says of a flag's value what is expected instead, without the
+// names of Go's functions.
+func flagProblem(err error) *terminal.Problem {
+	var invalid *pflag.InvalidValueError
+	if errors.As(err, &invalid) {
+		if kind := kinds[invalid.GetFlag().Value.Type()]; kind != "" {
+			return terminal.Usage("--%s is %q, but must be %s", invalid.GetFlag().Name, invalid.GetValue(), kind)
+		}
+	}
+	return terminal.Usage("%w", err)
+}

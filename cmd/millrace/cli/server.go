@@ -1,0 +1,231 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/password"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/config"
+)
+
+func serverCommand(t *terminal.Terminal) *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "server", Short: "run a node", Args: command.Arguments(0, 0),
+		Long: `Runs a node. Every flag is also a key of the TOML file and a variable: --stream-addr is
+stream.addr and MILLRACE_STREAM__ADDR. A flag wins over the environment, and that over the
+file. An unknown key stops the start.`,
+		Example: command.Examples(
+			"millrace server --config /etc/millrace/millrace.toml", "as a service does",
+			"millrace server --data-dir /var/lib/millrace --advertised-host broker.example.com", "without a file"),
+	}
+	defaults := config.Server()
+	config.AddFlags(cmd.Flags(), defaults)
+	cmd.Flags().StringVar(&file, "config", "", "TOML file with the configuration")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := config.Load(defaults, file, os.Environ(), cmd.Flags())
+		if err != nil {
+			return forGood(configProblem(err))
+		}
+		return serve(cmd.Context(), t, c)
+	}
+	return cmd
+}
+
+func configProblem(err error) *terminal.Problem {
+	return terminal.Usage("the configuration is invalid:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
+}
+
+// stopTimeout bounds a graceful stop, which commits accepted messages and flushes stored offsets.
+const stopTimeout = 30 * time.Second
+
+// serve runs a node with the configured log format. The ready line and the final error appear at
+// every log level.
+func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
+	const name = "millrace"
+	level := hclog.LevelFromString(c.LogLevel)
+	if c.LogFormat != config.LogJSON {
+		log := hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: terminal.LogLines{To: t.Err}})
+		return runNode(ctx, c, log, func(line string) { fmt.Fprintln(t.Out, line) })
+	}
+	err := runNode(ctx, c, terminal.JSONLog(name, level, t.Err), func(line string) { terminal.JSONLog(name, hclog.Info, t.Out).Info(line) })
+	if err == nil {
+		return nil
+	}
+	p := terminal.Explain(err)
+	terminal.JSONLog(name, hclog.Error, t.Err).Error(p.What, "why", p.Why, "try", p.Try)
+	p.Reported = true
+	return p
+}
+
+// runNode runs a node until ctx ends (a signal) or the node fails.
+func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(line string)) error {
+	begin := processStart()
+	service := systemdNotifier{Log: log}
+	service.Starting()
+	running, stopped := context.WithCancel(context.Background())
+	defer stopped()
+	go service.KeepAlive(running)
+	n, err := node.Start(ctx, c, Version, log)
+	if err != nil {
+		return startProblem(err, c)
+	}
+	ready(readyLine(n, c, time.Since(begin)))
+	service.Ready()
+	select {
+	case <-ctx.Done():
+		service.Draining()
+		n.PrepareStop()
+		log.Info("stopping", "patience", stopTimeout.String())
+	case <-n.Failed():
+	}
+	service.Stopping()
+	failure := n.Err()
+	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	if err := errors.Join(failure, n.Stop(stop)); err != nil {
+		return terminal.Fail(terminal.Failed, "the node stopped with an error: %w", err)
+	}
+	return nil
+}
+
+// processStart returns when this process started, or now if the system doesn't say. The ready line
+// uses it to include the time before main.
+func processStart() time.Time {
+	now := time.Now()
+	info, err := os.Stat("/proc/self")
+	if err != nil || info.ModTime().After(now) || now.Sub(info.ModTime()) > time.Minute {
+		return now
+	}
+	return info.ModTime()
+}
+
+// readyLine lists the node's addresses and a first command to try. integration/harness parses it.
+func readyLine(n *node.Node, c config.Config, after time.Duration) string {
+	a := n.Addresses()
+	parts := []string{fmt.Sprintf("millrace is ready after %d ms: streams %s", after.Milliseconds(), a.Stream), "console http://" + a.HTTP}
+	for _, s := range []struct{ what, at string }{{"over TLS ", a.StreamTLS}, {"console over TLS https://", a.HTTPTLS}} {
+		if s.at != "" {
+			parts = append(parts, s.what+s.at)
+		}
+	}
+	if a.Management != "" {
+		parts = append(parts, "management http://"+a.Management)
+	}
+	if a.AMQP != "" {
+		parts = append(parts, "AMQP "+a.AMQP)
+	} else if c.AMQPAddr != "" {
+		parts = append(parts, "no AMQP, because "+c.AMQPAddr+" is in use; --amqp-addr takes another port")
+	}
+	if a.AMQPTLS != "" {
+		parts = append(parts, "AMQP over TLS "+a.AMQPTLS)
+	}
+	try := "try: " + invocation() + " stream create orders" + addrFlag(c, a.HTTP)
+	if c.Dev {
+		parts = append(parts, loginHints(n.AdminParts().Cluster.View(), c)...)
+	}
+	return strings.Join(append(parts, try), " · ")
+}
+
+// loginHints says how a client can log in, as far as the node knows a login that works.
+func loginHints(view *catalog.State, c config.Config) []string {
+	name, given := c.FirstAdministrator()
+	if _, exists := view.User(name); given && exists {
+		return []string{"log in as " + terminal.Quote(name)}
+	}
+	if user, exists := view.User("guest"); !exists || user.Hash != password.GuestHash {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(c.StreamAddr)
+	if host == "localhost" || net.ParseIP(host).IsLoopback() || !slices.Contains(c.Broker.LoopbackUsers, "guest") {
+		return []string{"log in as guest/guest"}
+	}
+	return []string{"guest/guest works on loopback alone, so not from a container's host",
+		"for the user admin, start with MILLRACE_BOOTSTRAP__ADMIN_PASSWORD and new data"}
+}
+
+// addrFlag returns the --addr flag that commands need if the HTTP address is not the default.
+func addrFlag(c config.Config, http string) string {
+	if http == config.Dev().HTTPAddr {
+		return ""
+	}
+	return " --addr http://" + http
+}
+
+// invocation returns the command that starts this program. After `go run` there is no binary to
+// name.
+func invocation() string {
+	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Path != "" && strings.Contains(os.Args[0], string(filepath.Separator)+"go-build") {
+		return "go run ./cmd/millrace"
+	}
+	return "millrace"
+}
+
+// freePort suggests flags for an address that is in use. It never suggests port 0 for the node and
+// gossip addresses, because other nodes must know them.
+func freePort(c config.Config, taken net.Addr) string {
+	for _, own := range []struct{ flag, addr string }{{"--node-addr", c.NodeAddr}, {"--gossip-addr", c.GossipAddr}} {
+		if _, port, err := net.SplitHostPort(own.addr); err == nil && taken != nil && strings.HasSuffix(taken.String(), ":"+port) {
+			return own.flag + " HOST:PORT    take another one"
+		}
+	}
+	free := "--stream-addr localhost:0 --http-addr localhost:0"
+	if c.ManagementAddr != "" {
+		free += " --management-addr localhost:0"
+	}
+	if c.AMQPAddr != "" && !c.AMQPIfFree {
+		free += " --amqp-addr localhost:0"
+	}
+	return free + "    take free ports"
+}
+
+// holdsNode reports whether a folder exists and has a node's identity, or can't be searched for one.
+func holdsNode(dir string) bool {
+	_, errFolder := os.Stat(dir)
+	_, errFile := os.Lstat(filepath.Join(dir, identity.File))
+	return errFolder == nil && !errors.Is(errFile, os.ErrNotExist)
+}
+
+// startProblem says what to do about a node that did not start.
+func startProblem(err error, c config.Config) error {
+	var opErr *net.OpError
+	p := terminal.Fail(terminal.Failed, "the node does not start: %w", err)
+	switch {
+	case errors.Is(err, node.ErrInUse):
+		return p.Because("another process, perhaps another millrace, works in that folder").
+			Suggest("millrace segment list … --data-dir only reads, and works beside it", "--data-dir ELSEWHERE")
+	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
+		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
+	case errors.Is(err, context.Canceled):
+	case node.CheckFiles(c) != nil:
+		return forGood(p)
+	case errors.Is(err, os.ErrPermission) && holdsNode(c.DataDir):
+		return forGood(p).Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
+			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), terminal.ShellWord(c.DataDir)))
+	case underSystemd() && (errors.Is(err, syscall.EROFS) || errors.Is(err, os.ErrPermission)) && errors.As(err, new(*fs.PathError)):
+		return forGood(p).Because("the service may write only to /var/lib/millrace and to its ReadWritePaths, and only as its own user").Suggest(
+			"install -d -o millrace -g millrace -m 700 "+terminal.ShellWord(c.DataDir),
+			"systemctl edit millrace    add ReadWritePaths="+c.DataDir+" under [Service]; a path in /home also needs ProtectHome=no")
+	case errors.Is(err, os.ErrPermission):
+		return p.Because("the process may not use " + c.DataDir).Suggest("--data-dir ELSEWHERE")
+	}
+	return p
+}

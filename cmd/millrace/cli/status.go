@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// summary is what status prints.
+type summary struct {
+	Cluster admin.Cluster `json:"cluster"`
+	Node    admin.Status  `json:"node"` // the node that answered
+}
+
+func statusCommand(t *terminal.Terminal) *cobra.Command {
+	var l apiCall
+	cmd := &cobra.Command{
+		Use: "status", Short: "show the cluster on one screen; exit 8 if it is degraded", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace status", "exit 0: all is well", "millrace status -o json", "for scripts"),
+	}
+	l.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var s summary
+		var err error
+		if s.Cluster, err = l.lastKnown(cmd.Context()); err != nil {
+			return degradedIfNotReady(err)
+		}
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s.Node); err != nil {
+			return err
+		}
+		if err := output.PrintOne(t.Out, l.format, s, func(w io.Writer) error { return showStatus(w, s) }); err != nil {
+			return err
+		}
+		if s.Cluster.Removed {
+			return noMemberAnyMore(s.Cluster.Node)
+		}
+		problems := s.Cluster.Problems
+		if s.Cluster.ProblemDetails == nil { // older nodes don't list their own problems
+			if !s.Node.Ready {
+				problems = append(problems, s.Node.Node+" is not ready: "+s.Node.Reason)
+			}
+			if s.Node.Disk.Level == "low" {
+				problems = append(problems, s.Node.Node+": the disk is low")
+			}
+		}
+		if len(problems) > 0 {
+			degraded := terminal.Fail(terminal.Degraded, "degraded: %s", problems[0])
+			for _, problem := range problems[1:] {
+				degraded.What += terminal.Fail(terminal.Degraded, ";\n%s", problem).What
+			}
+			return degraded.Suggest(remedies(s.Cluster.ProblemDetails)...)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// remedies returns each remedy of the problems once. Older nodes send none.
+func remedies(problems []admin.Problem) (list []string) {
+	for _, p := range problems {
+		if p.Remedy != "" && !slices.Contains(list, p.Remedy) {
+			list = append(list, p.Remedy)
+		}
+	}
+	if list == nil {
+		return []string{"millrace cluster members"}
+	}
+	return list
+}
+
+// degradedIfNotReady reports a starting node as degraded rather than unreachable, because it did
+// answer.
+func degradedIfNotReady(err error) error {
+	if !errors.Is(err, remote.ErrNotReady) {
+		return err
+	}
+	p := *terminal.Explain(err)
+	p.Code = terminal.Degraded
+	return &p
+}
+
+func showStatus(w io.Writer, s summary) error {
+	c, n := s.Cluster, s.Node
+	if c.Removed {
+		_, err := terminal.Fprintf(w, "cluster  %s   %s is no longer a member   version %s\n", c.ID, c.Node, n.Version)
+		return err
+	}
+	var led []string
+	for _, m := range c.Members {
+		led = append(led, fmt.Sprintf("%s %d", m.Node, m.Leaders))
+	}
+	moving := ""
+	if c.Moving > 0 || c.Balancing {
+		moving = fmt.Sprintf("   moving %d", c.Moving)
+	}
+	_, err := terminal.Fprintf(w, "cluster  %s   %d/%d nodes   metadata led by %s (term %d)   version %s\n"+
+		"streams  %d (leaders %s)   under-replicated %d   without leader %d%s\n"+
+		"node     %s   up %s   connections %d   publishers %d   subscriptions %d\n"+
+		"disk     %s free of %s (%s)%s\n",
+		c.ID, nodesUp(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
+		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader, moving,
+		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
+		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, emptyStartNote(&n.Disk))
+	for _, a := range c.Advice {
+		if err == nil {
+			_, err = terminal.Fprintf(w, "advice   %s\n         %s\n", a.Text, a.Remedy)
+		}
+	}
+	return err
+}
+
+// emptyStartNote returns a note if the node started with an empty data directory.
+func emptyStartNote(d *admin.Disk) string {
+	if d.BeganEmpty {
+		return "   empty when the node started"
+	}
+	return ""
+}

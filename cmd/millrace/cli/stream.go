@@ -1,0 +1,308 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sort"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/backups"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+func streamCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("stream", "create, list, describe and delete streams",
+		command.Examples(
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "keep at most 20 GB and 7 days",
+			"millrace stream list", "all streams",
+			"millrace stream describe orders", "one stream, with its bytes by kind",
+			"millrace stream retention orders --set max-age=7d", "change what is kept",
+			"millrace stream delete orders", "asks for the name first",
+			"millrace stream undelete orders", "bring it back within a day"),
+		backups.ExportCommand(t), backups.ImportCommand(t),
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamRecover(t), streamDelete(t),
+		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
+}
+
+func streamCreate(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
+		Example: command.Examples(
+			"millrace stream create orders", "no limit",
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
+	}
+	q.addFlags(cmd, t)
+	parseArguments := command.AddStreamArguments(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		arguments, err := parseArguments()
+		if err != nil {
+			return err
+		}
+		var s admin.Stream
+		body := admin.CreateStream{VHost: q.vhost, Name: args[0], Arguments: arguments}
+		err = q.Call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
+		if errors.Is(err, remote.ErrStreamDiffers) {
+			return q.differs(cmd.Context(), err, args[0], arguments, cmd.Flags())
+		}
+		if err != nil {
+			return err
+		}
+		if text := sourcesText(s.Sources); text != "" {
+			terminal.Fprintf(t.Err, "note: it has %s (%s)\n", argumentsText(s.Arguments), text)
+		}
+		return q.done(s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
+	}
+	return cmd
+}
+
+func streamList(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	cmd := &cobra.Command{
+		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
+		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
+that is unknown because nodes are down. REPLICAS shows how many a stream has, and how many
+it wants if that differs.`,
+		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
+	}
+	q.addFlags(cmd, t)
+	command.AnyVHost(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		path := q.withVHost(cmd, "/api/v1/streams")
+		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
+			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
+			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
+			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
+			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
+			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
+		return printList(cmd, &q.apiCall, path, out, func(s admin.Stream) []any {
+			if s.FiguresOf == "" {
+				return append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))
+			}
+			return []any{s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
+				output.SizeCell(s.UserBytes()), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
+				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
+				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
+				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s)}
+		})
+	}
+	return cmd
+}
+
+// unknownFigures is the row of a stream whose replicas are all unreachable.
+func unknownFigures(s *admin.Stream) []any {
+	row := []any{s.Name, s.VHost, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, ledBy(s)}
+	for len(row) < 16 {
+		row = append(row, output.Unknown)
+	}
+	return row
+}
+
+func replicasCell(s *admin.Stream) output.Cell {
+	has := strconv.Itoa(len(s.Replicas))
+	if s.WantedReplicas == 0 || s.WantedReplicas == len(s.Replicas) {
+		return output.Cell{Text: has, CSV: has}
+	}
+	return output.Cell{Text: fmt.Sprintf("%s of %d", has, s.WantedReplicas), CSV: has}
+}
+
+// wantedCell falls back on the present number, because an older node sends no other.
+func wantedCell(s *admin.Stream) string {
+	return strconv.Itoa(cmp.Or(s.WantedReplicas, len(s.Replicas)))
+}
+
+func ledBy(s *admin.Stream) output.Cell {
+	return output.Cell{Text: cmp.Or(s.Leader, "none"), CSV: s.Leader}
+}
+
+func streamDescribe(t *terminal.Terminal) *cobra.Command {
+	var q replicaCall
+	cmd := &cobra.Command{
+		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders -o wide", "with the details of tracking, and the segments",
+			"millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
+	}
+	q.addFlags(cmd, t, "the leader's")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var s admin.Stream
+		if err := q.Call(cmd.Context(), "GET", q.withNode(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
+			return err
+		}
+		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
+			if err := describe(w, s, q.format == "wide"); err != nil || q.format != "wide" {
+				return err
+			}
+			return q.describeSegments(cmd.Context(), w, args[0])
+		})
+	}
+	return cmd
+}
+
+// byCreator returns " by NAME", or nothing for a stream without a creator, such as a mirror.
+func byCreator(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " by " + name
+}
+
+// describe prints a stream's details as text.
+func describe(w io.Writer, s admin.Stream, wide bool) error {
+	by := byCreator(s.Creator)
+	if s.Restoring {
+		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
+	}
+	if s.Mirror {
+		fmt.Fprintln(w, "State        a mirror: publishers are refused until it is promoted; see millrace mirror status")
+	}
+	b := s.Bytes
+	arguments := argumentsText(s.Arguments)
+	if text := sourcesText(s.Sources); text != "" {
+		arguments += " (" + text + ")"
+	}
+	if len(s.OtherArguments) > 0 {
+		arguments += "   without effect: " + valuesText(s.OtherArguments)
+	}
+	if s.FiguresOf == "" {
+		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
+Arguments    %s
+Figures      unknown: %s
+Replicas     %s   leader %s   epoch %d
+`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, s.Unknown,
+			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
+		return err
+	}
+	_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
+Arguments    %s
+Messages     %s   offsets %s up to %s%s
+Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
+%s
+Replicas     %s   leader %s   epoch %d   reported by %s
+`,
+		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.Figures),
+		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
+		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
+		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
+	return err
+}
+
+// historyText is a line, or empty if the disk has all messages.
+func historyText(h admin.History) string {
+	if h.NextOffset == 0 {
+		return ""
+	}
+	return fmt.Sprintf("History      %s only in the bucket   user %s   the disk begins at offset %s\n",
+		output.Plural(h.Messages, "message"), output.Size(h.UserBytes), output.Count(h.NextOffset))
+}
+
+// trackingText is one line, unless the user asks for more or something has gone wrong.
+func trackingText(s *admin.Stream, wide bool) string {
+	b, c := s.Bytes, s.Compaction
+	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {
+		pending := ""
+		if s.StoredOffsetsPending > 0 {
+			pending = fmt.Sprintf(" on disk, %d not written yet", s.StoredOffsetsPending)
+		}
+		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + pending + "   " + output.Plural(s.Sequences, "named publisher")
+	}
+	return fmt.Sprintf(`Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
+References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
+Window       %s: stored offsets may fall back this far if all nodes lose power
+Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed`,
+		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),
+		output.Size(s.SequenceBytes),
+		output.Count(uint64(s.StoredOffsets)), output.Count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
+		output.Count(uint64(s.Sequences)), output.Count(uint64(s.SequencesMax)), s.SequencesEvicted,
+		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures)
+}
+
+func leaderWithPin(leader, pinned string) string {
+	text := cmp.Or(leader, "none at present")
+	if pinned != "" {
+		text += " (pinned to " + pinned + ")"
+	}
+	return text
+}
+
+// describeSegments adds what segment list shows.
+func (q *replicaCall) describeSegments(ctx context.Context, w io.Writer, stream string) error {
+	var list []admin.Segment
+	if err := q.Call(ctx, "GET", q.withNode(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	out := segmentListing(list)
+	return out.Print(w, "wide")
+}
+
+func argumentsText(arguments map[string]string) string {
+	if len(arguments) == 0 {
+		return "none: nothing is ever deleted"
+	}
+	var pairs []string
+	for key, value := range arguments {
+		pairs = append(pairs, key+"="+value)
+	}
+	sort.Strings(pairs)
+	return strings.Join(pairs, " ")
+}
+
+func streamDelete(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	var deletion command.Deletion
+	cmd := &cobra.Command{
+		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
+		Long: "Deletes a stream and all its messages. This command needs the tag administrator.\nAn application needs only the permission to configure the stream.",
+		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts",
+			"millrace stream delete orders --now", "for good; without --now, stream undelete can bring it back"),
+	}
+	q.addFlags(cmd, t)
+	deletion.AddFlags(cmd.Flags())
+	deletion.Outlook = func() (string, error) { return deletedStreams.Outlook(cmd.Context(), &q.API) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var s admin.Stream
+		path := remote.StreamPath(q.vhost, args[0])
+		if err := q.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
+			return err
+		}
+		warning, err := partitionWarning(cmd.Context(), &q.API, q.vhost, s.Name)
+		if err != nil {
+			return err
+		}
+		if err := q.mayChange(cmd.Context(), deletion.DryRun); err != nil {
+			return err
+		}
+		if deletion.Now {
+			q.noteRemains(cmd.Context(), s)
+			noteBucket(cmd.Context(), &q.API)
+			q.AwaitErasure(cmd)
+		}
+		contents := command.Contents(s.FiguresOf != "", s.Messages, s.UserBytes())
+		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
+	}
+	return cmd
+}
+
+// holeText explains offsets that are far higher than the number of messages.
+func holeText(f *admin.Figures) (text string) {
+	if f.SkippedOffsets > 0 {
+		text += "   " + output.Count(f.SkippedOffsets) + " skipped"
+	}
+	if f.ContinuesAt > 0 {
+		text += "   continues at " + output.Count(f.ContinuesAt)
+	}
+	return text
+}

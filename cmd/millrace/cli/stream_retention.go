@@ -1,0 +1,330 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+func streamRetention(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	var set []string
+	var run, dry, yes bool
+	cmd := &cobra.Command{
+		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
+		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
+first. A new unit begins whenever a segment is full or old enough.
+
+max-bytes never takes the newest unit with messages, so the stream may be larger than that.
+max-age takes every unit whose last message is too old, including the newest: a stream that
+nobody writes to becomes empty. A message may stay a quarter of max-age longer, until its
+whole unit is too old.
+
+A limit that you set here beats a policy, and an operator policy caps it. The value "default"
+gives the limit back to the policy, or else to the declared argument.
+
+If new limits delete messages, the command asks first on a terminal. Without a terminal it
+goes on, and prints what they delete.
+
+Nodes apply the limits when a segment ends, when you change them, every 10 s, and when the
+disk gets low.
+
+No single node's clock decides how old messages are. The time is what most nodes' clocks
+say, and nodes measure ages by clocks that nobody can set. So no message goes early because
+a clock is wrong or was changed. Only after all nodes were down do the clocks count as they
+are. If just two nodes run then and their clocks disagree, nothing goes by age.`,
+		Example: command.Examples(
+			"millrace stream retention orders", "limits, units, and what goes next",
+			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
+			"millrace stream retention orders --set max-age=none", "remove a limit",
+			"millrace stream retention orders --set max-age=default", "follow the policy again",
+			"millrace stream retention orders --set max-bytes=1GB --dry-run", "show what would be deleted",
+			"millrace stream retention orders --run", "apply the limits now"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it, default takes the setting back (repeatable)")
+	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		limits, err := parseLimits(set)
+		switch {
+		case err != nil:
+			return err
+		case run && dry:
+			return terminal.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   shows what a run would delete")
+		case run && len(set) > 0:
+			return terminal.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
+		}
+		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
+		if len(set) > 0 && !dry && !yes && t.InTTY {
+			if err := confirmLimits(cmd.Context(), &q, args[0], limits); err != nil {
+				return err
+			}
+		}
+		var r admin.Retention
+		switch {
+		case run:
+			err = q.Call(cmd.Context(), "POST", path+"/run", nil, &r)
+		case len(set) > 0 && !dry:
+			err = q.Call(cmd.Context(), "PUT", path, limits, &r)
+		default:
+			err = q.Call(cmd.Context(), "GET", path+limitQuery(limits), nil, &r)
+		}
+		if err != nil {
+			return err
+		}
+		return showRetention(t.Out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
+	}
+	return cmd
+}
+
+// confirmLimits asks the user unless a dry run shows that the limits delete nothing.
+func confirmLimits(ctx context.Context, q *vhostCall, name string, limits map[string]string) error {
+	var r admin.Retention
+	err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name)+"/retention"+limitQuery(limits), nil, &r)
+	var refusal *terminal.Problem
+	var effect string
+	switch {
+	case errors.As(err, &refusal) && refusal.Code == terminal.Unreachable: // the change itself needs no leader
+		effect = "its leader can't tell what they delete"
+	case err != nil:
+		return err
+	case r.Goes.Messages == 0 && reservation(&r) == "":
+		return nil
+	default:
+		effect = outcome(&r, retentionMode{dry: true})
+	}
+	return terminal.Confirm(q.Terminal, terminal.Sprintf("New limits for %s: ", name)+effect+". "+command.Final, name)
+}
+
+// parseLimits converts the values of --set to the API's stream arguments.
+func parseLimits(set []string) (map[string]string, error) {
+	limits := map[string]string{}
+	for _, text := range set {
+		name, value, ok := strings.Cut(text, "=")
+		var key string
+		switch {
+		case !ok:
+			return nil, terminal.Usage("--set %s is not NAME=VALUE", text).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		case name == "max-bytes":
+			key = "max-length-bytes"
+		case name == "max-age":
+			key = "max-age"
+		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size" || name == "initial-offset":
+			return nil, terminal.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		default:
+			return nil, terminal.Usage("%q is not a limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		}
+		if _, twice := limits[key]; twice {
+			return nil, terminal.Usage("%s is set twice", name)
+		}
+		switch {
+		case value == catalog.Default:
+		case value == "none":
+			value = ""
+		case value == "":
+			return nil, terminal.Usage("--set %s has no value", text).Suggest("--set " + name + "=none   to lift it")
+		case key == "max-length-bytes":
+			n, ok := usertext.Size(value)
+			if !ok || n == 0 {
+				return nil, terminal.Usage("%s is not a size", value).Suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
+			}
+			value = strconv.FormatInt(n, 10)
+		default:
+			var err error
+			if value, err = command.ProtocolAge(value); err != nil {
+				return nil, err
+			}
+		}
+		limits[key] = value
+	}
+	return limits, nil
+}
+
+func limitQuery(limits map[string]string) string {
+	if len(limits) == 0 {
+		return ""
+	}
+	values := url.Values{}
+	for key, value := range limits {
+		values.Set(key, value)
+	}
+	return "?" + values.Encode()
+}
+
+// retentionMode records which of --run, --set and --dry-run apply.
+type retentionMode struct{ run, set, dry bool }
+
+func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
+	units := output.NewListing(output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+		output.Right("USER").Named("user_bytes"), output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
+		output.Left("LAST MESSAGE"), output.Left("FATE"))
+	for i := range r.Units {
+		u := &r.Units[i]
+		units.Add(u, output.CountCell(u.FirstOffset), output.CountCell(u.NextOffset), output.CountCell(u.Messages), output.SizeCell(u.UserBytes), output.SizeCell(u.DiskBytes), strconv.Itoa(u.Segments),
+			momentOf(u.LastTime), fate(u, mode))
+	}
+	switch format {
+	case "table":
+	case "json", "ndjson":
+		return output.PrintOne(w, format, r, nil)
+	default:
+		return units.Print(w, format)
+	}
+	if _, err := terminal.Fprintf(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
+		return err
+	}
+	if text := sourcesText(r.Sources); text != "" {
+		terminal.Fprintf(w, "Sources     %s\n", text)
+	}
+	if r.Unknown != "" {
+		_, err := terminal.Fprintf(w, "Units       unknown: %s\n", r.Unknown)
+		return err
+	}
+	if !mode.run && !mode.dry {
+		terminal.Fprintf(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
+	}
+	if !r.Leads {
+		terminal.Fprintf(w, "Leader      another node; this replica deletes what the leader deletes\n")
+	}
+	if r.ClockDoubted {
+		terminal.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few agree to delete by age; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
+	}
+	if err := units.Print(w, format); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w, outcome(r, mode))
+	return err
+}
+
+func limitsText(bytes, ageMS int64) string {
+	var limits []string
+	if bytes > 0 {
+		limits = append(limits, "max-bytes "+output.Size(uint64(bytes)))
+	}
+	if ageMS > 0 {
+		limits = append(limits, "max-age "+age(time.Duration(ageMS)*time.Millisecond))
+	}
+	if len(limits) == 0 {
+		return "none: nothing is ever deleted"
+	}
+	sort.Strings(limits)
+	return strings.Join(limits, ", ")
+}
+
+// sourcesText says where the limits come from that are not as declared.
+func sourcesText(sources map[string]catalog.Source) string {
+	var texts []string
+	for _, limit := range []struct{ key, flag string }{{"max-age", "max-age"}, {"max-length-bytes", "max-bytes"}} {
+		if source, ok := sources[limit.key]; ok {
+			texts = append(texts, limit.flag+" "+source.String())
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
+// age formats a duration in the syntax of --max-age.
+func age(d time.Duration) string {
+	for _, unit := range []struct {
+		name string
+		span time.Duration
+	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
+		if d >= unit.span && d%unit.span == 0 {
+			return strconv.FormatInt(int64(d/unit.span), 10) + unit.name
+		}
+	}
+	return d.String()
+}
+
+func momentOf(t *time.Time) output.Cell {
+	if t == nil {
+		return output.TextCell(output.None)
+	}
+	return output.TimeCell(t.UnixMilli())
+}
+
+// fate says whether retention deletes a unit, and why.
+func fate(u *admin.Unit, mode retentionMode) string {
+	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
+	switch {
+	case u.HeldBy != "" && u.Goes:
+		return "goes soon: " + why + "; " + u.HeldBy
+	case u.Goes && mode.run:
+		return "gone: " + why
+	case u.Goes && mode.dry:
+		return "would go: " + why
+	case u.Goes:
+		return "goes: " + why
+	case u.HeldBy != "":
+		return why + ", held: " + u.HeldBy
+	case u.Verdict == "newest":
+		return "stays as long as no newer unit begins"
+	case u.InBucket:
+		return "stays in the bucket"
+	}
+	return "stays"
+}
+
+func goingText(g admin.Going) string {
+	return fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes), output.Size(g.DiskBytes))
+}
+
+// outcome sums up what the limits delete.
+func outcome(r *admin.Retention, mode retentionMode) string {
+	text := "goes: " + goingText(r.Goes)
+	switch {
+	case mode.run:
+		return runOutcome(r)
+	case r.Goes.Units == 0:
+		text = "nothing to delete now"
+	case mode.dry:
+		text = "would go: " + goingText(r.Goes)
+	}
+	if more := reservation(r); more != "" {
+		text += "; " + more
+	}
+	return text
+}
+
+// reservation says what the limits may delete beyond r.Goes. It is "" if there is nothing.
+func reservation(r *admin.Retention) string {
+	beyond := func(u admin.Unit) bool { return !u.Goes && u.Verdict != "stays" }
+	switch {
+	case !r.Leads:
+		return "more may go, because this replica does not lead"
+	case r.GoesLater == nil && slices.ContainsFunc(r.Units, beyond):
+		return "more may go, because the leader's older release does not count the newest messages"
+	case r.GoesLater != nil && r.GoesLater.Messages > 0:
+		return "goes later: " + goingText(*r.GoesLater)
+	}
+	return ""
+}
+
+func runOutcome(r *admin.Retention) string {
+	first := output.Count(r.FirstOffset)
+	switch {
+	case r.Goes.Units == 0:
+		return "nothing was deleted; the first offset is " + first
+	case slices.ContainsFunc(r.Units, func(u admin.Unit) bool { return u.Goes && u.HeldBy != "" }):
+		return fmt.Sprintf("gone, or going soon: %s; the first offset is %s", goingText(r.Goes), first)
+	}
+	return fmt.Sprintf("gone: %s; the first offset is %s", goingText(r.Goes), first)
+}

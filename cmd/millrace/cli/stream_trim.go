@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+func streamTrim(t *terminal.Terminal) *cobra.Command {
+	var q confirmedCall
+	var before string
+	var all bool
+	cmd := &cobra.Command{
+		Use: "trim NAME --before OFFSET|@TIME | --all", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),
+		Long: `Deletes messages before an offset or a time, on all replicas. The message at that place and
+all later ones stay. Messages go in whole units, as in retention, and the newest unit stays.
+So some older messages may remain: millrace stream retention NAME lists the units.
+--all ends the newest unit, and so deletes every message. It needs a leader of release 0.4.
+
+Offsets do not change. Stored offsets stay, but those of deleted messages expire when they
+have not been stored for tracking.grace. A replica that is down follows when it returns.`,
+		Example: command.Examples(
+			"millrace stream trim orders --before 5000000 --dry-run", "show what would be deleted",
+			"millrace stream trim orders --before 5000000", "asks for the name first",
+			"millrace stream trim orders --before @2026-11-30T10:00:00Z --yes", "in scripts",
+			"millrace stream trim orders --all", "empty the stream"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or a past @TIME in RFC 3339 or milliseconds since 1970")
+	cmd.Flags().BoolVar(&all, "all", false, "delete every message")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		body, err := parseBefore(before, all)
+		if err != nil {
+			return err
+		}
+		body.DryRun = q.dry || !q.yes
+		path := remote.StreamPath(q.vhost, args[0]) + "/trim"
+		var trimmed admin.Trimmed
+		if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
+			return err
+		}
+		if body.DryRun && !q.dry && trimmed.Goes.Units > 0 {
+			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(trimmed.Goes))
+			// More units may end during the prompt. Delete only what the user has seen.
+			body = admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}
+			if all {
+				warning += " Messages that arrive before you answer go too."
+				body = admin.TrimRequest{All: true}
+			}
+			if err := q.confirm(warning, args[0]); err != nil {
+				return err
+			}
+			if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
+				return err
+			}
+		}
+		trimmed.DryRun = q.dry
+		return q.done(trimmed, "%s\n", trimmedText(trimmed, all))
+	}
+	return cmd
+}
+
+func parseBefore(text string, all bool) (admin.TrimRequest, error) {
+	if all && text != "" {
+		return admin.TrimRequest{}, terminal.Usage("--before and --all each say what to delete").Suggest("only one of them")
+	}
+	if all {
+		return admin.TrimRequest{All: true}, nil
+	}
+	if ms, ok := command.ParseMoment(text); ok {
+		return admin.TrimRequest{BeforeTimestampMS: &ms}, nil
+	}
+	if offset, ok := usertext.ParseOffset(text); ok {
+		return admin.TrimRequest{BeforeOffset: &offset}, nil
+	}
+	return admin.TrimRequest{}, terminal.Usage("--before needs an offset or @TIME").Suggest("--before 5000000", "--before @2026-11-30T10:00:00Z", "--all")
+}
+
+func trimmedText(t admin.Trimmed, all bool) string {
+	what, first := goingText(t.Goes), output.Count(t.FirstOffset)
+	switch {
+	case t.Goes.Units == 0 && all:
+		return "nothing to delete: the stream is empty"
+	case t.Goes.Units == 0:
+		return "nothing to delete: no finished unit lies wholly before that place; the first offset is " + first
+	case t.DryRun:
+		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)
+	case t.Pending:
+		return fmt.Sprintf("the leader will delete %s, as soon as it can; the first offset will be %s", what, first)
+	}
+	return fmt.Sprintf("deleted %s; the first offset is %s", what, first)
+}

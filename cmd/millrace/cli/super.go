@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+// The commands for super streams use the HTTP API. Package messages publishes to super streams
+// and reads them.
+
+// superCommand returns "millrace super".
+func superCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("super", "manage super streams: streams that are split into partitions",
+		command.Examples(
+			"millrace super create orders --partitions 3", "orders-0, orders-1 and orders-2",
+			"millrace super describe orders", "the partitions side by side",
+			"millrace super route orders customer-17", "the partition for a routing key",
+			"millrace publish orders --routing-key customer-17", "publish to that partition",
+			"millrace consume orders", "read all partitions"),
+		superCreate(t), superList(t), superDescribe(t), superRoute(t), superDelete(t),
+		deletedSupers.UndeleteCommand(t), deletedSupers.PurgeCommand(t))
+}
+
+const superListPath = "/api/v1/super-streams"
+
+// superPath is the API's path of a super stream.
+func (q *vhostCall) superPath(name string) string {
+	return superListPath + "/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(name)
+}
+
+func superCreate(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "create a super stream with all its partitions", Args: command.Arguments(1, 1),
+		Long: "Creates all partitions, or none if one of their names is taken. Limits such as --max-bytes\napply to each partition.",
+		Example: command.Examples(
+			"millrace super create orders --partitions 3 --max-age 7d", "orders-0, orders-1 and orders-2",
+			"millrace super create orders --binding-keys eu,us", "orders-eu and orders-us"),
+	}
+	var o vhostCall
+	o.addFlags(cmd, t)
+	arguments := command.AddStreamArguments(cmd.Flags())
+	count := cmd.Flags().Int("partitions", 0, "number of partitions, for publishers that hash their routing keys")
+	keys := cmd.Flags().String("binding-keys", "", "one routing key for each partition, with commas between them")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if cmd.Flags().Changed("partitions") == cmd.Flags().Changed("binding-keys") {
+			return terminal.Usage("give either --partitions or --binding-keys").Suggest("--partitions 3", "--binding-keys eu,us")
+		}
+		for _, text := range []string{args[0], o.vhost, *keys} {
+			if !utf8.ValidString(text) { // JSON would turn it into another text
+				return terminal.Usage("%q is not UTF-8", text)
+			}
+		}
+		body := admin.CreateSuperStream{Partitions: *count, BindingKeys: usertext.List(*keys)}
+		body.VHost, body.Name = o.vhost, args[0]
+		if body.Arguments, err = arguments(); err != nil {
+			return err
+		}
+		var s admin.SuperStream
+		if err := o.Call(cmd.Context(), "POST", superListPath, body, &s); err != nil {
+			return err
+		}
+		fewer := ""
+		for _, p := range s.Partitions {
+			fewer = cmp.Or(fewer, command.FewerReplicas(cmd.Flags(), len(p.Stream.Replicas)))
+		}
+		return o.done(s, "created %s and its %s%s\n", s.Name, output.Plural(len(s.Partitions), "partition"), fewer)
+	}
+	return cmd
+}
+
+func superRoute(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "route NAME KEY", Short: "print the partition for a routing key", Args: command.Arguments(2, 2),
+		Long: `Prints the partition that the public clients choose for a routing key. A client either hashes
+the key or looks it up among the binding keys. Exits with 3 if the key leads nowhere.`,
+		Example: command.Examples("millrace super route orders customer-17", "", "millrace super route orders 2 --routing key", "by binding key"),
+	}
+	var o vhostCall
+	o.addFlags(cmd, t)
+	var strategy string
+	command.AddRouting(cmd.Flags(), &strategy)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var routed admin.Routed
+		query := url.Values{"key": {args[1]}, "routing": {strategy}}
+		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0])+"/route?"+query.Encode(), nil, &routed); err != nil {
+			return err
+		}
+		if len(routed.Partitions) == 0 {
+			return command.NoRoute(args[0], o.vhost, args[1])
+		}
+		return output.PrintOne(t.Out, o.format, routed, func(w io.Writer) error {
+			_, err := fmt.Fprintln(w, strings.Join(routed.Partitions, "\n"))
+			return err
+		})
+	}
+	return cmd
+}

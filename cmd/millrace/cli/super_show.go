@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+func superList(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "list super streams", Args: command.Arguments(0, 0),
+		Long:    `Lists super streams. A "?" stands for a figure that is unknown because nodes are down.`,
+		Example: command.Examples("millrace super list", "all virtual hosts", "millrace super list -o name", "for scripts"),
+	}
+	var o vhostCall
+	o.addFlags(cmd, t)
+	command.AnyVHost(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		path := o.withVHost(cmd, superListPath)
+		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
+			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes"))
+		return printList(cmd, &o.apiCall, path, out, func(s admin.SuperStream) []any {
+			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
+			return []any{s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size}
+		})
+	}
+	return cmd
+}
+
+// figuresKnown reports whether a replica of each partition has answered.
+func figuresKnown(partitions ...admin.Partition) bool {
+	return !slices.ContainsFunc(partitions, func(p admin.Partition) bool { return p.Stream.FiguresOf == "" })
+}
+
+func superFigures(known bool, messages, userBytes uint64) (count, size output.Cell) {
+	if !known {
+		return output.TextCell(output.Unknown), output.TextCell(output.Unknown)
+	}
+	return output.CountCell(messages), output.SizeCell(userBytes)
+}
+
+func superDescribe(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "describe NAME", Short: "show the partitions of a super stream", Args: command.Arguments(1, 1),
+		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a consumer has stored offsets only in other partitions.",
+		Example: command.Examples("millrace super describe orders", "", "millrace super describe orders -o name", "the partitions' names"),
+	}
+	var o vhostCall
+	o.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var s admin.SuperStream
+		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0]), nil, &s); err != nil {
+			return err
+		}
+		table := partitionListing(s.Partitions)
+		if o.format == "name" || o.format == "csv" {
+			return table.Print(t.Out, o.format)
+		}
+		return output.PrintOne(t.Out, o.format, s, func(w io.Writer) error {
+			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
+			_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   user %s\n",
+				s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
+				messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
+			return cmp.Or(err, table.Print(w, o.format))
+		})
+	}
+	return cmd
+}
+
+func partitionListing(partitions []admin.Partition) *output.Listing {
+	out := output.NewListing(output.Left("PARTITION"), output.Left("KEY"), output.Right("MESSAGES"),
+		output.Right("USER").Named("user_bytes"), output.Left("LEADER"), output.Left("IN SYNC").Named("replicas_in_sync"),
+		output.Right("WORST LAG").Named("worst_lag_messages"))
+	for _, p := range partitions {
+		s := &p.Stream
+		messages, size := superFigures(figuresKnown(p), s.Messages, s.UserBytes())
+		inSync, lag := output.TextCell(output.Unknown), output.TextCell(output.Unknown)
+		if p.InSync != nil {
+			inSync = output.Cell{Text: fmt.Sprintf("%d of %d", *p.InSync, len(s.Replicas)), CSV: strconv.Itoa(*p.InSync)}
+			lag = output.OptionalCell(p.WorstLag, output.CountCell)
+		}
+		out.Add(p, s.Name, p.Key, messages, size, output.Cell{Text: cmp.Or(s.Leader, "none"), CSV: s.Leader}, inSync, lag)
+	}
+	return out
+}

@@ -1,0 +1,511 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+func trackingCommand(t *terminal.Terminal) *cobra.Command {
+	g := command.Group("tracking", "see and change what streams remember of consumers and publishers",
+		command.Examples(
+			"millrace tracking list orders", "how far each consumer is",
+			"millrace tracking set orders billing first", "have it read everything again",
+			"millrace tracking set orders billing @2026-11-30T10:00:00Z", "or everything since that time",
+			"millrace tracking delete orders billing", "asks for the name first",
+			"millrace tracking expire orders --older-than 30d --dry-run", "who has not been seen for a month?"),
+		trackingList(t), trackingGet(t), trackingSet(t), trackingDelete(t), trackingExpire(t), trackingCopy(t))
+	g.Long = `Shows and changes the stored offsets of consumers and the last publishing ids of
+publishers.
+
+A stored offset names the last message that was read, so the consumer continues at
+the next one. first, last, next and @TIME name the message to read next. Stop a
+consumer before you move it, or it will overwrite your change with its own
+position.
+
+STREAM may be a super stream. The command then applies to all of its partitions.`
+	return g
+}
+
+// referencePath is the API's path of a reference.
+func (q *vhostCall) referencePath(stream, reference, kind string) string {
+	path := remote.StreamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
+	if kind != "" {
+		path += "?kind=" + kind
+	}
+	return path
+}
+
+func trackingList(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	var kind string
+	cmd := &cobra.Command{
+		Use: "list STREAM", Short: "list consumers and publishers", Args: command.Arguments(1, 1),
+		Long: `Lists what a stream remembers of consumers and publishers.
+
+LAG is how many messages a consumer has not read, and BEHIND is how old the first of them is.
+A value is pending until it is in the log. It is stale if retention has deleted unread
+messages, and ahead if it is beyond the stream's end.`,
+		Example: command.Examples(
+			"millrace tracking list orders", "",
+			"millrace tracking list orders --kind writer", "only publishers",
+			"millrace tracking list orders -o json | jq 'map(select(.lag_messages > 1000))'", "for scripts"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringVar(&kind, "kind", "", "offset or writer; default: both")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if super, err := q.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return q.showSuper(cmd.Context(), super, kind)
+		}
+		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
+		if kind != "" {
+			path += "?kind=" + url.QueryEscape(kind)
+		}
+		var list []admin.Reference
+		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
+			return err
+		}
+		return q.printReferences(list)
+	}
+	return cmd
+}
+
+func (q *apiCall) printReferences(list []admin.Reference) error {
+	rows := make([]readerLag, len(list))
+	for i, r := range list {
+		rows[i].Reference = r
+	}
+	return q.printReferenceRows(rows, false)
+}
+
+func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
+	out := output.NewListing(output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
+		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")))
+	if withStream {
+		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
+	}
+	for _, l := range list {
+		r := l.Reference
+		lsn, sessions := output.TextCell(output.None), output.None
+		if r.Kind != admin.KindOffset {
+			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
+		}
+		cells := []any{r.Reference, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions}
+		if withStream {
+			out.Add(l, slices.Insert(cells, 1, any(l.Stream))...)
+		} else {
+			out.Add(r, cells...)
+		}
+	}
+	return q.print(out)
+}
+
+func storedValue(r *admin.Reference) output.Cell {
+	if r.State == admin.StateUnstored || r.State == stateSum {
+		return output.TextCell(output.None)
+	}
+	return output.CountCell(r.Value)
+}
+
+func lastStore(r *admin.Reference) output.Cell {
+	if r.AgeMS == nil {
+		return output.TextCell(output.None)
+	}
+	return ago(*r.AgeMS)
+}
+
+func ago(ms int64) output.Cell {
+	return output.DurationCell(ms, output.Period(time.Duration(ms)*time.Millisecond)+" ago")
+}
+
+// behind is the age of the first message that was not read.
+func behind(ms *int64) output.Cell {
+	if ms == nil {
+		return output.TextCell(output.None)
+	}
+	return output.DurationCell(*ms, output.Period(time.Duration(*ms)*time.Millisecond))
+}
+
+func referenceState(r *admin.Reference) string {
+	words := []string{r.State}
+	if r.Stale {
+		words = append(words, "stale")
+	}
+	if r.Ahead {
+		words = append(words, "ahead")
+	}
+	if r.Sessions > 0 {
+		words = append(words, "connected")
+	}
+	return strings.Join(words, ", ")
+}
+
+func trackingGet(t *terminal.Terminal) *cobra.Command {
+	var q vhostCall
+	var kind string
+	var encoded inBase64
+	cmd := &cobra.Command{
+		Use: "get STREAM REFERENCE", Short: "show one consumer or publisher", Args: command.Arguments(2, 2),
+		Example: command.Examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
+	encoded.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := encoded.decode(&args[1]); err != nil {
+			return err
+		}
+		if super, err := q.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return q.showSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
+		}
+		var r admin.Reference
+		if err := q.Call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
+			return err
+		}
+		return output.PrintOne(t.Out, q.format, r, func(w io.Writer) error {
+			return q.printReferences([]admin.Reference{r})
+		})
+	}
+	return cmd
+}
+
+func trackingSet(t *terminal.Terminal) *cobra.Command {
+	var c confirmedCall
+	var encoded inBase64
+	cmd := &cobra.Command{
+		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a consumer", Args: command.Arguments(3, 3),
+		Long: `Stores an offset under a reference, and answers once a majority has it on disk.
+
+The command stores a number as it is: the message there counts as read. first, last (the
+first message of the last chunk), next and @TIME name the message to be read next, so the
+offset before it is stored. There is none before offset 0, so the command then removes the
+stored offset, and the consumer must start at first when it finds none. If the reference has
+an offset already, you must type its name, or give --yes.`,
+		Example: command.Examples(
+			"millrace tracking set orders billing 12000", "goes on at 12001",
+			"millrace tracking set orders billing first", "reads everything again",
+			"millrace tracking set orders billing @2026-11-30T10:00:00Z --yes", "in scripts"),
+	}
+	c.addFlags(cmd, t)
+	encoded.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		body, err := parsePlace(args[2])
+		if err != nil {
+			return err
+		}
+		if err := encoded.decode(&args[1]); err != nil {
+			return err
+		}
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		c.noteConnected(cmd.Context(), args[0], super, args[1])
+		if super != nil {
+			return c.setSuper(cmd.Context(), super, args[1], body)
+		}
+		path := c.referencePath(args[0], args[1], "")
+		if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
+			return err
+		}
+		return c.move(cmd.Context(), "PUT", path, func(dry bool) any {
+			body.DryRun = dry
+			return body
+		})
+	}
+	return cmd
+}
+
+// noteEnds warns of a position at either end of a stream that a consumer will not continue from.
+func (c *confirmedCall) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
+	if to.Offset != nil {
+		var s admin.Stream
+		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
+		if s.FiguresOf != "" && *to.Offset >= s.NextMessage() {
+			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the consumer will skip new messages\n", *to.Offset, s.NextMessage())
+		}
+		return err
+	}
+	var m admin.MovedOffset
+	to.DryRun = true
+	err := c.Call(ctx, "PUT", path, to, &m)
+	if err == nil && m.Value == 0 && !m.Removed && to.At != "next" { // an older node does not remove it
+		fmt.Fprintln(c.Terminal.Err, "note: the consumer goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the consumer at first")
+	}
+	return err
+}
+
+func parsePlace(text string) (admin.SetOffset, error) {
+	switch text {
+	case "first", "last", "next":
+		return admin.SetOffset{At: text}, nil
+	}
+	if ms, ok := command.ParseMoment(text); ok {
+		return admin.SetOffset{At: "time", TimestampMS: ms}, nil
+	}
+	n, ok := usertext.ParseOffset(text)
+	if !ok {
+		return admin.SetOffset{}, terminal.Usage("%s is not a position in a stream", text).
+			Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
+	}
+	return admin.SetOffset{Offset: &n}, nil
+}
+
+// move performs a set or copy. It does a dry run first, and asks before overwriting an offset.
+func (c *confirmedCall) move(ctx context.Context, method, path string, body func(dry bool) any) error {
+	var m admin.MovedOffset
+	if err := c.Call(ctx, method, path, body(true), &m); err != nil {
+		return err
+	}
+	if !c.dry {
+		if warning := moveWarning(&m); warning != "" {
+			if err := c.confirm(warning, m.Reference); err != nil {
+				return err
+			}
+		}
+		m = admin.MovedOffset{}
+		if err := c.change(ctx, method, path, body(false), &m); err != nil {
+			return err
+		}
+	}
+	return output.PrintOne(c.Terminal.Out, c.format, m, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, moveReport(&m))
+		return err
+	})
+}
+
+// withoutOffset says what follows from a removed offset.
+const withoutOffset = "reads offset 0 if it starts at first when it finds no offset"
+
+// moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
+func moveWarning(m *admin.MovedOffset) string {
+	switch {
+	case m.FromStart && !m.Removed:
+		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Reference, output.Count(m.Value))
+	case m.Before == nil || *m.Before == m.Value && !m.Removed:
+		return ""
+	case m.Removed:
+		return terminal.Sprintf("This removes the offset %s of %s, because no offset comes before 0. The consumer %s.", output.Count(*m.Before), m.Reference, withoutOffset)
+	}
+	warning := terminal.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
+	if m.Value > *m.Before {
+		warning += " It will skip the messages in between."
+	}
+	return warning
+}
+
+func moveReport(m *admin.MovedOffset) string {
+	from := "nothing"
+	if m.Before != nil {
+		from = output.Count(*m.Before)
+	} else if m.FromStart {
+		from = "the start"
+	}
+	switch {
+	case !m.Removed:
+		return terminal.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
+	case m.Before == nil:
+		return terminal.Sprintf("%s has no offset and needs none: it %s", m.Reference, withoutOffset)
+	}
+	return terminal.Sprintf("%s the offset %s of %s: it %s", did(m.DryRun, "removed", "would remove"), from, m.Reference, withoutOffset)
+}
+
+func did(dry bool, done, would string) string {
+	if dry {
+		return would
+	}
+	return done
+}
+
+func trackingCopy(t *terminal.Terminal) *cobra.Command {
+	var c confirmedCall
+	var encoded inBase64
+	cmd := &cobra.Command{
+		Use: "copy STREAM FROM TO", Short: "have one consumer begin where another is", Args: command.Arguments(3, 3),
+		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
+	}
+	c.addFlags(cmd, t)
+	encoded.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := encoded.decode(&args[1], &args[2]); err != nil {
+			return err
+		}
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		c.noteConnected(cmd.Context(), args[0], super, args[2])
+		if super != nil {
+			return c.copySuper(cmd.Context(), super, args[1], args[2])
+		}
+		return c.move(cmd.Context(), "POST", remote.StreamPath(c.vhost, args[0])+"/tracking/copy", func(dry bool) any {
+			return copyBody(args[1], args[2], dry)
+		})
+	}
+	return cmd
+}
+
+func trackingDelete(t *terminal.Terminal) *cobra.Command {
+	var c confirmedCall
+	var kind string
+	var encoded inBase64
+	cmd := &cobra.Command{
+		Use: "delete STREAM REFERENCE", Short: "forget a consumer, or a publisher that is not connected", Args: command.Arguments(2, 2),
+		Long: `Deletes the offset stored under a reference. Its consumer then chooses where to
+start. With --kind writer it deletes a publisher's last publishing id, so the
+stream no longer recognises messages that the publisher resends. The publisher
+must not be connected.`,
+		Example: command.Examples(
+			"millrace tracking delete orders billing", "asks for the name first",
+			"millrace tracking delete orders importer --kind writer --yes", "a publisher's, in scripts"),
+	}
+	c.addFlags(cmd, t)
+	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
+	encoded.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := encoded.decode(&args[1]); err != nil {
+			return err
+		}
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		if kind != admin.KindWriter {
+			c.noteConnected(cmd.Context(), args[0], super, args[1])
+		}
+		if super != nil {
+			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
+		}
+		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
+		var r admin.Reference
+		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
+			return err
+		}
+		if err := c.tryDelete(cmd.Context(), readerLag{Stream: args[0], Reference: r}); err != nil {
+			return err
+		}
+		if !c.dry {
+			if err := c.confirm(lossOf(&r), r.Reference); err != nil {
+				return err
+			}
+			if err := c.change(cmd.Context(), "DELETE", path, nil, nil); err != nil {
+				return err
+			}
+		}
+		return c.done(r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
+	}
+	return cmd
+}
+
+// lossOf returns the warning shown before a reference is deleted.
+func lossOf(r *admin.Reference) string {
+	if r.Kind == admin.KindWriter {
+		return terminal.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, output.Count(r.Value))
+	}
+	if r.State == admin.StateUnstored {
+		return terminal.Sprintf("This forgets that %s begins at offset 0.", r.Reference)
+	}
+	return terminal.Sprintf("This forgets that %s has read up to offset %s.", r.Reference, output.Count(r.Value))
+}
+
+func trackingExpire(t *terminal.Terminal) *cobra.Command {
+	var c confirmedCall
+	var olderThan string
+	cmd := &cobra.Command{
+		Use: "expire STREAM --older-than PERIOD", Short: "forget consumers that have not been seen for long", Args: command.Arguments(1, 1),
+		Example: command.Examples(
+			"millrace tracking expire orders --older-than 30d --dry-run", "see who they are",
+			"millrace tracking expire orders --older-than 30d", "asks for the stream's name first"),
+	}
+	c.addFlags(cmd, t)
+	cmd.Flags().StringVar(&olderThan, "older-than", "", "how long ago the last store must be, such as 30d or 12h")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		age, ok := command.ParsePeriod(olderThan)
+		if !ok {
+			return terminal.Usage("--older-than %q is not a period", olderThan).Suggest("--older-than 30d", "such as "+command.PeriodExample)
+		}
+		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return c.expireSuper(cmd.Context(), super, age, olderThan)
+		}
+		path := remote.StreamPath(c.vhost, args[0]) + "/tracking/expire"
+		expire := func(dry bool) (list []admin.Reference, err error) {
+			err = c.change(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
+			return list, err
+		}
+		list, err := expire(true)
+		if err != nil {
+			return err
+		}
+		if !c.dry && len(list) > 0 {
+			warning := terminal.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(list), "consumer"), args[0], olderThan)
+			if err := c.confirm(warning, args[0]); err != nil {
+				return err
+			}
+			if list, err = expire(false); err != nil {
+				return err
+			}
+		}
+		if c.format == "table" || c.format == "wide" {
+			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "reference"))
+		}
+		return c.printReferences(list)
+	}
+	return cmd
+}
+
+// copyBody asks for the offset of one reference to be stored under another.
+func copyBody(from, to string, dry bool) admin.CopyOffset {
+	body := admin.CopyOffset{Overwrite: true, DryRun: dry}
+	if utf8.ValidString(from) && utf8.ValidString(to) {
+		body.From, body.To = from, to
+	} else {
+		body.FromBase64, body.ToBase64 = []byte(from), []byte(to)
+	}
+	return body
+}
+
+// inBase64 is the --base64 flag. Some references can't be passed as arguments: no shell passes a
+// zero byte, and some pass only Unicode.
+type inBase64 bool
+
+func (b *inBase64) addFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json shows references that are not UTF-8")
+}
+
+// decode decodes the references in place if the flag is set.
+func (b inBase64) decode(references ...*string) error {
+	for _, r := range references {
+		if !b {
+			continue
+		}
+		text, err := base64.StdEncoding.DecodeString(*r)
+		if err != nil {
+			return terminal.Usage("%q is not base64: %w", *r, err)
+		}
+		*r = string(text)
+	}
+	return nil
+}

@@ -1,0 +1,246 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+)
+
+// This file has the tracking commands for super streams. Each reads all partitions before it
+// changes any, so a partition without a leader stops it in time.
+
+// superNamed returns the super stream that a name means, or nil. A stream of that name goes first.
+func (q *vhostCall) superNamed(ctx context.Context, name string) (*admin.SuperStream, error) {
+	missing := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil)
+	if !isMissing(missing) {
+		return nil, missing
+	}
+	supers, err := q.superStreams(ctx, q.vhost)
+	if i := slices.IndexFunc(supers, func(s admin.SuperStream) bool { return s.Name == name }); i >= 0 {
+		return &supers[i], nil
+	}
+	if err != nil && !isMissing(err) {
+		return nil, err
+	}
+	return nil, missing
+}
+
+// superReferences lists the references of all partitions. An empty kind matches all. If a name
+// is given, it lists only that reference, which must exist.
+func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
+	for _, p := range partitionsOf(super) {
+		var references []admin.Reference
+		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking?kind="+url.QueryEscape(kind), nil, &references); err != nil {
+			return nil, err
+		}
+		for _, r := range references {
+			if len(name) == 0 || r.Reference == name[0] {
+				list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r})
+			}
+		}
+	}
+	if len(name) > 0 && len(list) == 0 {
+		return nil, terminal.Fail(terminal.NotFound, "nothing is stored under the reference %q in any partition of %q", name[0], super.Name)
+	}
+	return list, nil
+}
+
+// showSuper prints a row for each reference and partition. Tables end with each consumer's sum.
+func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kind string, name ...string) error {
+	list, err := q.superReferences(ctx, super, kind, name...)
+	if err != nil {
+		return err
+	}
+	if list, err = q.withUnstored(ctx, list, super, func(*admin.Stream) bool { return true }); err != nil {
+		return err
+	}
+	slices.SortStableFunc(list, func(a, b readerLag) int { return strings.Compare(a.Reference.Reference, b.Reference.Reference) })
+	if q.format == "table" || q.format == "wide" {
+		list = append(list, sumPartitions(slices.DeleteFunc(slices.Clone(list), func(l readerLag) bool { return l.Kind != admin.KindOffset }))...)
+	}
+	return q.printReferenceRows(list, true)
+}
+
+// A partitionMove is a set or copy in one partition.
+type partitionMove struct {
+	Stream string `json:"stream"`
+	admin.MovedOffset
+}
+
+// A mover makes or tries the move in one partition.
+type mover func(p *admin.Stream, dry bool) (admin.MovedOffset, error)
+
+func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, reference string, to admin.SetOffset) error {
+	if to.Offset != nil {
+		return terminal.Usage("%q is a super stream, and each of its partitions has its own offsets", super.Name).
+			Suggest("first, last, next or @TIME, or the name of one partition")
+	}
+	return c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m admin.MovedOffset, err error) {
+		to.DryRun = dry
+		err = c.change(ctx, "PUT", c.referencePath(p.Name, reference, ""), to, &m)
+		if errors.Is(err, remote.ErrStreamEmpty) {
+			return c.removeOffset(ctx, p, reference, dry)
+		}
+		return m, err
+	})
+}
+
+func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream, from, to string) error {
+	source, err := c.superReferences(ctx, super, admin.KindOffset, from)
+	if err != nil {
+		return err
+	}
+	return c.moveSuper(ctx, super, to, func(p *admin.Stream, dry bool) (m admin.MovedOffset, err error) {
+		if !slices.ContainsFunc(source, func(l readerLag) bool { return l.Stream == p.Name }) {
+			return c.removeOffset(ctx, p, to, dry)
+		}
+		err = c.change(ctx, "POST", remote.StreamPath(p.VHost, p.Name)+"/tracking/copy", copyBody(from, to, dry), &m)
+		return m, err
+	})
+}
+
+// removeOffset is the move in a partition that has no offset to offer.
+func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (admin.MovedOffset, error) {
+	m, path := admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, c.referencePath(p.Name, reference, "")
+	var r admin.Reference
+	err := c.change(ctx, "GET", path, nil, &r)
+	if isMissing(err) {
+		return m, nil
+	}
+	if r.State == admin.StateUnstored { // it begins at offset 0 already
+		return m, nil
+	}
+	if m.Before = &r.Value; err == nil && !dry {
+		err = c.change(ctx, "DELETE", path, nil, nil)
+	}
+	return m, err
+}
+
+// moveSuper tries the move in every partition, asks once, and then makes it.
+func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream, reference string, move mover) error {
+	partitions := partitionsOf(super)
+	moves := make([]partitionMove, len(partitions))
+	var warnings []string
+	for i, p := range partitions {
+		m, err := move(&p, true)
+		if err != nil {
+			return err
+		}
+		moves[i] = partitionMove{p.Name, m}
+		if warning := moveWarning(&m); warning != "" {
+			warnings = append(warnings, terminal.Sprintf("%s: ", p.Name)+warning)
+		}
+	}
+	if !c.dry {
+		if len(warnings) > 0 {
+			if err := c.confirm(strings.Join(warnings, "\n"), reference); err != nil {
+				return err
+			}
+		}
+		for i, p := range partitions {
+			var err error
+			if moves[i].MovedOffset, err = move(&p, false); err != nil {
+				return c.stoppedAt(p.Name, i, err)
+			}
+		}
+	}
+	return output.PrintOne(c.Terminal.Out, c.format, superMove{super.Name, moves}, func(w io.Writer) error {
+		for _, m := range moves {
+			if _, err := fmt.Fprintln(w, terminal.Sprintf("%s:", m.Stream), moveReport(&m.MovedOffset)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// superMove is the result of a set or copy in a super stream.
+type superMove struct {
+	SuperStream string          `json:"super_stream"`
+	Partitions  []partitionMove `json:"partitions"`
+}
+
+// stoppedAt tells the user that a change is half done, and returns err.
+func (c *confirmedCall) stoppedAt(partition string, done int, err error) error {
+	fmt.Fprintln(c.Terminal.Err, terminal.Sprintf("note: stopped at %s after %s; repeat the command to finish", partition, output.Plural(done, "change")))
+	return err
+}
+
+func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStream, kind, reference string) error {
+	list, err := c.superReferences(ctx, super, kind, reference)
+	if err == nil {
+		err = c.tryDelete(ctx, list...)
+	}
+	if err != nil {
+		return err
+	}
+	if !c.dry {
+		var warnings []string
+		for _, l := range list {
+			warnings = append(warnings, terminal.Sprintf("%s: ", l.Stream)+lossOf(&l.Reference))
+		}
+		if err := c.confirm(strings.Join(warnings, "\n"), reference); err != nil {
+			return err
+		}
+		if err := c.deleteAll(ctx, list); err != nil {
+			return err
+		}
+	}
+	result := map[string]any{"super_stream": super.Name, "partitions": list}
+	return c.done(result, "%s %s in %s\n", did(c.dry, "deleted", "would delete"), reference, output.Plural(len(list), "partition"))
+}
+
+func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
+	for i, l := range list {
+		if err := c.change(ctx, "DELETE", c.referencePath(l.Stream, l.Reference.Reference, l.Kind), nil, nil); err != nil && !isMissing(err) {
+			return c.stoppedAt(l.Stream, i, err)
+		}
+	}
+	return nil
+}
+
+// expireSuper deletes the consumers that have stored nothing in any partition for the given time.
+// A consumer that is active keeps its offset in a quiet partition.
+func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
+	idle := func() ([]readerLag, error) {
+		list, err := c.superReferences(ctx, super, admin.KindOffset)
+		active := map[string]bool{}
+		for _, l := range list {
+			active[l.Reference.Reference] = active[l.Reference.Reference] || l.AgeMS == nil || *l.AgeMS < age.Milliseconds()
+		}
+		return slices.DeleteFunc(list, func(l readerLag) bool { return active[l.Reference.Reference] }), err
+	}
+	list, err := idle()
+	if err == nil {
+		err = c.mayChange(ctx, c.dry)
+	}
+	if err != nil {
+		return err
+	}
+	if !c.dry && len(list) > 0 {
+		warning := terminal.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(sumPartitions(list)), "consumer"), super.Name, period)
+		if err := c.confirm(warning, super.Name); err != nil {
+			return err
+		}
+		if list, err = idle(); err != nil { // a consumer may have returned meanwhile
+			return err
+		}
+		if err := c.deleteAll(ctx, list); err != nil {
+			return err
+		}
+	}
+	if c.format == "table" || c.format == "wide" {
+		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "reference"))
+	}
+	return c.printReferenceRows(list, true)
+}
