@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Package node/bucket saves the streams, and serves the calls. This file has its problems and metrics.
+// Package bucket saves the streams, and serves the calls. This file has its problems and metrics.
 
 // BucketHealth sums up one node's share of saving.
 type BucketHealth struct {

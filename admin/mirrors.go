@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// FeedHealth sums up those mirrors of a feed that one node leads. Package node/mirror fills it in.
+// FeedHealth sums up those mirrors of a feed that one node leads. Package mirror fills it in.
 type FeedHealth struct {
 	Feed       string         `json:"feed"`   // empty for the mirrors without one
 	States     map[string]int `json:"states"` // every state, with the number of its mirrors

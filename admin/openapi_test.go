@@ -25,11 +25,11 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	served := []string{"POST /api/v1/definitions"} // package management adds it
 	// ServeDeleted adds these.
 	served = append(served, "GET /api/v1/deleted-streams", "POST /api/v1/deleted-streams/undelete", "POST /api/v1/deleted-streams/purge")
-	served = append(served, "GET /api/v1/mirrors") // package node/mirror adds these
+	served = append(served, "GET /api/v1/mirrors") // package mirror adds these
 	for _, call := range []string{"create", "delete", "resume", "promote", "switch", "demote"} {
 		served = append(served, "POST /api/v1/mirrors/"+call)
 	}
-	served = append(served, "GET /api/v1/bucket") // package node/bucket adds these
+	served = append(served, "GET /api/v1/bucket") // package bucket adds these
 	for _, call := range []string{"check", "verify", "resume", "off"} {
 		served = append(served, "POST /api/v1/bucket/"+call)
 	}

@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 
+	"github.com/millrace/millrace/bucket"
+	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/bucket/history"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

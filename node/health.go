@@ -4,10 +4,10 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 	"github.com/millrace/millrace/replication"
 )
 

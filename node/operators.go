@@ -8,12 +8,12 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )

@@ -17,9 +17,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/hosting"
-	"github.com/millrace/millrace/node/bucket/history"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"

@@ -10,7 +10,7 @@ import (
 )
 
 // Bucket says where the cluster saves its streams, and whether it may write there.
-// node/bucket/FORMAT.md explains the claims.
+// bucket/FORMAT.md explains the claims.
 type Bucket struct {
 	URL string `json:"url"`
 	// Cluster names this cluster's folder. It is drawn anew whenever saving is turned on.

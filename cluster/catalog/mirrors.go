@@ -125,7 +125,7 @@ func (f *Feed) Matcher() (*regexp.Regexp, error) {
 	return regexp.MustCompile(f.Match), nil // it was parsed above
 }
 
-// CreateFeed adds a feed. Package node/mirror then creates its mirrors.
+// CreateFeed adds a feed. Package mirror then creates its mirrors.
 type CreateFeed struct {
 	Feed Feed `json:"feed"`
 	// Adopt lets a feed with All change and delete the existing definitions, except those of Caller.

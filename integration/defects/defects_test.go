@@ -96,7 +96,7 @@ func notice(root, overlay, test string) (string, error) {
 		}
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
 	case "bucket":
-		return failure(`simulation_test\.go:\d+: `, "node/bucket/saving", "-run", "^TestSimulation$", "-parallel=1", ".")
+		return failure(`simulation_test\.go:\d+: `, "bucket/saving", "-run", "^TestSimulation$", "-parallel=1", ".")
 	case "package":
 		return failure(failed, name, ".")
 	case "differential":

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // consumeNext starts a consumer of "orders" at next, unless its reference has a place.

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/objects/objectstest"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/bucket/objects"
-	"github.com/millrace/millrace/node/bucket/objects/objectstest"
-	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -9,13 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/bucket"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/messages"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/bucket/saving"
 )
 
 func bucketCommand(t *terminal.Terminal) *cobra.Command {

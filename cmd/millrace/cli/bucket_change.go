@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/bucket"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/bucket/saving"
 )
 
 // bucketChange asks for the name of the cluster's folder before it acts.

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // mirrorFlags are the flags of the commands that change mirrors.

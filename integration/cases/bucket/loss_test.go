@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/bucket/layout"
-	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

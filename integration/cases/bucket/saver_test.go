@@ -13,14 +13,14 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/objects/objectstest"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/bucket/layout"
-	"github.com/millrace/millrace/node/bucket/objects"
-	"github.com/millrace/millrace/node/bucket/objects/objectstest"
-	"github.com/millrace/millrace/node/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

@@ -16,14 +16,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/bucket"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/objects/objectstest"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/bucket"
-	"github.com/millrace/millrace/node/bucket/layout"
-	"github.com/millrace/millrace/node/bucket/objects"
-	"github.com/millrace/millrace/node/bucket/objects/objectstest"
-	"github.com/millrace/millrace/node/bucket/saving"
 )
 
 func TestSaving_toS3(t *testing.T) {

@@ -18,11 +18,11 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/objects/objectstest"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/nettest"
-	"github.com/millrace/millrace/node/bucket/objects"
-	"github.com/millrace/millrace/node/bucket/objects/objectstest"
 )
 
 // SeaweedFS checks signatures and Content-MD5, which the fake server does not.

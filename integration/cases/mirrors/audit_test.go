@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // twoSites returns a source with the user "mover", and an empty standby.

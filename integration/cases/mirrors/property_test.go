@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // An aspect is one thing that applications can see on a site.

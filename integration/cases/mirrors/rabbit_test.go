@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 	"github.com/millrace/millrace/segstore/chunk"
 	ot "github.com/millrace/millrace/wire/osiris/osiristest"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // One feed follows RabbitMQ, and one a cluster that stays at release 0.3.

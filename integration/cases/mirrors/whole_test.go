@@ -13,10 +13,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/mirror"
 )
 
 // define imports definitions, and expects an exit code and a part of the output.

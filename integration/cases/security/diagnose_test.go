@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/console"
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )

@@ -91,7 +91,7 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	}
 	publishSubBatches(t, leader, 0)
 	wantChunks(t, last, "s", 2, 2, 2, 2)
-	const importHoles = "stream import ../../../admin/backup/archive/testdata/v2.stream holes"
+	const importHoles = "stream import ../../../backup/archive/testdata/v2.stream holes"
 	rig.WantCommand(t, leader, importHoles, 4, `"n3" runs 0.2`)
 	rig.WantCommand(t, leader, "stream describe holes", 3, "")
 	rig.WantCommand(t, leader, "stream create later --initial-offset 5", 4, `"n3" runs 0.2`)

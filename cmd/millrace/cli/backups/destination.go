@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/bucket/objects"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

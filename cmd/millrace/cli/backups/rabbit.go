@@ -8,8 +8,8 @@ import (
 	"io"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/admin/backup"
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"

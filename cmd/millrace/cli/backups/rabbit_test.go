@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/osiris"
 	"github.com/millrace/millrace/wire/osiris/osiristest"

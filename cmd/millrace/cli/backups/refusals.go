@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup"
 )
 
 // This file deals with entries that the cluster refuses, for example because of a limit. Such

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/bucket/restoring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup/archive"
-	"github.com/millrace/millrace/node/bucket/restoring"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/restoring"
 )
 
 func TestMayLack_namesHalt(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/backup"
 )
 
 func TestSpread(t *testing.T) {

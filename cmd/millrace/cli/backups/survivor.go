@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/millrace/millrace/admin/backup"
-	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/segstore/chunk"
 )

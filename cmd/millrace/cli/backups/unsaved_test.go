@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/node/bucket/objects"
-	"github.com/millrace/millrace/node/bucket/restoring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
-	"github.com/millrace/millrace/node/bucket/layout"
 )
 
 // WatchParts records each part in the bucket's folder. The sweep leaves every part there for longer than a pause.

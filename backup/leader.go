@@ -1,0 +1,291 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// local answers a call from this node's replica. Except in survivor.go, that is the stream's leader.
+type local struct {
+	*admin.Parts
+	stream     *catalog.Stream
+	replica    *replication.Replica
+	mirrorCuts *mirrorCuts
+}
+
+func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		stream, err := s.find(r)
+		if err != nil {
+			return nil, err
+		}
+		replica, ok := s.Replicas.Running.Replica(stream.Incarnation)
+		if !ok {
+			return nil, admin.ErrNotLed
+		}
+		result, err := handle(local{&s.Parts, stream, replica, s.mirrorCuts}, r)
+		_, refused := errors.AsType[*replication.RefusedError](err)
+		switch {
+		case errors.Is(err, replication.ErrRestoreBatch):
+			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		case errors.Is(err, replication.ErrStarved):
+			return refusal(http.StatusInsufficientStorage, "low_disk", "free some space; millrace status shows the disks",
+				"the nodes of %q are low on disk space", stream.Name), nil
+		case errors.Is(err, errChanged):
+			return refusal(http.StatusGone, "changed", "run the same command again", "%v", err), nil
+		case refused, errors.Is(err, replication.ErrBacklog), errors.Is(err, segstore.ErrClosed):
+			err = fmt.Errorf("%w: %w", replication.ErrUnavailable, err)
+		}
+		return result, err
+	}
+}
+
+// await starts an operation of a replica and waits for its result.
+func await(ctx context.Context, begin func(done func(error))) error {
+	result := make(chan error, 1)
+	begin(func(err error) { result <- err })
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// cut answers with the stream's description, stored offsets and sequences at one moment.
+func (l local) cut(r *admin.Request) (any, error) {
+	var cut *replication.Cut
+	err := await(r.Context(), func(done func(error)) {
+		l.replica.BeginCut(func(c *replication.Cut, err error) {
+			cut = c
+			done(err)
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return l.answerCut(r, cut), nil
+}
+
+func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
+	s := l.stream
+	batch := archive.Batch{Description: DescriptionOf(s)}
+	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
+	batch.Description.Skips = cut.Skips
+	batch.Offsets, batch.Sequences = ReferencesOf(cut, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
+	body := batch.Encode()
+	if len(body) > forwardedCutBytesMax && r.Query("via") != l.Config.NodeName {
+		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
+			"%q has more references than one node can pass to another", s.Name)
+	}
+	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
+		r.Log("export started", "stream", s.Name, "vhost", s.VHost)
+	}
+	return binary(body)
+}
+
+// ReferencesOf returns a cut's stored offsets and sequences. withStarts includes the consumers that begin at offset 0.
+func ReferencesOf(cut *replication.Cut, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
+	stored := cut.Offsets
+	if withStarts {
+		stored = slices.Concat(stored, cut.Starts)
+	}
+	for _, o := range stored {
+		offsets = append(offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+	}
+	for _, q := range cut.Sequences {
+		sequences = append(sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
+	}
+	return offsets, sequences
+}
+
+// mirrorCuts lets the audit log name each user and stream once an hour. A mirror takes a cut every
+// 250 ms to 5 s.
+type mirrorCuts struct {
+	mu    sync.Mutex
+	since time.Time
+	seen  map[mirrorCut]bool
+}
+
+type mirrorCut struct {
+	user   string
+	stream chunk.Incarnation
+}
+
+func (m *mirrorCuts) first(user string, stream chunk.Incarnation) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.since) >= time.Hour {
+		m.since, m.seen = time.Now(), map[mirrorCut]bool{}
+	}
+	seen := m.seen[mirrorCut{user, stream}]
+	m.seen[mirrorCut{user, stream}] = true
+	return !seen
+}
+
+// chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that
+// retention has deleted. The commands of release 0.2 don't send ?shared=true, and get each
+// sub-batch in a chunk of its own.
+func (l local) chunks(r *admin.Request) (any, error) {
+	from, to, err := rangeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	commit, _ := l.replica.Committed()
+	batch, err := l.read(r.Context(), from, to, commit, r.Query("shared") == "true")
+	if err != nil {
+		return nil, err
+	}
+	return binary(batch.Encode()), nil
+}
+
+func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
+	from, errFrom := strconv.ParseUint(r.Query("from"), 10, 64)
+	to, errTo := strconv.ParseUint(r.Query("to"), 10, 64)
+	if errFrom != nil || errTo != nil {
+		return 0, 0, fmt.Errorf("%w: from and to must be offsets", admin.ErrBadQuery)
+	}
+	return chunk.Offset(from), chunk.Offset(to), nil
+}
+
+// bucketWait bounds the time for which a batch waits for the bucket. It stays below callTimeout.
+const bucketWait = 10 * time.Second
+
+// read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
+func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool) (batch archive.Batch, _ error) {
+	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
+	if err != nil {
+		return batch, err
+	}
+	defer reader.Close()
+	reader.VerifyAll() // damage that the reader finds starts a repair
+	ctx, cancel := context.WithTimeout(ctx, bucketWait)
+	defer cancel()
+	reader.Done = ctx.Done()
+	for size := 0; reader.Offset() < to; {
+		view, ok, err := reader.Next(last)
+		if err != nil || !ok {
+			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
+		}
+		c, err := copyChunk(&view)
+		view.Release()
+		if err != nil {
+			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
+		}
+		if c.BaseOffset < l.stream.Origin.FirstOffset {
+			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one
+		}
+		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
+			break
+		}
+		if shared {
+			batch.Chunks = append(batch.Chunks, c)
+			continue
+		}
+		for part := range c.Unshared {
+			if part.Next() > from && part.Start() < to {
+				batch.Chunks = append(batch.Chunks, part)
+			}
+		}
+	}
+	return batch, nil
+}
+
+func copyChunk(view *segstore.View) (archive.Chunk, error) {
+	c, err := ChunkOf(view)
+	c.Data = bytes.Clone(c.Data)
+	c.Filter = bytes.Clone(c.Filter)
+	return c, err
+}
+
+// ChunkOf returns a chunk that shares the view's memory. It checks the data even if that comes from
+// memory, because the backup gets new checksums that would hide damage.
+func ChunkOf(view *segstore.View) (archive.Chunk, error) {
+	h := &view.Header
+	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.ContentOf(h, view.Head, view.Data)}
+	items := tracking.ItemsIn(h.TrailerOf(view.Head))
+	for items.Next() {
+		if item := items.Item(); item.Publisher && !item.Forget {
+			mark := archive.Mark{Reference: string(item.Ref), Sequence: item.Value}
+			if item.HasShort || item.Defines {
+				mark.Alias = uint32(item.Short) + 1
+			}
+			c.Marks = append(c.Marks, mark)
+		}
+	}
+	return c, cmp.Or(items.Err(), h.VerifyData(c.Data))
+}
+
+// append answers when a majority has synced the batch in the body.
+func (l local) append(r *admin.Request) (any, error) {
+	if !l.stream.Restoring() {
+		return nil, fmt.Errorf("%w: %q is not being restored", catalog.ErrUnsafe, l.stream.Name)
+	}
+	if l.Health().DiskLevel == "alarm" {
+		return nil, replication.ErrStarved
+	}
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	batch, err := archive.DecodeBatch(body)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	}
+	if slices.ContainsFunc(batch.Offsets, archive.Offset.AtStart) && r.View.Agreed() < catalog.Release04 {
+		return nil, catalog.ErrOldMember
+	}
+	var restore replication.RestoreBatch
+	for _, c := range batch.Chunks {
+		restore.Chunks = append(restore.Chunks, c.Content)
+	}
+	for _, o := range batch.Offsets {
+		restore.Offsets = append(restore.Offsets, tracking.Reference{Ref: o.Reference, Offset: o.Offset})
+	}
+	for _, s := range batch.Sequences {
+		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
+	}
+	return nil, await(r.Context(), func(done func(error)) { l.replica.BeginRestore(&restore, done) })
+}
+
+// finish opens the stream to clients, and answers when its leader takes publishers.
+func (l local) finish(r *admin.Request) (any, error) {
+	var body Finish
+	if text, err := io.ReadAll(r.Body); err != nil || len(text) > 0 && json.Unmarshal(text, &body) != nil {
+		return nil, fmt.Errorf("%w: it does not list the stream's holes", admin.ErrBadBody)
+	}
+	command := &catalog.FinishRestore{Stream: l.stream.Incarnation}
+	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all holes
+		command.Holes = body.Skips
+	}
+	result, err := l.Cluster.Propose(r.Context(), command)
+	if err := cmp.Or(err, result.Err()); err != nil {
+		return nil, err
+	}
+	for tick := time.Tick(time.Millisecond); l.replica.Restoring(); {
+		select {
+		case <-tick:
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		}
+	}
+	return nil, nil
+}

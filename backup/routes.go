@@ -1,0 +1,326 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// Path starts the path of every call.
+	Path = "/api/backup/"
+	// BatchBytes bounds a batch of several chunks. A larger chunk travels alone.
+	BatchBytes = 2 << 20
+	// ChunkBytesMax bounds the record of such a chunk.
+	ChunkBytesMax = bodyBytesMax - 1<<10
+
+	leaderPrefix = "/leader"
+	copyPrefix   = "/copy"
+	ownRoomPath  = "/peer" + Path + "room"
+	// bodyBytesMax fits the largest message, and is less than a link's largest request.
+	bodyBytesMax = 16<<20 + 512<<10
+	// forwardedCutBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
+	forwardedCutBytesMax = 16 << 20
+	// callTimeout bounds the wait for a majority. The command then tries again.
+	callTimeout = 15 * time.Second
+	// callsAtOnce bounds the batches that a node works on for its clients.
+	callsAtOnce = 8
+)
+
+// Stream is what the catalog knows about a stream.
+type Stream struct {
+	VHost       string            `json:"vhost"`
+	Name        string            `json:"name"`
+	Incarnation chunk.Incarnation `json:"incarnation"`
+	Origin      string            `json:"origin"` // catalog.Origin.ID
+	Restoring   bool              `json:"restoring"`
+	Mirror      bool              `json:"mirror,omitempty"`
+	Home        string            `json:"home,omitempty"` // catalog.Mirror.Home
+	// Readable is always true. Release 0.2 also asks administrators for the read permission.
+	Readable bool     `json:"readable"`
+	Nodes    []string `json:"nodes"` // of its replicas
+	// SavedNext is where the stream's parts end in the cluster's bucket.
+	SavedNext chunk.Offset `json:"saved_next,omitempty"`
+	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
+	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
+}
+
+// Catalog is one state of the cluster's metadata.
+type Catalog struct {
+	Streams     []Stream          `json:"streams"`
+	Definitions *definitions.File `json:"definitions"`
+	// Site names the cluster for feeds. Follows is the Site that it follows as a whole, if any.
+	Site    string `json:"site,omitempty"`
+	Follows string `json:"follows,omitempty"`
+	// BucketFolder is the cluster's folder in its bucket, if it has one.
+	BucketFolder string `json:"bucket_folder,omitempty"`
+}
+
+// Begin asks for a stream to restore into.
+type Begin struct {
+	archive.Description
+	Origin string `json:"origin"`
+}
+
+// Finish asks to open a restored stream. The commands of release 0.3 send none, and its nodes ignore it.
+type Finish struct {
+	Skips chunk.Holes `json:"skips,omitempty"`
+}
+
+type service struct {
+	admin.Parts
+	peers      *admin.Peers
+	slots      chan struct{}
+	mirrorCuts *mirrorCuts
+}
+
+// Extend adds the calls to a server that is not serving yet.
+func Extend(server *admin.Server, parts admin.Parts) {
+	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce), new(mirrorCuts)}
+	route := func(method, path string, handle admin.Handler) admin.Route {
+		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
+	}
+	server.Extend(
+		route("GET", Path+"ready", func(*admin.Request) (any, error) { return nil, nil }),
+		route("GET", Path+"catalog", s.catalog),
+		route("GET", Path+"stream", s.lookUp),
+		route("GET", Path+"room", s.room),
+		route("GET", Path+"source", s.source),
+		route("POST", Path+"probe", probe),
+		route("POST", Path+"begin", s.begin),
+		route("GET", Path+"cut", s.forward),
+		route("GET", Path+"chunks", s.forward),
+		route("POST", Path+"append", s.forward),
+		route("POST", Path+"finish", s.forward),
+	)
+	server.ExtendPeers(
+		route("GET", ownRoomPath, s.ownRoom),
+		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.cut)),
+		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
+		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),
+		route("POST", leaderPrefix+Path+"finish", s.atReplica(local.finish)),
+		route("GET", copyPrefix+Path+"state", s.atReplica(local.copyState)),
+		route("GET", copyPrefix+Path+"cut", s.atReplica(local.copyCut)),
+		route("GET", copyPrefix+Path+"chunks", s.atReplica(local.copyChunks)),
+	)
+}
+
+// gated refuses a call until all members know it, and bounds its time.
+func gated(next admin.Handler) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		if err := r.View.Permits(catalog.Command{Body: &catalog.FinishRestore{}}); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+		defer cancel()
+		r.Request = r.WithContext(ctx)
+		result, err := next(r)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("%w: %w", admin.ErrSilent, err)
+		}
+		return result, err
+	}
+}
+
+// refresh brings the request's view up to date. A stale view would leave streams out of a backup.
+// A command that has waited in vain for the metadata's majority accepts that with ?stale=true.
+func (s *service) refresh(r *admin.Request) error {
+	if r.Method == http.MethodGet && r.Query("stale") == "true" {
+		return nil
+	}
+	if err := s.Cluster.Current(r.Context()); err != nil {
+		return fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
+	}
+	r.View = s.Cluster.View()
+	return nil
+}
+
+func describe(s *catalog.Stream) *Stream {
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, new(s.Trim.Before)}
+}
+
+// catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.
+func (s *service) catalog(r *admin.Request) (any, error) {
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	if r.URL.Query().Has("vhost") {
+		vhost, err := r.VHost(r.Query("vhost"))
+		if err != nil {
+			return nil, err
+		}
+		one := Catalog{Definitions: definitions.ExportVHost(r.View, vhost), Site: r.View.Site(s.Cluster.ID())}
+		for stream := range r.View.StreamsOf(vhost.Name) {
+			one.Streams = append(one.Streams, *describe(stream))
+		}
+		return one, nil
+	}
+	all := Catalog{Definitions: definitions.Export(r.View), Site: r.View.Site(s.Cluster.ID())}
+	if f := r.View.WholeFeed(); f != nil {
+		all.Follows = f.Site
+	}
+	if b := r.View.Bucket(); b != nil {
+		all.BucketFolder = b.Cluster
+	}
+	for vhost := range r.View.VHosts() {
+		for stream := range r.View.StreamsOf(vhost.Name) {
+			all.Streams = append(all.Streams, *describe(stream))
+		}
+	}
+	if r.Query("for") != "mirror" || s.mirrorCuts.first(r.User, 0) {
+		r.Log("definitions exported with the hashes of passwords")
+	}
+	return all, nil
+}
+
+// lookUp answers with the stream that ?vhost= and ?name= name, or with null.
+func (s *service) lookUp(r *admin.Request) (any, error) {
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	if stream, ok := r.View.Stream(r.Query("vhost"), r.Query("name")); ok {
+		return describe(stream), nil
+	}
+	_, err := r.VHost(r.Query("vhost"))
+	return (*Stream)(nil), err
+}
+
+// begin creates a stream for a restore, unless the name is taken. It answers with the stream
+// that has the name, whose origin the caller must check.
+func (s *service) begin(r *admin.Request) (any, error) {
+	var body Begin
+	if err := r.ReadJSON(&body); err != nil {
+		return nil, err
+	}
+	const originBytesMax = 128
+	if body.Origin == "" || len(body.Origin) > originBytesMax || body.First > chunk.CopiedOffsetMax {
+		return nil, fmt.Errorf("%w: the origin or the first offset is out of range", catalog.ErrBadArgument)
+	}
+	saved, _, err := body.Stream()
+	if err != nil {
+		return nil, err
+	}
+	if body.Replicas != 0 {
+		if err := cmp.Or(catalog.CheckCopies(body.Replicas), r.View.Permits(catalog.Command{Body: &catalog.WantCopies{}})); err != nil {
+			return nil, fmt.Errorf("%q has its own number of replicas: %w", body.Name, err)
+		}
+	}
+	if body.Extended() {
+		if err := r.View.Requires(catalog.Release03); err != nil {
+			return nil, fmt.Errorf("%q has holes, or sub-batches that share chunks: %w", body.Name, err)
+		}
+	}
+	if body.EndsBeforeHole() {
+		if err := r.View.Requires(catalog.Release04); err != nil {
+			return nil, fmt.Errorf("%q ends before a hole: %w", body.Name, err)
+		}
+	}
+	err = s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
+		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
+		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
+	})
+	if err != nil && !errors.Is(err, catalog.ErrStreamExists) && !errors.Is(err, catalog.ErrStreamDiffers) {
+		return nil, err
+	}
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	stream, ok := r.View.Stream(body.VHost, body.Name)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q was deleted meanwhile", catalog.ErrStreamMissing, body.Name)
+	}
+	if stream.Restoring() && stream.Origin.ID == body.Origin && !maps.Equal(stream.Setting().Map(), saved.Setting().Map()) {
+		change := exactSetting(r.View, saved)
+		return describe(stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
+	}
+	return describe(stream), nil
+}
+
+// find returns the stream that ?incarnation= names.
+func (s *service) find(r *admin.Request) (*catalog.Stream, error) {
+	var incarnation chunk.Incarnation
+	if err := incarnation.UnmarshalText([]byte(r.Query("incarnation"))); err != nil {
+		return nil, fmt.Errorf("%w: %w", admin.ErrBadQuery, err)
+	}
+	if _, ok := r.View.Incarnation(incarnation); !ok {
+		if err := s.refresh(r); err != nil {
+			return nil, err
+		}
+	}
+	stream, ok := r.View.Incarnation(incarnation)
+	if !ok {
+		return nil, fmt.Errorf("%w: it was deleted meanwhile", catalog.ErrStreamMissing)
+	}
+	return stream, nil
+}
+
+// forward passes a call to the stream's leader, which may be this node. With ?node= it passes a
+// read to that node's copy.
+func (s *service) forward(r *admin.Request) (any, error) {
+	stream, err := s.find(r)
+	if err != nil {
+		return nil, err
+	}
+	node, prefix := string(stream.Leader.Node), leaderPrefix
+	switch named := r.Query("node"); {
+	case named == "" && !stream.Led():
+		return nil, admin.ErrNotLed
+	case named == "":
+	case r.Method != http.MethodGet || !slices.Contains(nodesOf(stream), named):
+		return nil, fmt.Errorf("%w: node must name a replica of %q, and only in a read", admin.ErrBadQuery, stream.Name)
+	default:
+		node = named
+		prefix = copyPrefix
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, bodyBytesMax))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
+	}
+	if len(body) > 0 && stream.Restoring() {
+		if node := s.shortNode(r, stream, len(body)); node != "" {
+			return refusal(http.StatusInsufficientStorage, "low_disk", "make room on "+node+", and run the same command again; it continues where it stopped",
+				"the restore stops here, because the disk of %s would get low", node), nil
+		}
+	}
+	query := r.URL.Query()
+	query.Set("via", s.Config.NodeName)
+	response, err := s.peers.SendBulk(r.Context(), node, admin.PeerRequest{
+		Method: r.Method, Target: prefix + r.URL.Path + "?" + query.Encode(), User: r.User, Body: body,
+	})
+	if response.Status == http.StatusOK {
+		return binary(response.Body), err
+	}
+	return response, err
+}
+
+func refusal(status int, code, try, format string, args ...any) admin.Reply {
+	return admin.Reply{Status: status, Body: admin.Failure{Code: code, Message: fmt.Sprintf(format, args...), Try: try}}
+}
+
+// binary is an answer that holds an encoded archive.Batch.
+type binary []byte
+
+func (b binary) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	_, _ = w.Write(b) // fails only if the client is gone
+}

@@ -1,0 +1,250 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// pageKeys are listed at once. Only overlaps of very small parts need pageKeysMax.
+	pageKeys    = 32
+	pageKeysMax = 1000 - spareKeys
+	// spareKeys more are listed, because a late upload sorts before the longer part that outranks it.
+	spareKeys = 8
+	// listedMax parts may be added before those without blocks are forgotten. So the memory does not grow with a history.
+	listedMax = 1024
+	// placesMax bounds the remembered places of a part.
+	placesMax = 128
+	// quietFor is how long a stream is not read ahead after a failure.
+	quietFor = time.Second
+)
+
+// label names a stream's parts. After a resume or a new start of saving, an offset may have other ones.
+type label struct {
+	stream chunk.Incarnation
+	since  chunk.Epoch
+}
+
+func labelOf(s *catalog.Stream) label { return label{s.Incarnation, s.Stored.Since} }
+
+// shelf has the parts of a stream that were listed lately. A forgotten shelf or part still serves the cursors that have it.
+type shelf struct {
+	label  label
+	folder objects.Store
+
+	parts      []*part // by Next
+	listing    bool    // ahead of a reader
+	quietUntil time.Time
+}
+
+// part is an object, with what loads have found in it.
+type part struct {
+	layout.Part
+	shelf *shelf
+
+	places  []place // in order; the first is the object's start
+	blocks  []*block
+	loading *load          // one at a time, so that readers share it
+	changed wait.Broadcast // announces a block, or the end of a load
+	gone    bool
+}
+
+// place is where a load can begin.
+type place struct {
+	archive.Place
+	offset chunk.Offset    // at which the next chunk starts
+	before chunk.Timestamp // of the previous chunk, or 0
+}
+
+func (c *cache) shelfOf(l label, folder objects.Store) *shelf {
+	if c.shelves[l] == nil {
+		c.shelves[l] = &shelf{label: l, folder: folder}
+	}
+	return c.shelves[l]
+}
+
+// after returns the index of the first part that ends after an offset.
+func (s *shelf) after(o chunk.Offset) int {
+	at, _ := slices.BinarySearchFunc(s.parts, o+1, func(p *part, next chunk.Offset) int { return cmp.Compare(p.Next, next) })
+	return at
+}
+
+// holding returns the part of the highest epoch with an offset, or nil. s may be nil. Parts may overlap, so the first after the offset need not hold it.
+func (s *shelf) holding(o chunk.Offset) (best *part) {
+	if s == nil {
+		return nil
+	}
+	for _, p := range s.parts[s.after(o):] {
+		if p.First <= o && (best == nil || p.Epoch > best.Epoch) {
+			best = p
+		}
+	}
+	return best
+}
+
+func (s *shelf) add(listed layout.Part) {
+	at := s.after(listed.Next - 1)
+	for ; at < len(s.parts) && s.parts[at].Next == listed.Next; at++ {
+		if s.parts[at].Part == listed {
+			return
+		}
+	}
+	s.parts = slices.Insert(s.parts, at, &part{Part: listed, shelf: s, places: []place{{offset: listed.First}}})
+}
+
+func (p *part) forget() {
+	p.gone = true
+	p.shelf.parts = slices.DeleteFunc(p.shelf.parts, func(other *part) bool { return other == p })
+}
+
+func (c *cache) tidy() {
+	c.listed = 0
+	maps.DeleteFunc(c.shelves, func(_ label, s *shelf) bool {
+		s.parts = slices.DeleteFunc(s.parts, func(p *part) bool { return len(p.blocks) == 0 && p.loading == nil })
+		return len(s.parts) == 0
+	})
+}
+
+func (p *part) holds(o chunk.Offset) bool { return p != nil && !p.gone && p.First <= o && o < p.Next }
+
+func (p *part) find(w want) *block {
+	if at := slices.IndexFunc(p.blocks, func(b *block) bool { return b.has(w) }); at >= 0 {
+		return p.blocks[at]
+	}
+	return nil
+}
+
+// remember adds a place. If there are too many, every second one goes.
+func (p *part) remember(at place) {
+	if len(p.places) >= placesMax {
+		for i := range placesMax / 2 {
+			p.places[i] = p.places[2*i]
+		}
+		p.places = p.places[:placesMax/2]
+	}
+	i, found := slices.BinarySearchFunc(p.places, at.offset, func(q place, o chunk.Offset) int { return cmp.Compare(q.offset, o) })
+	if !found && at.offset < p.Next {
+		p.places = slices.Insert(p.places, i, at)
+	}
+}
+
+// errMissing means that the store has answered, and has no sound part with an offset.
+var errMissing = errors.New("no part in the bucket has it")
+
+// locate returns the part with an offset. The log starts at or after below.
+func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, below chunk.Offset) (*part, error) {
+	known := func() *part {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.shelves[l].holding(o)
+	}
+	if p := known(); p != nil {
+		return p, nil
+	}
+	if err := enter(ctx, c.requests); err != nil {
+		return nil, fmt.Errorf("offset %d: %w", o, err)
+	}
+	defer func() { <-c.requests }()
+	if p := known(); p != nil { // another reader has listed it meanwhile
+		return p, nil
+	}
+	for _, limit := range []int{pageKeys, pageKeysMax} {
+		page, more, err := listParts(ctx, folder, l.stream, o, limit)
+		if err != nil {
+			return nil, fmt.Errorf("offset %d: %w", o, err)
+		}
+		if p := c.shelve(l, folder, settled(page.Parts, more, o, below), o); p != nil {
+			return p, nil
+		}
+		for _, flaw := range page.Flawed {
+			if p, _ := layout.ParsePart(flaw.Key); p.First <= o {
+				return nil, &rangeError{rangeOf(p), fmt.Errorf("%w: %s", errDamaged, flaw)}
+			}
+		}
+		if len(page.Parts) > 0 && (!more || limit == pageKeysMax) {
+			first := slices.MinFunc(page.Parts, func(a, b layout.Part) int { return cmp.Compare(a.First, b.First) }).First
+			return nil, &rangeError{layout.Range{First: o, Next: first}, errMissing}
+		}
+		if !more {
+			break
+		}
+	}
+	return nil, fmt.Errorf("offset %d: %w", o, errMissing)
+}
+
+// settled leaves out the parts of a page that an unlisted one may outrank later: those at the end of a full
+// page, and those that reach into the log. It also leaves out those that a listed one outranks, because
+// the shelf may lack that one. The part to read for an offset stays.
+func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
+	holder, _ := layout.Holder(parts, o)
+	for i, p := range parts {
+		outranked := slices.ContainsFunc(parts, func(q layout.Part) bool { return q.Epoch > p.Epoch && q.First < p.Next && p.First < q.Next })
+		if p == holder || !outranked && p.Next <= below && (!more || i < len(parts)-spareKeys) {
+			kept = append(kept, p)
+		}
+	}
+	return kept
+}
+
+func rangeOf(p layout.Part) layout.Range { return layout.Range{First: p.First, Next: p.Next} }
+
+// shelve adds parts, and returns the one with an offset, or nil.
+func (c *cache) shelve(l label, folder objects.Store, parts []layout.Part, o chunk.Offset) *part {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.listed > listedMax {
+		c.tidy()
+	}
+	s := c.shelfOf(l, folder)
+	c.listed += len(parts)
+	for _, p := range parts {
+		s.add(p)
+	}
+	return s.holding(o)
+}
+
+// listAhead looks for a part that a reader will need. The caller holds the lock.
+func (c *cache) listAhead(s *shelf, o, below chunk.Offset) {
+	if s.listing {
+		return
+	}
+	s.listing = true
+	go func() {
+		_, err := c.locate(c.context, s.label, s.folder, o, below)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		s.listing = false
+		if err != nil {
+			s.quietUntil = time.Now().Add(quietFor)
+		}
+	}()
+}
+
+// listParts returns the first parts that end after an offset, and up to spareKeys more. more is false if no others follow.
+func listParts(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ *layout.Objects, more bool, _ error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, silenceMax, errSilent)
+	defer cancel()
+	var page layout.Inventory
+	count := 0
+	limit += spareKeys
+	for object, err := range folder.List(ctx, layout.PartsOf(stream), layout.PartsAfter(stream, o), limit) {
+		if err != nil {
+			return nil, false, err
+		}
+		page.Add(object.Key, object.Size, object.Archived)
+		count++
+	}
+	return page.Of(stream), count == limit, nil
+}

@@ -1,0 +1,140 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// replicaLog implements saving.Log.
+type replicaLog struct{ replica *replication.Replica }
+
+func (l replicaLog) Progress() saving.Progress { return saving.Progress(l.replica.Progress()) }
+
+func (l replicaLog) Cut(ctx context.Context) (*saving.Cut, error) {
+	var cut *replication.Cut
+	done := make(chan error, 1)
+	l.replica.BeginCut(func(c *replication.Cut, err error) {
+		cut = c
+		done <- err
+	})
+	select {
+	case err := <-done:
+		if err != nil {
+			return nil, err
+		}
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	offsets, sequences := backup.ReferencesOf(cut, true)
+	return &saving.Cut{
+		Epoch: cut.Epoch, Time: cut.Time, First: cut.LogFirst, Next: cut.Next, Digest: cut.Digest, Skips: cut.Skips, Offsets: offsets, Sequences: sequences,
+	}, nil
+}
+
+var errNotLocal = errors.New("retention has deleted the offset meanwhile")
+
+func (l replicaLog) Read(from chunk.Offset) iter.Seq2[*saving.Chunk, error] {
+	return func(yield func(*saving.Chunk, error) bool) {
+		reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer reader.Close()
+		reader.VerifyAll() // damage that the reader finds starts a repair
+		commit, _ := l.replica.Committed()
+		for yieldNext(reader, commit, yield) {
+		}
+	}
+}
+
+// yieldNext reports whether more chunks may follow. It yields none from the bucket, because those lack the log's digests.
+func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chunk, error) bool) bool {
+	if reader.InHistory() {
+		yield(nil, errNotLocal)
+		return false
+	}
+	view, ok, err := reader.Next(commit)
+	if !ok && err == nil {
+		return false
+	}
+	if ok {
+		defer view.Release()
+	}
+	if err == nil && reader.InHistory() {
+		err = errNotLocal
+	}
+	c := saving.Chunk{Before: view.Header.DigestBefore, After: view.Header.DigestAfter()}
+	if err == nil {
+		c.Chunk, err = backup.ChunkOf(&view)
+	}
+	return yield(&c, err) && err == nil
+}
+
+// Totals returns those of the stream's start if the log can't tell. The stream then seems too large until a part expires.
+func (l replicaLog) Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals {
+	if totals, ok := l.totalsAt(stored, at); ok {
+		return totals
+	}
+	return stored.Dropped
+}
+
+// totalsAt counts forwards from the stream's start if the log has that. Otherwise it counts back from the end of the parts.
+func (l replicaLog) totalsAt(stored *catalog.Stored, at chunk.Offset) (_ catalog.Totals, ok bool) {
+	if at >= stored.Next {
+		return stored.Totals, true
+	}
+	segments, _ := l.replica.Segments()
+	var before, after catalog.Totals
+	var last *segstore.SegmentFigures // of those from at on that hold parts
+	hasStart, hasAt := false, false
+	for i := range segments {
+		s := &segments[i]
+		own := catalog.Totals{Bytes: uint64(s.UserBytes), Messages: s.Records}
+		hasStart = hasStart || s.BaseOffset == stored.First
+		hasAt = hasAt || s.BaseOffset == at
+		switch {
+		case s.BaseOffset < stored.First || s.BaseOffset >= stored.Next:
+		case s.BaseOffset < at:
+			before = before.Plus(own)
+		default:
+			after = after.Plus(own)
+			last = s
+		}
+	}
+	if hasStart || !hasAt {
+		return stored.Dropped.Plus(before), hasStart
+	}
+	unparted, err := l.count(stored.Next, last)
+	return stored.Totals.Minus(after.Minus(unparted)), err == nil
+}
+
+// count reads a segment from an offset on.
+func (l replicaLog) count(from chunk.Offset, s *segstore.SegmentFigures) (t catalog.Totals, _ error) {
+	if from >= s.NextOffset {
+		return t, nil
+	}
+	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
+	if err != nil {
+		return t, err
+	}
+	defer reader.Close()
+	for reader.Offset() < s.NextOffset {
+		view, ok, err := reader.Next(s.LastLSN)
+		if !ok {
+			return t, cmp.Or(err, errNotLocal)
+		}
+		t = t.Plus(catalog.Totals{Bytes: uint64(view.Header.UserBytes()), Messages: uint64(view.Header.Records)})
+		view.Release()
+	}
+	return t, nil
+}

@@ -1,0 +1,131 @@
+package restoring
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file finds out up to which time a folder is complete. A halted cluster writes nothing, so its
+// folder looks like that of a dead one. In both cases the last claim says what the folder had.
+
+// claimAttempts outlast a cluster that replaces its claim between a list and a read.
+const claimAttempts = 3
+
+// readClaim returns the newest claim's statement. Call it before any other list, which then has all that
+// the statement names. Errors: *Damage, ErrStore.
+func (s *Source) readClaim(ctx context.Context) (statement *saving.Statement, _ error) {
+	for range claimAttempts {
+		l, err := s.list(ctx, layout.ClaimsPrefix)
+		if err != nil {
+			return nil, err
+		}
+		if len(l.own.Claims) == 0 {
+			continue
+		}
+		newest := l.own.Claims[len(l.own.Claims)-1]
+		err = s.retry(ctx, func() (err error) {
+			statement, err = saving.ReadClaim(ctx, s.folder, newest)
+			return err
+		})
+		if errors.Is(err, saving.ErrDamaged) {
+			return nil, &Damage{Key: layout.ClaimKey(newest), Why: "is damaged"}
+		}
+		if !errors.Is(err, objects.ErrNotFound) {
+			return statement, err
+		}
+	}
+	return nil, &Damage{Key: layout.ClaimsPrefix, Why: "is empty"}
+}
+
+func (st *State) loadClaim(ctx context.Context) error {
+	st.claim = new(saving.Statement)
+	if st.source.Aside {
+		return nil
+	}
+	statement, err := st.source.readClaim(ctx)
+	if d, damaged := errors.AsType[*Damage](err); damaged {
+		st.Unclaimed = fmt.Errorf("%w, so the cluster may have halted, and the newest objects may be missing", d)
+		return nil
+	}
+	st.claim = cmp.Or(statement, st.claim)
+	return err
+}
+
+// judgeManifests sets Complete. It returns a Damage if the wanted manifest has vanished.
+func (st *State) judgeManifests(last layout.Manifest) error {
+	stated := st.claim.Manifest
+	st.Complete = last.Time
+	if cmp.Or(cmp.Compare(last.ClockMillis, stated.ClockMillis), cmp.Compare(last.Time, stated.Time)) >= 0 {
+		st.Complete = max(last.Time, stated.Complete)
+	} else if st.query.Until > last.Time {
+		return &Damage{Key: layout.ManifestsPrefix, Why: "lacks the definitions that were saved at " + TimeText(stated.Time)}
+	}
+	return nil
+}
+
+// judge sets Complete, Deleted and what has vanished.
+func (p *Plan) judge(claim *saving.Statement) {
+	stated, live := claim.Streams[p.Stream]
+	var last layout.Cut
+	if len(p.cuts) > 0 {
+		last = *p.cuts[len(p.cuts)-1].cut
+	}
+	p.Complete = last.Time
+	switch {
+	case p.stop != NoEnd && p.chosen < len(p.cuts)-1: // an interrupted restore keeps its older cut
+		p.Complete = p.Saved
+	case p.bounds.Until <= last.Time:
+	case last.Place().Compare(stated.Place()) < 0:
+		p.vanished = &stated
+	case live:
+		p.Complete = max(last.Time, stated.Complete)
+	case len(p.cuts) > 0 && p.cuts[0].time < claim.Time:
+		p.Deleted = true
+	}
+}
+
+// findGivenUp looks for a cut that a resume has moved aside, and that may have had changes up to the wanted time.
+// Such a cut lies between the two cuts of the main folder that enclose that time.
+func (p *Plan) findGivenUp(aside *layout.Objects) {
+	at := lastIndex(p.cuts, func(c piece) bool { return c.time <= p.bounds.Until })
+	if at < 0 && p.Basis == LaterCut || at >= 0 && p.cuts[at].time == p.bounds.Until {
+		return // Inexact says so already, or the cut is exact
+	}
+	for _, c := range withFlawed(aside.Cuts, aside.Flawed, layout.ParseCut) {
+		follows := at < 0 || c.Place().Compare(p.cuts[at].cut.Place()) > 0
+		precedes := at+1 == len(p.cuts) || c.Place().Compare(p.cuts[at+1].cut.Place()) < 0
+		if follows && precedes {
+			p.givenUp = &c
+		}
+	}
+}
+
+// Doubt says why the stream may lack newer messages or stored offsets, whatever Complete is. It returns "" if nothing suggests that.
+func (p *Plan) Doubt() string {
+	switch {
+	case p.givenUp != nil:
+		return fmt.Sprintf("bucket resume has moved a later state of it to %s/aside; that has the stored offsets of %s, and the messages before offset %d",
+			p.source.URL, TimeText(p.givenUp.Time), p.givenUp.Next)
+	case p.vanished != nil:
+		return fmt.Sprintf("its last cut has vanished from the bucket; that had the stored offsets of %s, and the messages before offset %d",
+			TimeText(p.vanished.Time), p.vanished.Next)
+	case p.Halt != "":
+		return fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", TimeText(p.Saved), p.Halt)
+	case p.Basis == NoCut:
+		return "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages"
+	}
+	return ""
+}
+
+// TimeText returns a time as --until takes it.
+func TimeText(t chunk.Timestamp) string {
+	return time.UnixMilli(int64(t)).UTC().Format("2006-01-02T15:04:05.000Z")
+}

@@ -1,0 +1,271 @@
+package restoring
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// NoEnd is the Before of a reader that wants all offsets.
+const NoEnd chunk.Offset = math.MaxUint64
+
+// Bounds say which messages of a stream are wanted. They keep chunks whole.
+type Bounds struct {
+	Until        chunk.Timestamp
+	From, Before chunk.Offset
+}
+
+// Basis says where a stream's stored offsets and sequences come from.
+type Basis int
+
+const (
+	// EarlierCut is the last cut within the bounds. The marks of later chunks raise its sequences.
+	EarlierCut Basis = iota
+	// NewStream had no cut yet. It gets no stored offsets.
+	NewStream
+	// LaterCut is the oldest cut, because the earlier ones are swept. Its state is moved back.
+	LaterCut
+	// NoCut leaves only the marks in the parts.
+	NoCut
+)
+
+// Plan says which objects make up a stream.
+type Plan struct {
+	Stream chunk.Incarnation
+	Basis  Basis
+	// Inexact means that the bucket no longer knows the stored offsets of Bounds.Until.
+	Inexact bool
+	// Saved is the time of the cut, or with NoCut that of the last part.
+	Saved chunk.Timestamp
+	// Halt is Stream.Halt.
+	Halt string
+	// Complete is the time up to which the bucket is known to have all changes of the stream.
+	Complete chunk.Timestamp
+	// Deleted means that the stream was deleted after Complete. It has not changed since, unless saving it then failed.
+	Deleted bool
+	// Foreign are the keys among the stream's own that Millrace does not write.
+	Foreign []string
+	// Lost is set by Scan. It is a gap after the cut that no later cut needs, and the stream ends
+	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
+	Lost *layout.Range
+
+	vanished *saving.Standing
+	givenUp  *layout.Cut
+
+	source *Source
+	bounds Bounds
+	cuts   []piece
+	chosen int // in cuts, or -1
+	pieces []piece
+	first  chunk.Offset
+	// The stream had the offsets below sure, whatever their timestamps say. A later cut has those
+	// from vouched on. A gap in either range is damage.
+	sure, vouched chunk.Offset
+	// stop is where an interrupted restore ends.
+	stop chunk.Offset
+}
+
+// Origin identifies what a restore has taken from a bucket. The target keeps it with the stream, so
+// a repeated run takes the same, even if the bucket has grown.
+type Origin struct {
+	Cluster string
+	// Request is a checksum of the flags that decide the result.
+	Request uint32
+	Stream  chunk.Incarnation
+	// Manifest and Cut are checksums, or 0 for none.
+	Manifest, Cut uint32
+	First, Next   chunk.Offset
+}
+
+const originForm = "bucket/%16s/%08x/%016x/%08x/%08x/%x-%x"
+
+func (o Origin) String() string {
+	return fmt.Sprintf(originForm, o.Cluster, o.Request, uint64(o.Stream), o.Manifest, o.Cut, uint64(o.First), uint64(o.Next))
+}
+
+// ParseOrigin reverses Origin.String.
+func ParseOrigin(text string) (o Origin, ok bool) {
+	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.Request, (*uint64)(&o.Stream), &o.Manifest, &o.Cut, (*uint64)(&o.First), (*uint64)(&o.Next))
+	return o, err == nil && layout.IsCluster(o.Cluster) && o.First <= o.Next && o.String() == text
+}
+
+// CutChecksum returns Origin.Cut.
+func (p *Plan) CutChecksum() uint32 {
+	if p.chosen < 0 {
+		return 0
+	}
+	return p.cuts[p.chosen].cut.Checksum
+}
+
+// plan chooses a stream's objects. isNew means that the stream's first cut can't have been swept.
+// begun is nil unless a restore is continued. The result is nil if the cut of that restore is gone.
+func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
+	p := &Plan{Stream: stream, bounds: b, cuts: l.cuts(stream), vouched: NoEnd, stop: NoEnd}
+	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
+	p.chosen = lastIndex(p.cuts, within)
+	if p.chosen < 0 && len(p.cuts) > 0 {
+		p.chosen = 0
+	}
+	if begun != nil {
+		p.chosen = lastIndex(p.cuts, func(c piece) bool { return c.cut.Checksum == begun.Cut })
+		if p.chosen < 0 && begun.Cut != 0 {
+			return nil
+		}
+	}
+	parts := l.parts(stream)
+	var end chunk.Offset
+	switch {
+	case p.chosen < 0:
+		end = p.withoutCut(parts)
+	case within(p.cuts[p.chosen]):
+		end = p.fromEarlierCut(parts)
+	default:
+		end = p.fromLaterCut(parts, isNew)
+	}
+	end = min(end, b.Before)
+	p.first = min(max(p.first, b.From), end)
+	if begun != nil {
+		p.first = begun.First
+		p.stop = begun.Next
+		end = max(end, begun.Next)
+	}
+	p.pieces = cover(p.candidates(l, parts), p.first, end)
+	return p
+}
+
+// Each of the next three methods sets the plan's basis, and returns where the wanted messages end at the latest.
+
+func (p *Plan) withoutCut(parts []piece) (end chunk.Offset) {
+	p.Basis = NoCut
+	if len(parts) == 0 {
+		return 0
+	}
+	last := parts[len(parts)-1]
+	p.Saved = last.time
+	p.first = slices.MinFunc(parts, byFirst).First
+	return last.Next
+}
+
+func (p *Plan) fromEarlierCut(parts []piece) (end chunk.Offset) {
+	c := p.cuts[p.chosen].cut
+	p.Basis = EarlierCut
+	p.Saved = c.Time
+	p.first = c.First
+	p.sure = c.Next
+	if p.chosen+1 < len(p.cuts) {
+		later := p.cuts[p.chosen+1].cut
+		p.vouched = later.First
+		return max(c.Next, later.Next)
+	}
+	// The stream may have lost messages that an earlier leader uploaded beyond a later one's objects.
+	end = c.Next
+	epoch := c.Epoch
+	for _, part := range parts {
+		if part.epoch >= epoch {
+			end = max(c.Next, part.Next)
+			epoch = part.epoch
+		}
+	}
+	return end
+}
+
+// fromLaterCut also takes the parts that lead up to the cut's first offset.
+func (p *Plan) fromLaterCut(parts []piece, isNew bool) (end chunk.Offset) {
+	c := p.cuts[p.chosen].cut
+	p.Basis = LaterCut
+	if early := c.Time > p.bounds.Until; early && isNew {
+		p.Basis = NewStream
+	} else {
+		p.Inexact = early
+	}
+	p.Saved = c.Time
+	p.vouched = 0
+	for _, earlier := range cover(parts, 0, min(c.First, p.bounds.Before)) {
+		if earlier.isGap() {
+			p.first = earlier.Next
+		}
+	}
+	return c.Next
+}
+
+// candidates returns the objects that may be read.
+//
+// A resume moves aside the messages that the cluster has lost, and the cluster gives their offsets to
+// new ones. So a cut from there takes no part of the main folder that is newer or longer than itself.
+func (p *Plan) candidates(l *Listing, parts []piece) []piece {
+	all := slices.Concat(parts, p.cuts)
+	if p.chosen < 0 {
+		return all
+	}
+	chosen := &all[len(parts)+p.chosen]
+	if chosen.flaw == "" {
+		chosen.rank = rankChosenCut
+	}
+	c := chosen.cut
+	for _, shared := range partsOf(l.shared.Of(p.Stream), false, rankShared) {
+		if shared.time <= c.Time && shared.First < c.Next {
+			shared.Next = min(shared.Next, c.Next)
+			all = append(all, shared)
+		}
+	}
+	return all
+}
+
+func byFirst(a, b piece) int { return cmp.Compare(a.First, b.First) }
+
+// cover returns consecutive pieces for the offsets from first up to end, with gaps where no object has them.
+func cover(objects []piece, first, end chunk.Offset) (pieces []piece) {
+	waiting := slices.Clone(objects)
+	slices.SortStableFunc(waiting, byFirst)
+	var holding []piece
+	for at := first; at < end; at = pieces[len(pieces)-1].Next {
+		for len(waiting) > 0 && (waiting[0].First <= at || waiting[0].First == waiting[0].Next) {
+			if waiting[0].First < waiting[0].Next {
+				holding = append(holding, waiting[0])
+			}
+			waiting = waiting[1:]
+		}
+		holding = slices.DeleteFunc(holding, func(o piece) bool { return o.Next <= at })
+		best := piece{Range: layout.Range{Next: end}}
+		if len(holding) > 0 {
+			best = slices.MinFunc(holding, piece.compare)
+		} else if len(waiting) > 0 {
+			best.Next = waiting[0].First
+		}
+		best.Range = layout.Range{First: at, Next: min(best.Next, end)}
+		pieces = append(pieces, best)
+	}
+	return pieces
+}
+
+// First returns the offset at which the plan begins.
+func (p *Plan) First() chunk.Offset { return p.first }
+
+// SkipBefore leaves out the parts whose messages are all older than a time, and all before them.
+func (p *Plan) SkipBefore(since chunk.Timestamp) {
+	if at := lastIndex(p.pieces, func(o piece) bool { return o.part != nil && o.time < since }); at >= 0 {
+		p.SkipTo(p.pieces[at].Next)
+	}
+}
+
+// SkipTo leaves out the chunks that end at or before an offset.
+func (p *Plan) SkipTo(from chunk.Offset) {
+	p.pieces = slices.DeleteFunc(p.pieces, func(o piece) bool { return o.Next <= from })
+	p.first = max(p.first, from)
+	if len(p.pieces) > 0 {
+		p.pieces[0].First = p.first
+	}
+}
+
+// isDamage reports whether the stream is known to have had some offsets of a gap.
+func (p *Plan) isDamage(gap layout.Range) bool {
+	if p.stop != NoEnd {
+		return gap.First < p.stop
+	}
+	return gap.First < p.sure || gap.Next > p.vouched
+}

@@ -1,0 +1,189 @@
+package restoring
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// pass is one run over a plan's pieces.
+type pass struct {
+	*Plan
+	visit func(*archive.Chunk) error
+
+	// state has the description, stored offsets and sequences of the cut. With NoCut it is that of a part.
+	state    *archive.Contents
+	digester *archive.Digester // nil before the first chunk
+	marks    archive.Marks
+	// last is the last chunk that was taken, and dropped the one after it. Both may be nil.
+	last, dropped *archive.Chunk
+}
+
+// Scan is archive.Scan for a stream in a bucket. Errors: *Damage, ErrStore, those of visit.
+func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+	s := &pass{Plan: p, visit: visit, state: new(archive.Contents)}
+	p.Lost = nil
+	if p.chosen >= 0 {
+		cut := p.source.read(ctx, &p.cuts[p.chosen])
+		if cut.err != nil {
+			return nil, p.withEarlier(cut.err)
+		}
+		s.state = cut.Contents
+	}
+	for o, c := range p.source.readAll(ctx, p.pieces) {
+		more, err := s.take(o, c)
+		if err != nil {
+			return nil, err
+		}
+		if !more {
+			break
+		}
+	}
+	return s.contents(), nil
+}
+
+func (p *Plan) withEarlier(err error) error {
+	if d, ok := errors.AsType[*Damage](err); ok && p.chosen > 0 {
+		d.Earlier = p.cuts[p.chosen-1].cut
+	}
+	return err
+}
+
+// take passes on the chunks of one piece, and reports whether the stream may go on.
+func (s *pass) take(o *piece, c content) (more bool, _ error) {
+	switch {
+	case o.isGap() && s.state.Skips.Between(o.First, o.Next) == uint64(o.Next-o.First):
+		return true, nil // no message ever had these offsets
+	case o.isGap() && s.isDamage(o.Range):
+		return false, o.damage("")
+	case o.isGap():
+		s.Lost = &o.Range
+		return false, nil
+	case o.First >= s.stop:
+		return false, nil
+	case c.err != nil:
+		return false, c.err
+	case s.Basis == NoCut:
+		s.state = &archive.Contents{Description: c.Description}
+	}
+	for _, one := range c.chunks {
+		switch {
+		case one.Next() <= o.First && s.last == nil:
+			s.marks.Follow(one) // it may define aliases
+		case one.Next() <= o.First:
+		case one.BaseOffset >= s.stop || s.isLate(one):
+			s.dropped = one
+			return false, nil
+		case one.BaseOffset >= o.Next:
+			return true, nil
+		default:
+			if err := s.add(o, one); err != nil {
+				return false, err
+			}
+		}
+	}
+	return true, nil
+}
+
+func (p *Plan) isLate(c *archive.Chunk) bool {
+	return c.BaseOffset >= p.sure && c.Timestamp > p.bounds.Until
+}
+
+func (s *pass) add(o *piece, c *archive.Chunk) error {
+	if s.digester == nil {
+		s.digester = archive.NewDigester(min(s.first, c.BaseOffset))
+	}
+	c.Hole = c.BaseOffset - min(c.BaseOffset, s.digester.Next()) // a plan may begin inside a hole, or cross one that no chunk shows
+	if err := s.digester.Add(c); err != nil {
+		return o.damage("does not continue the earlier messages: " + err.Error())
+	}
+	if s.Basis == EarlierCut && c.BaseOffset >= s.sure && (s.last == nil || s.last.BaseOffset < s.sure) {
+		clear(s.marks.Sequences) // the cut knows better what came before it
+	}
+	s.marks.Follow(c)
+	s.last = c
+	return s.visit(c)
+}
+
+// contents describes the stream after the last chunk.
+func (s *pass) contents() *archive.Contents {
+	if s.digester == nil {
+		s.digester = archive.NewDigester(s.first)
+	}
+	c := &archive.Contents{Description: s.state.Description, Offsets: s.state.Offsets, Sequences: s.sequences()}
+	c.Extent = s.digester.Extent()
+	if s.Basis == NewStream {
+		c.Offsets = nil
+	} else if s.Basis == LaterCut && c.Next < s.state.Next {
+		c.RewindOffsets()
+	}
+	// As in a file, the checksum covers all that the stream gets.
+	c.Checksum = crc32.ChecksumIEEE((&archive.Batch{Offsets: c.Offsets, Sequences: c.Sequences, Description: &c.Description}).Encode())
+	return c
+}
+
+// sequences gives each publisher its last mark. One without a mark keeps the cut's sequence, unless
+// that may belong to a message that is left out.
+func (s *pass) sequences() (list []archive.Sequence) {
+	all := map[string]uint64{}
+	if s.Basis != EarlierCut || s.last != nil && s.last.BaseOffset >= s.sure {
+		maps.Copy(all, s.marks.Sequences)
+	}
+	for _, q := range s.state.Sequences {
+		_, marked := all[q.Reference]
+		if s.Basis == EarlierCut && !marked || s.Basis != EarlierCut && s.holds(q) {
+			all[q.Reference] = q.Sequence
+		}
+	}
+	for _, reference := range slices.Sorted(maps.Keys(all)) {
+		if reference != "" { // a mark whose alias is unknown
+			list = append(list, archive.Sequence{Reference: reference, Sequence: all[reference]})
+		}
+	}
+	return list
+}
+
+// holds reports whether a later cut's sequence is that of a message that the stream has had.
+func (s *pass) holds(q archive.Sequence) bool {
+	switch {
+	case s.digester.Next() >= s.state.Next:
+		return true
+	case s.last == nil:
+		return false // it may belong to a message between the wanted time and the cut's first offset
+	case s.last.BaseOffset < s.state.LogFirst:
+		return false // its LSN is that of another log
+	case s.dropped != nil:
+		return q.LSN < s.dropped.LSN
+	}
+	return q.LSN <= s.last.LSN
+}
+
+// StartOfLast returns the offset at which the last n messages begin, and the first offset of their first chunk.
+func (p *Plan) StartOfLast(ctx context.Context, n uint64) (message, itsChunk chunk.Offset, _ error) {
+	pieces := p.pieces
+	if at := slices.IndexFunc(pieces, func(o piece) bool { return o.isGap() && !p.isDamage(o.Range) }); at >= 0 {
+		pieces = pieces[:at]
+	}
+	pieces = slices.Clone(pieces)
+	slices.Reverse(pieces)
+	for o, c := range p.source.readAll(ctx, pieces) { // Scan judges the gaps
+		if c.err != nil {
+			return 0, 0, c.err
+		}
+		for _, one := range slices.Backward(c.chunks) {
+			if one.Next() <= o.First || one.BaseOffset >= o.Next || p.isLate(one) {
+				continue
+			}
+			if uint64(one.Records) >= n {
+				return one.Next() - chunk.Offset(n), one.BaseOffset, nil
+			}
+			n -= uint64(one.Records)
+		}
+	}
+	return p.first, p.first, nil
+}

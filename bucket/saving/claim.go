@@ -1,0 +1,211 @@
+package saving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// claimer renews the cluster's claim while this node leads the metadata. It lists the claims,
+// records a new one in the catalog, writes it, lists them again, and deletes the older ones. Of two
+// clusters that do so at once, at least one sees the other's claim.
+type claimer struct {
+	config  *Config
+	lease   *lease
+	upkeep  *upkeep
+	wake    chan struct{}
+	failure failure
+	rivals  rivals
+
+	started time.Time
+	drawn   catalog.Claim // the last one that this process has recorded
+	// stated is the content of the last claim that this process has held.
+	stated   *Statement
+	statedIn catalog.Claim
+}
+
+func newClaimer(c *Config, l *lease, u *upkeep) *claimer {
+	return &claimer{config: c, lease: l, upkeep: u, wake: make(chan struct{}, 1)}
+}
+
+func (c *claimer) run(ctx context.Context) {
+	for {
+		if _, err := c.config.current(ctx); err == nil {
+			break
+		}
+		if !sleep(ctx, c.config.tick()) {
+			return
+		}
+	}
+	c.lease.watch()
+	c.started = time.Now()
+	var due time.Time
+	for tick := time.Tick(c.config.tick()); ; {
+		if !c.config.leads() || c.config.Metadata.View().Agreed() < catalog.Release04 {
+			due = time.Time{}
+			c.upkeep.forget()
+		} else if began := time.Now(); !began.Before(due) || c.config.Metadata.View().Bucket() == nil {
+			pause, err := c.renew(ctx)
+			c.failure.set(ctx, c.config.Logger, "the claim of the bucket", err)
+			due = began.Add(pause - c.config.tick()/2)
+		}
+		select {
+		case <-tick:
+		case <-c.wake:
+			due = time.Time{}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// renew also returns the time from its start to the next call.
+func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
+	interval := c.config.Interval
+	b, err := c.record(ctx)
+	if err != nil {
+		return interval / 4, err
+	}
+	if b.Halt == "" && b.URL != c.config.URL {
+		return 0, c.halt(ctx, b, fmt.Sprintf("the cluster has saved to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
+	}
+	listed, err := listClaims(ctx, c.config.folder(b))
+	if err != nil {
+		return interval / 4, err
+	}
+	c.rivals.see(b, listed)
+	if b.Halt != "" {
+		c.upkeep.forget()
+		return interval, nil
+	}
+	if why := layout.JudgeClaims(b, listed); why != "" {
+		return 0, c.halt(ctx, b, why)
+	}
+	// This process may run on a copy whose claim is still the newest. The original renews that meanwhile.
+	_, renewed := c.lease.look()
+	if wait := millis(b.IntervalMillis)*3/2 - time.Since(c.started); wait > 0 && renewed.IsZero() && b.Held.Random != 0 {
+		return wait + c.config.tick()/2, nil
+	}
+	if listed, err = c.claim(ctx, b); err != nil {
+		return interval / 4, err
+	}
+	for _, old := range listed {
+		if old.Serial < c.drawn.Serial {
+			if err := c.config.folder(b).Delete(ctx, layout.ClaimKey(old)); err != nil {
+				return interval, err
+			}
+		}
+	}
+	return interval, nil
+}
+
+// record returns the catalog's current record. It turns saving on if there is none.
+func (c *claimer) record(ctx context.Context) (*catalog.Bucket, error) {
+	view, err := c.config.current(ctx)
+	if b := view.Bucket(); err != nil || b.Started() || b != nil && b.URL == c.config.URL {
+		return b, err
+	}
+	start := &catalog.StartBucket{URL: c.config.URL, Cluster: layout.ClusterName(random())}
+	if err := c.config.do(ctx, start); err != nil {
+		return nil, err
+	}
+	c.config.Logger.Info("saving is turned on", "url", start.URL, "folder", start.Cluster)
+	c.upkeep.forget()
+	return c.recordAt(ctx, catalog.BucketRef{Cluster: start.Cluster})
+}
+
+var errOvertaken = errors.New("another node has changed the claim meanwhile")
+
+func (c *claimer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog.Bucket, error) {
+	view, err := c.config.current(ctx)
+	if b := view.Bucket(); err != nil || b != nil && b.Ref() == ref {
+		return b, err
+	}
+	return nil, errOvertaken
+}
+
+// claim writes and holds a new claim. It returns the claims that the bucket then has.
+func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalog.Claim, err error) {
+	// A pending claim of another process is never used, because a copy of the cluster may have it too.
+	if len(b.Pending) == 0 || b.Newest() != c.drawn {
+		c.drawn = catalog.Claim{Serial: b.Newest().Serial + 1, Random: random()}
+		if err := c.config.do(ctx, &catalog.RecordClaim{Ref: b.Ref(), Claim: c.drawn}); err != nil {
+			return nil, err
+		}
+		if b, err = c.recordAt(ctx, catalog.BucketRef{Cluster: b.Cluster, Version: b.Version + 1}); err != nil {
+			return nil, err
+		}
+	}
+	statement, err := c.statement(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	folder := c.config.folder(b)
+	if err := folder.Put(ctx, layout.ClaimKey(c.drawn), statement.Encode()); err != nil {
+		return nil, err
+	}
+	if listed, err = listClaims(ctx, folder); err != nil {
+		return nil, err
+	}
+	if why := layout.JudgeClaims(b, listed); why != "" {
+		return nil, errors.Join(errors.New(why), c.halt(ctx, b, why))
+	}
+	if !slices.Contains(listed, c.drawn) {
+		return nil, errors.New("the store does not list the claim that it has just taken")
+	}
+	hold := &catalog.HoldClaim{Ref: b.Ref(), IntervalMillis: c.config.Interval.Milliseconds(), Streams: c.config.Streams}
+	if _, renewed := c.lease.look(); !renewed.IsZero() {
+		hold.ElapsedMillis = time.Since(renewed).Milliseconds()
+	}
+	if err := c.config.do(ctx, hold); err != nil {
+		return nil, err
+	}
+	c.stated = statement
+	c.statedIn = c.drawn
+	c.lease.look()
+	c.upkeep.claimed(c.drawn)
+	return listed, nil
+}
+
+func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, why string) error {
+	err := c.config.do(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why})
+	if err == nil {
+		c.config.Logger.Warn("saving is halted until millrace bucket resume", "reason", why)
+	}
+	return err
+}
+
+func listClaims(ctx context.Context, folder objects.Store) ([]catalog.Claim, error) {
+	var v layout.Inventory
+	err := list(ctx, folder, &v, layout.ClaimsPrefix, "")
+	return v.Claims, err
+}
+
+// rivals watches whether another cluster writes claims while this one is halted.
+type rivals struct {
+	mu     sync.Mutex
+	ref    catalog.BucketRef
+	claims []catalog.Claim
+	since  time.Time // when the record or the claims last changed
+	active bool      // the claims have changed, although the record has not
+}
+
+// see takes a list of claims. It returns how long the claims have been the same, and whether a rival has changed them.
+func (r *rivals) see(b *catalog.Bucket, listed []catalog.Claim) (quiet time.Duration, active bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ref != b.Ref() || !slices.Equal(r.claims, listed) {
+		r.active = r.ref == b.Ref()
+		r.ref = b.Ref()
+		r.claims = listed
+		r.since = time.Now()
+	}
+	return time.Since(r.since), r.active
+}

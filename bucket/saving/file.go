@@ -1,0 +1,133 @@
+package saving
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// file is a stream file in memory that becomes a part or a cut.
+type file struct {
+	buffer bytes.Buffer
+	writer *archive.Writer
+	// part describes the chunks so far. It lacks the seal.
+	part   layout.Part
+	oldest chunk.Timestamp
+	data   uint64 // as Progress.Bytes counts
+}
+
+var errMoved = errors.New("the log has changed while it was read")
+
+// fill reads the chunks that follow a part, until the file is full or reaches an offset.
+func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, error) {
+	f := &file{part: after}
+	f.part.First = after.Next
+	f.writer = archive.NewWriter(&f.buffer, archive.Version1, after.Stream, after.Next)
+	if after.Next == to {
+		return f, nil
+	}
+	for c, err := range log.Read(after.Next) {
+		if err != nil {
+			return nil, fmt.Errorf("read offset %d: %w", f.part.Next, err)
+		}
+		if c.Start() != f.part.Next || c.Next() > to {
+			break
+		}
+		if large := f.buffer.Len()+c.Size() > fullBytes/remainderShare; large && f.buffer.Cap() < fullBytes {
+			f.buffer.Grow(fullBytes + fullBytes/8) // doubling would need twice the memory
+		}
+		if err := f.writer.Add(&c.Chunk); err != nil {
+			return nil, err
+		}
+		if f.empty() {
+			f.oldest = c.Timestamp
+		}
+		f.part.Next = c.Next()
+		f.part.Time = c.Timestamp
+		f.part.Digest = c.After
+		f.part.Totals = f.part.Totals.Plus(totalsOf(&c.Chunk))
+		f.data += uint64(len(c.Data))
+		if f.part.Next == to || f.buffer.Len() >= fullBytes {
+			return f, nil
+		}
+	}
+	return nil, errMoved
+}
+
+func (f *file) empty() bool { return f.part.First == f.part.Next }
+
+func totalsOf(c *archive.Chunk) catalog.Totals {
+	return catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)}
+}
+
+// finish ends a file, and returns its bytes.
+func finish(writer *archive.Writer, buffer *bytes.Buffer, end *archive.Batch) ([]byte, error) {
+	contents, err := writer.Finish(end)
+	if err != nil {
+		return nil, err
+	}
+	return buffer.Bytes(), archive.SetVersion(bytesAt(buffer.Bytes()), contents.Version())
+}
+
+type bytesAt []byte
+
+func (b bytesAt) WriteAt(p []byte, at int64) (int, error) { return copy(b[at:], p), nil }
+
+func sealOf(file []byte) layout.Seal {
+	return layout.Seal{Size: int64(len(file)), Checksum: binary.BigEndian.Uint32(file[len(file)-4:])}
+}
+
+// termsOf returns a hash of what a cut says about a stream's name and limits, and of its trim.
+func termsOf(c *Config, s *catalog.Stream) uint64 {
+	text, _ := json.Marshal([]any{c.Describe(s), s.Trim, s.Holes}) // a description that fails here fails the upload too
+	return hash(text)
+}
+
+// sumOf returns a hash of all that a cut says, but for its time. It is never 0. Each leader may list references in another order.
+func sumOf(cut *Cut, first chunk.Offset, terms uint64) uint64 {
+	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, cut.Next, cut.Digest, terms))
+	for _, o := range cut.Offsets {
+		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.Reference))
+	}
+	for _, s := range cut.Sequences {
+		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.Reference))
+	}
+	return sum | 1
+}
+
+func hash(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// compareWith asks a log for its digests at the offsets that matter for some objects.
+func compareWith(log Log, cut *Cut, probes []chunk.Offset) (*layout.Log, error) {
+	l := &layout.Log{First: cut.First, Next: cut.Next, Digests: map[chunk.Offset]chunk.Digest{cut.Next: cut.Digest}}
+	for _, o := range probes {
+		if o < cut.First || o >= cut.Next {
+			continue
+		}
+		failed := errMoved
+		for c, err := range log.Read(o) {
+			if err != nil || c.Start() <= o { // a later start means that retention has taken the offset
+				failed = err
+			}
+			if failed == nil && c.Start() == o {
+				l.Digests[o] = c.Before
+			}
+			break
+		}
+		if failed != nil {
+			return nil, failed
+		}
+	}
+	return l, nil
+}

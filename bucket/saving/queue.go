@@ -1,0 +1,435 @@
+package saving
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// roundsMax streams are saved at once.
+	roundsMax = 8
+	// SavePatience is how long a trim or a lower limit waits for the messages that it deletes to be saved.
+	SavePatience = 10 * time.Second
+	// expiriesMax streams change in one command.
+	expiriesMax = 1000
+)
+
+// queue decides when each stream that this node leads is saved. Its goroutine owns all jobs.
+type queue struct {
+	config  *Config
+	lease   *lease
+	buffers chan struct{}
+	flushes chan flush
+	report  atomic.Pointer[Report]
+	failure failure
+
+	group    sync.WaitGroup
+	jobs     map[chunk.Incarnation]*job
+	due      []*job // in the order of their turns
+	running  int
+	ended    chan ended
+	expiring atomic.Bool // a command is on its way
+	// budget counts the small uploads that may start. It falls below 0 when a round has made two.
+	budget   float64
+	refilled time.Time
+}
+
+// job is the queue's knowledge of one stream in one epoch.
+type job struct {
+	*reign
+	stream   *catalog.Stream
+	terms    uint64
+	progress Progress
+	seen     bool // by the present scan
+
+	saved    mark      // what the bucket has
+	unsaved  time.Time // since when mark differs from it, or zero
+	whole    time.Time // when the bucket last lacked nothing, or zero if that was before this job
+	cutAt    time.Time
+	parted   int64     // the value of Progress.Bytes up to which the data is in parts
+	backlog  bool      // the last round has left full parts
+	paid     bool      // a full part has gone since the last cut
+	doomed   time.Time // since when a new limit waits for a round
+	warned   uint64    // the terms under which a loss was logged since the last cut, or 0
+	waiters  []chan<- error
+	running  bool
+	failures int
+	retryAt  time.Time
+	err      error
+}
+
+// mark changes whenever a new cut might differ from the last one.
+type mark struct {
+	changes, terms uint64
+	first          chunk.Offset
+}
+
+type flush struct {
+	stream chunk.Incarnation
+	done   chan<- error
+}
+
+// ended is a finished round, with what the job was at its start.
+type ended struct {
+	job      *job
+	round    *round
+	began    time.Time
+	mark     mark
+	bytes    uint64
+	budgeted bool
+	waiters  []chan<- error
+}
+
+func newQueue(c *Config, l *lease) *queue {
+	return &queue{
+		config: c, lease: l, buffers: make(chan struct{}, max(1, min(c.Buffers, BuffersMax))), flushes: make(chan flush),
+		jobs: map[chunk.Incarnation]*job{}, ended: make(chan ended, roundsMax),
+	}
+}
+
+// Flush saves some streams now, as far as this node leads them. It fails at once after a halt, or without a fresh claim.
+// Errors: ErrStarting, and others.
+func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err error) {
+	done := make(chan error, len(streams))
+	for _, i := range streams {
+		select {
+		case s.queue.flushes <- flush{i, done}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for range streams {
+		select {
+		case failed := <-done:
+			if failed != nil && !errors.Is(err, ErrStarting) {
+				err = failed
+			}
+		case <-ctx.Done():
+			return cmp.Or(err, ctx.Err())
+		}
+	}
+	return err
+}
+
+func (q *queue) run(ctx context.Context) {
+	defer q.group.Wait()
+	q.refilled = time.Now()
+	for tick := time.Tick(q.config.tick()); ; {
+		select {
+		case <-tick:
+			q.scan(ctx)
+		case f := <-q.flushes:
+			q.flush(f)
+		case e := <-q.ended:
+			q.finish(ctx, &e)
+		case <-ctx.Done():
+			return
+		}
+		q.dispatch(ctx)
+	}
+}
+
+// scan looks at every stream that this node leads. It makes no request.
+func (q *queue) scan(ctx context.Context) {
+	view, now := q.config.Metadata.View(), time.Now()
+	if view.Bucket() == nil && len(q.jobs) == 0 {
+		return
+	}
+	_, barred := q.lease.fresh()
+	q.due = q.due[:0]
+	var expiries []expiry
+	report := new(Report)
+	for s := range view.Streams() {
+		j := q.refresh(s, now)
+		if j == nil {
+			continue
+		}
+		j.seen = true
+		report.SavedBytes += s.Stored.Held().Bytes
+		if j.expires(now, barred) && len(expiries) < expiriesMax {
+			q.warnOfLoss(j, barred)
+			expiries = append(expiries, expiry{s, j.log, j.progress.Expired})
+		}
+		if !j.unsaved.IsZero() {
+			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsaved), j.obstacle(barred)})
+		}
+		if !j.whole.IsZero() {
+			report.lags = append(report.lags, Lag{Stream: s.Incarnation, Epoch: j.epoch, at: j.whole})
+		}
+		if (barred == nil || len(j.waiters) > 0) && q.plan(j, now).due {
+			q.due = append(q.due, j)
+		}
+	}
+	for i, j := range q.jobs {
+		if !j.seen {
+			j.answer(errMoved)
+			delete(q.jobs, i)
+		}
+		j.seen = false
+	}
+	slices.SortStableFunc(q.due, func(a, b *job) int { return a.cutAt.Compare(b.cutAt) })
+	// A claim may take three intervals, and each stream before this one up to two uploads.
+	report.Patience = 5*q.config.Interval + time.Duration(2*float64(len(report.Unsaved))/q.config.UploadsPerSecond*float64(time.Second))
+	q.report.Store(report)
+	if len(expiries) > 0 && q.expiring.CompareAndSwap(false, true) {
+		q.group.Go(func() {
+			defer q.expiring.Store(false)
+			q.expire(ctx, expiries)
+		})
+	}
+}
+
+// expiry is a start in the log to which a stream's limits want to raise Stored.First.
+type expiry struct {
+	stream *catalog.Stream
+	log    Log
+	first  chunk.Offset
+}
+
+func (q *queue) expire(ctx context.Context, expiries []expiry) {
+	steps := make([]catalog.StoreStep, len(expiries))
+	for i, e := range expiries {
+		steps[i] = catalog.StoreStep{Stream: e.stream.Incarnation, Epoch: e.stream.Epoch, First: e.first, Dropped: e.log.Totals(&e.stream.Stored, e.first)}
+	}
+	_ = q.config.do(ctx, &catalog.StoreStreams{Streams: steps}) // the next scan repeats it
+}
+
+// refresh returns a stream's job with its present state, or nil if this node does not save the stream.
+func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
+	if !s.Saved() || s.Leader.Node != q.config.Metadata.Node() {
+		return nil
+	}
+	log := q.config.Log(s.Incarnation)
+	j := q.jobs[s.Incarnation]
+	if j != nil && j.epoch != s.Epoch {
+		j.answer(errMoved)
+		delete(q.jobs, s.Incarnation)
+		j = nil
+	}
+	if log == nil {
+		return j
+	}
+	progress := log.Progress()
+	if progress.Epoch != s.Epoch {
+		return j
+	}
+	if j == nil {
+		j = &job{reign: &reign{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
+		j.backlog = s.Restoring() // it gets no cut, whose round would find the parts that the last leader has left
+		q.jobs[s.Incarnation] = j
+	}
+	if j.stream != s {
+		j.stream = s
+		j.terms = termsOf(q.config, s)
+	}
+	j.progress = progress
+	if !j.dirty() {
+		j.unsaved = time.Time{}
+		if !s.Restoring() {
+			j.whole = now
+		}
+	} else if j.unsaved.IsZero() {
+		j.unsaved = now
+	}
+	return j
+}
+
+func (j *job) mark() mark { return mark{j.progress.Changes, j.terms, j.stream.Stored.First} }
+
+// dirty reports whether the stream may need a cut. An incomplete restore gets none.
+func (j *job) dirty() bool {
+	return (j.mark() != j.saved || j.stream.Stored.Cut.Sum == 0) && !j.stream.Restoring()
+}
+
+func (j *job) obstacle(barred error) error {
+	switch {
+	case barred != nil:
+		return barred
+	case j.stream.Stored.Halt != "":
+		return errors.New(j.stream.Stored.Halt)
+	}
+	return j.err
+}
+
+// expires reports whether Stored.First should rise now. A trim or a new limit may be a mistake, so it
+// first lets a round save what it deletes. Its patience begins when the process is no longer starting.
+func (j *job) expires(now time.Time, barred error) bool {
+	stored := &j.stream.Stored
+	unsaved := j.progress.Expired > max(stored.First, stored.Cut.Next) && j.terms != stored.Cut.Terms
+	if !unsaved || barred != nil && !errors.Is(barred, errNoClaim) || stored.Halt != "" {
+		j.doomed = time.Time{}
+		return j.progress.Expired > stored.First
+	}
+	if j.doomed.IsZero() || errors.Is(barred, ErrStarting) {
+		j.doomed = now
+		j.hurry()
+	}
+	return now.Sub(j.doomed) >= SavePatience
+}
+
+// hurry ends the pause after failed rounds, because the bucket may answer again.
+func (j *job) hurry() {
+	j.retryAt = time.Time{}
+	j.failures = 0
+}
+
+// warnOfLoss logs that an expiry takes unsaved messages. A limit that outruns the uploads is logged once between two cuts.
+func (q *queue) warnOfLoss(j *job, barred error) {
+	stored := &j.stream.Stored
+	lost := layout.Range{First: max(stored.Next, stored.Cut.Next), Next: j.progress.Expired}
+	if lost.First < lost.Next && j.warned != j.terms {
+		j.warned = j.terms
+		q.config.Logger.Warn("a limit or a trim deletes messages that the bucket lacks",
+			"stream", j.stream.Name, "vhost", j.stream.VHost, "range", lost.String(), "error", cmp.Or(j.obstacle(barred), errBehind))
+	}
+}
+
+var errBehind = errors.New("the uploads have not reached them")
+
+func (j *job) answer(err error) {
+	for _, w := range j.waiters {
+		w <- err
+	}
+	j.waiters = nil
+}
+
+// plan is the next round of a job.
+type plan struct {
+	due, budgeted, withCut bool
+	partsMax               int
+}
+
+func (q *queue) plan(j *job, now time.Time) plan {
+	if j.running || j.stream.Stored.Halt != "" || now.Before(j.retryAt) {
+		return plan{}
+	}
+	full := int(min((int64(j.progress.Bytes)-j.parted)/int64(q.config.PartBytes), roundPartsMax))
+	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
+	switch cut := j.dirty() && now.Sub(j.cutAt) >= q.config.Interval; {
+	case cut || urgent:
+		return plan{due: true, budgeted: !urgent && !j.paid && !j.backlog && full <= 0, withCut: true, partsMax: roundPartsMax}
+	case j.backlog:
+		return plan{due: true, partsMax: roundPartsMax}
+	}
+	return plan{due: full > 0, partsMax: full}
+}
+
+func (q *queue) flush(f flush) {
+	var j *job
+	if s, exists := q.config.Metadata.View().Incarnation(f.stream); exists {
+		j = q.refresh(s, time.Now())
+	}
+	_, barred := q.lease.fresh()
+	switch {
+	case j == nil || !j.dirty():
+		f.done <- nil
+	case barred != nil && !errors.Is(barred, ErrStarting) || j.stream.Stored.Halt != "":
+		f.done <- j.obstacle(barred)
+	default: // even without a claim, a round finds out that a stream has not changed since the start
+		j.hurry()
+		j.waiters = append(j.waiters, f.done)
+		q.due = slices.Insert(q.due, 0, j)
+	}
+}
+
+// dispatch starts the rounds for which there is room and budget.
+func (q *queue) dispatch(ctx context.Context) {
+	now, rate := time.Now(), q.config.UploadsPerSecond
+	q.budget = min(q.budget+now.Sub(q.refilled).Seconds()*rate, 1+rate*q.config.tick().Seconds())
+	q.refilled = now
+	if q.running == roundsMax {
+		return
+	}
+	q.due = slices.DeleteFunc(q.due, func(j *job) bool {
+		if q.running == roundsMax {
+			return false
+		}
+		p := q.plan(j, now)
+		if p.due && p.budgeted && q.budget < 1 {
+			return false
+		}
+		if p.due && q.jobs[j.incarnation] == j {
+			q.start(ctx, j, p, now)
+		}
+		return true
+	})
+}
+
+func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
+	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, reign: j.reign, partsMax: p.partsMax, withCut: p.withCut}
+	e := ended{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
+	j.waiters = nil
+	j.running = true
+	q.running++
+	if p.budgeted {
+		q.budget--
+	}
+	q.group.Go(func() {
+		r.err = r.run(ctx)
+		q.ended <- e
+	})
+}
+
+func (q *queue) finish(ctx context.Context, e *ended) {
+	j, r, now := e.job, e.round, time.Now()
+	j.running = false
+	q.running--
+	if errors.Is(r.err, errAgain) {
+		r.err = nil
+	} else if r.err == nil {
+		j.backlog = !r.ended && !r.saved && r.partsMax == roundPartsMax
+	}
+	if e.budgeted && r.err == nil {
+		q.budget += float64(1 - r.small)
+	}
+	j.parted += int64(r.parted)
+	j.paid = j.paid || r.full > 0 && r.parted > 0
+	if r.ended && r.err == nil {
+		j.parted = int64(e.bytes) - int64(r.unparted)
+	}
+	if r.saved {
+		j.saved = e.mark
+		j.unsaved = e.began
+		j.whole = e.began
+		j.paid = false
+		j.warned = 0
+	}
+	if r.saved || r.err != nil { // later waiters get a round of their own
+		for _, w := range e.waiters {
+			w <- r.err
+		}
+	} else {
+		j.waiters = append(j.waiters, e.waiters...)
+	}
+	if r.saved && r.small > 0 {
+		j.cutAt = e.began
+	}
+	if !errors.Is(r.err, errMoved) && !errors.Is(r.err, ErrStarting) {
+		q.failure.set(ctx, q.config.Logger, "saving streams", r.err)
+	}
+	j.err = r.err
+	if r.err != nil && len(j.waiters) == 0 {
+		j.retryAt = now.Add(min(q.config.tick()<<min(j.failures, 8), q.config.Interval))
+		j.failures++
+		return
+	}
+	j.failures = 0
+	s, exists := q.config.Metadata.View().Incarnation(j.incarnation)
+	switch {
+	case !exists || q.refresh(s, now) != j:
+		j.answer(errMoved)
+	case !j.dirty():
+		j.answer(nil)
+	case len(j.waiters) > 0 || j.backlog:
+		q.due = append(q.due, j)
+	}
+}

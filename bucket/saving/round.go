@@ -1,0 +1,329 @@
+package saving
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// roundPartsMax bounds a round, so that other streams get their turn and progress is recorded.
+	roundPartsMax = 16
+	// The messages after the last part travel in each cut. They become a part at this share of a full one, or at this age.
+	remainderShare  = 32
+	remainderAgeMax = chunk.Timestamp(24 * time.Hour / time.Millisecond)
+)
+
+// round saves one stream once.
+type round struct {
+	config  *Config
+	lease   *lease
+	buffers chan struct{}
+	*reign
+	// partsMax full parts are uploaded. Without withCut, the remainder waits.
+	partsMax int
+	withCut  bool
+
+	bucket *catalog.Bucket
+	stream *catalog.Stream
+	cut    *Cut
+	outcome
+}
+
+// reign is what the rounds of one epoch share. One round runs at a time.
+type reign struct {
+	incarnation chunk.Incarnation
+	epoch       chunk.Epoch
+	log         Log
+
+	compared bool  // the bucket agrees with the log
+	clock    int64 // of the last cut
+	unsure   bool  // the bucket may have a cut that the catalog does not know
+}
+
+// outcome is what a round tells the queue.
+type outcome struct {
+	err   error
+	saved bool // the bucket has all that the stream had when the round began
+	// ended means that the round has read to the end. unparted is then the data that is in no part.
+	ended            bool
+	parted, unparted uint64
+	full, small      int // uploads
+}
+
+// errAgain asks for another round at once.
+var errAgain = errors.New("the stream has changed during the round")
+
+func (r *round) run(ctx context.Context) error {
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	stored := &r.stream.Stored
+	saved := catalog.SavedCut{Epoch: r.epoch, Time: max(r.cut.Time, 0), Next: r.cut.Next, Terms: termsOf(r.config, r.stream)}
+	saved.Sum = sumOf(r.cut, stored.First, saved.Terms)
+	if saved.Sum == stored.Cut.Sum && !r.unsure {
+		r.saved = true
+		return nil
+	}
+	if err := r.compare(ctx); err != nil {
+		return err
+	}
+	step := catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch}
+	remainder, err := r.putParts(ctx, &step.Parts)
+	if err == nil && remainder != nil && r.withCut {
+		saved.From = remainder.part.First
+		saved.Remainder = remainder.part.Totals.Minus(cmp.Or(step.Parts.Totals, stored.Totals))
+		if err = r.putCut(ctx, remainder, &saved); err == nil {
+			step.Cut = saved
+		}
+	}
+	if step.Parts.Next == 0 && step.Cut.Epoch == 0 {
+		return err
+	}
+	if refused := r.record(ctx, step); refused != nil {
+		r.parted = 0
+		return cmp.Or(err, refused)
+	}
+	r.saved = step.Cut.Epoch != 0
+	r.unsure = r.unsure && !r.saved
+	return err
+}
+
+func (r *round) record(ctx context.Context, step catalog.StoreStep) error {
+	return r.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}})
+}
+
+// halt stops the stream's uploads. The catalog refuses that if another leader has caused the difference.
+func (r *round) halt(ctx context.Context, why string) error {
+	if err := r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Halt: why}); err != nil {
+		return err
+	}
+	r.config.Logger.Warn("saving a stream is halted until millrace bucket resume", "stream", r.stream.Name, "vhost", r.stream.VHost, "reason", why)
+	return errors.New(why)
+}
+
+// begin takes a cut, and checks that the log continues the parts.
+func (r *round) begin(ctx context.Context) error {
+	view, stream, cut, err := takeCut(ctx, r.config, r.incarnation, r.log)
+	if err != nil {
+		return err
+	}
+	r.bucket = view.Bucket()
+	r.stream = stream
+	r.cut = cut
+	switch stored := &stream.Stored; {
+	case cut.Epoch != r.epoch || stored.Halt != "":
+		return errMoved
+	case cut.Next < stored.Next:
+		return r.halt(ctx, fmt.Sprintf("the saved stream reaches offset %d, and the leader's log ends at %d", stored.Next, cut.Next))
+	case cut.First <= stored.Next:
+		return nil
+	case stored.First < stored.Next:
+		return r.halt(ctx, fmt.Sprintf("neither the bucket's parts nor the leader's log have %s", layout.Range{First: stored.Next, Next: cut.First}))
+	}
+	step, err := startOf(ctx, r.config, r.lease, stream, cut.First)
+	switch {
+	case err != nil:
+		return err
+	case step.Halt != "":
+		return r.halt(ctx, step.Halt)
+	}
+	return cmp.Or(r.record(ctx, step), errAgain)
+}
+
+// StartOf returns the step for a stream whose log starts later than the catalog says, and that has no recorded part.
+// The stream is older than its saving, unless a recovery of the cluster has made the catalog forget its parts.
+func (s *Service) StartOf(ctx context.Context, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
+	if now, exists := s.config.Metadata.View().Incarnation(stream.Incarnation); !exists || now.Stored != stream.Stored {
+		return catalog.StoreStep{}, nil // that change may have moved the log's start
+	}
+	return startOf(ctx, s.config, s.lease, stream, logFirst)
+}
+
+func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
+	i := stream.Incarnation
+	step := catalog.StoreStep{Stream: i, Epoch: stream.Epoch}
+	b, err := l.fresh()
+	if err == nil {
+		b, err = l.permit(ctx, b.Cluster)
+	}
+	if err != nil {
+		return step, err
+	}
+	for o, err := range c.folder(b).List(ctx, layout.PartsOf(i), layout.PartsAfter(i, stream.Stored.Next), 1) {
+		if p, ours := layout.ParsePart(o.Key); err != nil || ours && p.First < logFirst {
+			step.Halt = "the bucket has parts before the log's start that the cluster does not know"
+			return step, err
+		}
+	}
+	step.First = logFirst
+	return step, nil
+}
+
+// takeCut returns a cut together with the catalog's stream at that moment.
+func takeCut(ctx context.Context, c *Config, i chunk.Incarnation, log Log) (*catalog.State, *catalog.Stream, *Cut, error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	before, existed := c.Metadata.View().Incarnation(i)
+	cut, err := log.Cut(ctx)
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("take a cut: %w", err)
+	}
+	view := c.Metadata.View()
+	s, exists := view.Incarnation(i)
+	switch {
+	case !existed || !exists || !s.Saved() || s.Epoch != cut.Epoch:
+		return nil, nil, nil, errMoved
+	case s.Stored != before.Stored:
+		return nil, nil, nil, errAgain
+	}
+	return view, s, cut, nil
+}
+
+// compare runs before a leader's first upload. The log may come from an old copy, whose offsets the bucket has for other messages.
+func (r *round) compare(ctx context.Context) error {
+	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil || r.compared {
+		return err
+	}
+	var later layout.Inventory
+	folder, i, stored := r.config.folder(r.bucket), r.incarnation, &r.stream.Stored
+	if err := list(ctx, folder, &later, layout.CutsOf(i), layout.CutsFrom(i, stored.Cut)); err != nil {
+		return err
+	}
+	if err := list(ctx, folder, &later, layout.PartsOf(i), layout.PartsAfter(i, stored.Next)); err != nil {
+		return err
+	}
+	log, err := compareWith(r.log, r.cut, later.Of(i).Probes(stored))
+	if err != nil {
+		return err
+	}
+	if why := later.Of(i).Differs(r.stream, log); why != "" {
+		return r.halt(ctx, why)
+	}
+	r.compared = true
+	return nil
+}
+
+// upload is a part on its way.
+type upload struct {
+	part layout.Part
+	data uint64
+	done chan error
+}
+
+// putParts uploads parts, and says in stored how far they reach without a gap. It returns the messages
+// after them, or nil if the round ends before those.
+func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remainder *file, err error) {
+	var uploads []upload
+	var failed atomic.Bool
+	from := &r.stream.Stored
+	last := layout.Part{Stream: r.incarnation, Next: from.Next, Totals: from.Totals, Epoch: r.epoch}
+	for err == nil && remainder == nil && !failed.Load() && (len(uploads) < r.partsMax || last.Next == r.cut.Next) {
+		var u upload
+		if u, remainder, err = r.nextPart(ctx, last, &failed); u.done != nil {
+			uploads = append(uploads, u)
+			last = u.part
+		}
+	}
+	var gap error
+	for _, u := range uploads {
+		if gap = cmp.Or(gap, <-u.done); gap == nil {
+			*stored = catalog.NewParts{From: from.Next, Next: u.part.Next, Digest: u.part.Digest, Totals: u.part.Totals}
+			r.parted += u.data
+		}
+	}
+	if remainder != nil {
+		r.ended = true
+		r.unparted = remainder.data
+	}
+	return remainder, cmp.Or(gap, err)
+}
+
+// nextPart reads what follows a part. It starts an upload, or returns the remainder.
+func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.Bool) (u upload, remainder *file, _ error) {
+	select {
+	case r.buffers <- struct{}{}:
+	case <-ctx.Done():
+		return u, nil, ctx.Err()
+	}
+	defer func() {
+		if u.done == nil {
+			<-r.buffers
+		}
+	}()
+	fullBytes := r.config.PartBytes
+	f, err := fill(r.log, last, r.cut.Next, fullBytes)
+	switch {
+	case err != nil:
+		return u, nil, err
+	case f.empty():
+		return u, f, nil
+	case f.buffer.Len() >= fullBytes:
+		r.full++
+	case r.withCut && (f.buffer.Len() >= fullBytes/remainderShare || r.cut.Time-f.oldest >= remainderAgeMax):
+		r.small++
+	default:
+		return u, f, nil
+	}
+	data, err := finish(f.writer, &f.buffer, &archive.Batch{Description: r.description()})
+	if err != nil {
+		return u, nil, err
+	}
+	f.part.Seal = sealOf(data)
+	key, done := f.part.Key(), make(chan error, 1)
+	go func() {
+		err := r.put(ctx, key, data)
+		if err != nil {
+			failed.Store(true)
+		}
+		<-r.buffers
+		done <- err
+	}()
+	return upload{f.part, f.data, done}, nil, nil
+}
+
+func (r *round) put(ctx context.Context, key string, data []byte) error {
+	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil {
+		return err
+	}
+	return r.config.folder(r.bucket).Put(ctx, key, data)
+}
+
+// description has the cut's time. So a part that is uploaded again gets a new key, and a late deletion of the old one can't take it.
+func (r *round) description() *archive.Description {
+	d := r.config.Describe(r.stream)
+	d.Time = time.UnixMilli(int64(r.cut.Time)).UTC()
+	d.Created = max(r.stream.Created, r.stream.Origin.Finished)
+	d.LogFirst = r.stream.Origin.FirstOffset
+	return d
+}
+
+func (r *round) putCut(ctx context.Context, remainder *file, saved *catalog.SavedCut) error {
+	end := archive.Batch{Offsets: r.cut.Offsets, Sequences: r.cut.Sequences, Description: r.description()}
+	end.Description.Skips = r.cut.Skips
+	data, err := finish(remainder.writer, &remainder.buffer, &end)
+	if err != nil {
+		return err
+	}
+	b, err := r.lease.permit(ctx, r.bucket.Cluster)
+	if err != nil {
+		return err
+	}
+	r.clock = max(r.clock+1, b.ClockMillis)
+	r.unsure = true
+	r.small++
+	saved.ClockMillis = r.clock
+	key := layout.Cut{
+		Stream: r.incarnation, Epoch: r.epoch, ClockMillis: r.clock, Time: saved.Time,
+		First: r.stream.Stored.First, From: remainder.part.First, Next: r.cut.Next, Digest: r.cut.Digest, Seal: sealOf(data),
+	}.Key()
+	return r.config.folder(b).Put(ctx, key, data)
+}

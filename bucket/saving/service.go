@@ -1,0 +1,332 @@
+// Package saving saves a cluster's streams to a bucket, and deletes what has expired there.
+//
+// Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
+// round.go does it). On the metadata's leader it also renews the claim (claim.go, statement.go), writes manifests
+// and sweeps (upkeep.go). resume.go ends a halt. Package layout makes the decisions.
+//
+// The package reaches the metadata, the logs and the store through interfaces, so a simulation runs
+// it unchanged.
+//
+// Invariants:
+//
+//   - The catalog records a part or a cut only after the store has acknowledged it.
+//   - A cut is written only after the parts that it needs.
+//   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves.
+//   - Only the sweep deletes data.
+//   - No replica waits for the bucket.
+package saving
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"iter"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Metadata is the part of *cluster.Cluster that saving needs.
+type Metadata interface {
+	Node() protocol.NodeID
+	Leader() (protocol.NodeID, bool)
+	View() *catalog.State
+	Current(ctx context.Context) error
+	Propose(ctx context.Context, body catalog.Body) (catalog.Result, error)
+}
+
+// Log is this node's replica of a stream.
+type Log interface {
+	// Progress is cheap, and never waits.
+	Progress() Progress
+	// Cut fails unless the replica leads. All of the cut's messages are committed.
+	Cut(ctx context.Context) (*Cut, error)
+	// Read yields the committed chunks of the local log, from the one that holds an offset or follows it.
+	// Each is valid until the next.
+	Read(from chunk.Offset) iter.Seq2[*Chunk, error]
+	// Totals returns the running totals at the start of a local segment. It may read from the disk.
+	Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals
+}
+
+// Progress tells whether a log needs attention.
+type Progress struct {
+	Epoch chunk.Epoch // that the replica leads, or 0
+	// Changes rises with every new message, stored offset and sequence.
+	Changes uint64
+	// Bytes rises by the size of each chunk's data.
+	Bytes uint64
+	// Expired is where the stream's limits and trims want it to begin, or 0.
+	Expired chunk.Offset
+}
+
+// Cut is a consistent state of a log.
+type Cut struct {
+	Epoch       chunk.Epoch
+	Time        chunk.Timestamp
+	First, Next chunk.Offset // of the local log
+	Digest      chunk.Digest // at Next
+	Skips       chunk.Holes
+	Offsets     []archive.Offset
+	Sequences   []archive.Sequence
+}
+
+// Chunk is a chunk with the log's running digests before and after it.
+type Chunk struct {
+	archive.Chunk
+	Before, After chunk.Digest
+}
+
+// Logger is the part of hclog.Logger that saving needs.
+type Logger interface {
+	Info(message string, args ...any)
+	Warn(message string, args ...any)
+}
+
+// Config holds the settings and the parts of a Service.
+type Config struct {
+	// Store is the root of URL. It is nil on a node without bucket.url, which then only applies its streams' limits.
+	Store objects.Store
+	URL   string
+
+	Streams          string // a regular expression
+	Interval         time.Duration
+	KeepDeleted      time.Duration
+	UploadsPerSecond float64
+	// Buffers is the number of parts that may be in memory, from 1 to BuffersMax.
+	Buffers int
+	// PartBytes is the size of a full part; 0 means the constant of that name.
+	PartBytes int
+
+	Metadata Metadata
+	// Log returns this node's replica of a stream, or nil.
+	Log func(chunk.Incarnation) Log
+	// Describe returns a stream's name, arguments and limits.
+	Describe func(*catalog.Stream) *archive.Description
+	// Manifest returns the definitions and the saved streams, without a time.
+	Manifest func(*catalog.State) (*archive.Manifest, error)
+	// Lags joins Service.Lags of all nodes that answer before ctx ends.
+	Lags func(ctx context.Context) []Lag
+	// Now returns the cluster's time. It only labels manifests and claims.
+	Now    func() chunk.Timestamp
+	Logger Logger
+}
+
+const (
+	// PartBytes is the size of a full part.
+	PartBytes = 8 << 20
+	// BuffersMax full parts are uploaded at once.
+	BuffersMax = 4
+	// metadataTimeout bounds a call of the metadata, and the wait for a cut.
+	metadataTimeout = 15 * time.Second
+	// startTicks is how long the metadata's leader may take to turn saving on.
+	startTicks = 60
+)
+
+// tick is how often the loops look for work.
+func (c *Config) tick() time.Duration { return min(c.Interval/4, time.Second) }
+
+func (c *Config) leads() bool {
+	leader, known := c.Metadata.Leader()
+	return known && leader == c.Metadata.Node()
+}
+
+// current returns the catalog as a majority knows it.
+func (c *Config) current(ctx context.Context) (*catalog.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	err := c.Metadata.Current(ctx)
+	return c.Metadata.View(), err
+}
+
+// do proposes a command, and returns the first refusal.
+func (c *Config) do(ctx context.Context, body catalog.Body) error {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	result, err := c.Metadata.Propose(ctx, body)
+	return cmp.Or(err, result.Err())
+}
+
+func (c *Config) folder(b *catalog.Bucket) objects.Store { return objects.Within(c.Store, b.Cluster) }
+
+// Service is one node's share of saving.
+type Service struct {
+	config  *Config
+	lease   *lease
+	queue   *queue
+	claimer *claimer
+	upkeep  *upkeep
+	// ticksOff counts for how long the catalog has had no bucket.
+	ticksOff atomic.Int64
+}
+
+// New returns a Service that does nothing until Run.
+func New(c Config) *Service {
+	c.PartBytes = cmp.Or(c.PartBytes, PartBytes)
+	l := newLease(&c)
+	u := newUpkeep(&c, l)
+	return &Service{config: &c, lease: l, queue: newQueue(&c, l), claimer: newClaimer(&c, l, u), upkeep: u}
+}
+
+// Run works until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { s.queue.run(ctx) })
+	group.Go(func() { s.report(ctx) })
+	if s.config.Store != nil {
+		group.Go(func() { s.claimer.run(ctx) })
+		group.Go(func() { s.upkeep.writeManifests(ctx) })
+		group.Go(func() { s.upkeep.sweeps(ctx) })
+	}
+}
+
+// StopPatience is how long a stop waits for the bucket. Streams that the node still leads take no messages meanwhile.
+const StopPatience = 5 * time.Second
+
+// SaveLast saves the streams that this node leads, and the definitions if it holds the claim. Call it before Run ends.
+func (s *Service) SaveLast(ctx context.Context) {
+	if s.config.Store == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, StopPatience)
+	defer cancel()
+	var led []chunk.Incarnation
+	for stream := range s.config.Metadata.View().Streams() {
+		if stream.Saved() && stream.Leader.Node == s.config.Metadata.Node() {
+			led = append(led, stream.Incarnation)
+		}
+	}
+	manifest := make(chan error, 1)
+	go func() { manifest <- s.upkeep.flush(ctx) }()
+	if err := cmp.Or(s.Flush(ctx, led), <-manifest); err != nil {
+		s.config.Logger.Warn("the node stops although the bucket may lack its last changes", "error", err)
+	}
+}
+
+// Claimed reports whether the cluster has a fresh claim at this node's URL, and is not halted. It never waits.
+func (s *Service) Claimed() bool {
+	_, err := s.lease.fresh()
+	return err == nil
+}
+
+// report keeps this node's settings in the catalog.
+func (s *Service) report(ctx context.Context) {
+	c := s.config
+	own := catalog.BucketMember{Node: c.Metadata.Node(), URL: c.URL, KeepMillis: c.KeepDeleted.Milliseconds()}
+	for sleep(ctx, c.tick()) {
+		b := c.Metadata.View().Bucket()
+		if b == nil {
+			s.ticksOff.Add(1)
+			continue
+		}
+		s.ticksOff.Store(0)
+		if known, _ := b.Member(own.Node); known != own {
+			_ = c.do(ctx, &catalog.ReportBucket{Cluster: b.Cluster, Member: own}) // the next tick repeats it
+		}
+	}
+}
+
+// Report says how this node's share goes.
+type Report struct {
+	// Unsaved lists the streams that the node leads, and that have changed since their last cut.
+	Unsaved []Unsaved
+	// SavedBytes counts the messages that the bucket holds of the streams that the node leads.
+	SavedBytes uint64
+	// Patience is the longest time for which a stream should be unsaved.
+	Patience time.Duration
+	// Upkeep is the present failure of the claim, the manifests or the sweep, if any.
+	Upkeep error
+
+	lags []Lag
+}
+
+// Unsaved is a stream with changes that the bucket lacks.
+type Unsaved struct {
+	Stream chunk.Incarnation
+	For    time.Duration
+	Err    error // why the last attempt failed, or why none is made
+}
+
+// Report never waits for the bucket or the metadata.
+func (s *Service) Report() Report {
+	var r Report
+	if published := s.queue.report.Load(); published != nil {
+		r = *published
+	}
+	switch b, interval := s.config.Metadata.View().Bucket(), s.config.Interval; {
+	case s.config.Store == nil:
+	case s.ticksOff.Load() > startTicks:
+		r.Upkeep = errors.New("saving has not begun; all nodes need release 0.4 and bucket.url")
+	case b != nil && s.config.leads() && !b.Started():
+		r.Upkeep = s.claimer.failure.lasting(0)
+	case b != nil && s.config.leads() && b.Halt == "":
+		r.Upkeep = cmp.Or(s.claimer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0))
+	}
+	return r
+}
+
+// failure holds the result of a loop's last attempt. It logs when failures begin and end.
+type failure struct {
+	mu    sync.Mutex
+	err   error
+	since time.Time
+}
+
+func (f *failure) set(ctx context.Context, log Logger, what string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+	case err != nil && f.err == nil:
+		log.Warn(what+" fails", "error", err)
+		f.since = time.Now()
+	case err == nil && f.err != nil:
+		log.Info(what + " works again")
+	}
+	f.err = err
+}
+
+// lasting returns the failure if no attempt has succeeded for so long.
+func (f *failure) lasting(d time.Duration) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.since) < d {
+		return nil
+	}
+	return f.err
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// signal wakes the reader of a channel with room for one value.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// random never returns 0.
+func random() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return binary.BigEndian.Uint64(b[:]) | 1
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -1,0 +1,152 @@
+package saving
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Statement is the content of a claim. It says what the folder had at that moment. Keys can't show
+// that: an idle stream looks like one whose saving has stopped, or whose newest cut has vanished.
+type Statement struct {
+	Node string          `json:"node"`
+	Time chunk.Timestamp `json:"time"`
+	// Manifest has no Epoch and no Next.
+	Manifest Standing `json:"manifest"`
+	// Streams has every saved stream that existed at Time.
+	Streams map[chunk.Incarnation]Standing `json:"streams"`
+}
+
+// Standing describes the last cut of a stream, or the last manifest.
+type Standing struct {
+	Epoch       chunk.Epoch     `json:"epoch,omitempty"`
+	ClockMillis int64           `json:"clock,omitempty"`
+	Time        chunk.Timestamp `json:"time,omitempty"`
+	Next        chunk.Offset    `json:"next,omitempty"`
+	// Complete is the latest time at which the folder is known to have lacked no change, or 0.
+	Complete chunk.Timestamp `json:"complete,omitempty"`
+}
+
+// Place returns what orders the cut among those of its stream.
+func (s Standing) Place() catalog.SavedCut {
+	return catalog.SavedCut{Epoch: s.Epoch, ClockMillis: s.ClockMillis}
+}
+
+// statementBytesMax fits half a million streams.
+const statementBytesMax = 64 << 20
+
+// packers are reused, because each has almost a megabyte.
+var packers = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+// Encode returns JSON in gzip, which adds a checksum.
+func (s *Statement) Encode() []byte {
+	var file bytes.Buffer
+	w := packers.Get().(*gzip.Writer)
+	defer packers.Put(w)
+	w.Reset(&file)
+	_ = json.NewEncoder(w).Encode(s) // numbers and a buffer never fail
+	_ = w.Close()
+	return file.Bytes()
+}
+
+func decodeStatement(file []byte) (*Statement, error) {
+	r, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	text, err := io.ReadAll(io.LimitReader(r, statementBytesMax))
+	if err != nil {
+		return nil, err
+	}
+	s := new(Statement)
+	return s, json.Unmarshal(text, s)
+}
+
+// ReadClaim reads a claim's statement. Its errors are those of ReadPart.
+func ReadClaim(ctx context.Context, folder objects.Store, c catalog.Claim) (*Statement, error) {
+	body, err := folder.Get(ctx, layout.ClaimKey(c), 0, objects.ToEnd)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	file, err := io.ReadAll(io.LimitReader(body, statementBytesMax))
+	if err != nil {
+		return nil, err
+	}
+	s, err := decodeStatement(file)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, layout.ClaimKey(c), err)
+	}
+	return s, nil
+}
+
+// Lag says how long ago the bucket lacked nothing of a stream, as the leader of an epoch knows it.
+type Lag struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Epoch  chunk.Epoch       `json:"epoch"`
+	Millis int64             `json:"ms"`
+
+	at time.Time
+}
+
+// Lags returns those of the streams that this node leads, as far as it knows them. It never waits.
+func (s *Service) Lags() (lags []Lag) {
+	if report := s.queue.report.Load(); report != nil {
+		for _, l := range report.lags {
+			l.Millis = time.Since(l.at).Milliseconds() + 1
+			lags = append(lags, l)
+		}
+	}
+	return lags
+}
+
+// statement prepares the next claim. It keeps the held claim's entries that no leader reports.
+func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
+	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a copy take over
+	defer cancel()
+	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]Standing{}}
+	lags := c.config.Lags(asking)
+	held := c.heldStatement(asking, b)
+	view, err := c.config.current(ctx) // it has the cuts of the lags, and shows whether their leaders still led
+	if err != nil {
+		return nil, err
+	}
+	for stream := range view.Streams() {
+		if cut := &stream.Stored.Cut; stream.Saved() {
+			s.Streams[stream.Incarnation] = Standing{cut.Epoch, cut.ClockMillis, cut.Time, cut.Next, held.Streams[stream.Incarnation].Complete}
+		}
+	}
+	for _, l := range lags {
+		if stream, exists := view.Incarnation(l.Stream); exists && stream.Saved() && stream.Epoch == l.Epoch {
+			standing := s.Streams[l.Stream]
+			standing.Complete = s.Time - chunk.Timestamp(l.Millis)
+			s.Streams[l.Stream] = standing
+		}
+	}
+	s.Manifest = c.upkeep.standing(view, held.Manifest, s.Time)
+	return s, nil
+}
+
+// heldStatement returns an empty one if the held claim can't be read. The next claim then says less.
+func (c *claimer) heldStatement(ctx context.Context, b *catalog.Bucket) *Statement {
+	switch {
+	case b.Held.Random == 0:
+	case b.Held == c.statedIn:
+		return c.stated
+	default:
+		if s, err := ReadClaim(ctx, c.config.folder(b), b.Held); err == nil {
+			return s
+		}
+	}
+	return new(Statement)
+}

@@ -1,0 +1,301 @@
+package saving
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// upkeep does what follows a claim: it selects streams, writes manifests and sweeps. It has its own
+// goroutines, so that none of this delays the next claim.
+type upkeep struct {
+	config                        *Config
+	lease                         *lease
+	manifestDue, sweepDue         chan struct{}
+	manifestWanted                chan chan<- error
+	manifestFailure, sweepFailure failure
+
+	mu        sync.Mutex // guards the fields below
+	claim     catalog.Claim
+	written   written
+	nextSweep time.Time
+}
+
+// written describes the newest manifest. It is zero unless this node has written that one.
+type written struct {
+	layout.Manifest
+	sum [sha256.Size]byte
+}
+
+const (
+	// selectedMax streams begin their new epoch together, and selectPause lets them elect their leaders.
+	selectedMax = 64
+	selectPause = 100 * time.Millisecond
+	// sweepsPerKeep is the number of sweeps in bucket.keep_deleted.
+	sweepsPerKeep = 4
+	// sweepRetryIntervals pass before a sweep that has failed or found something is repeated. Each lists the whole folder.
+	sweepRetryIntervals = 30
+)
+
+func newUpkeep(c *Config, l *lease) *upkeep {
+	return &upkeep{config: c, lease: l, manifestDue: make(chan struct{}, 1), sweepDue: make(chan struct{}, 1), manifestWanted: make(chan chan<- error)}
+}
+
+func (u *upkeep) claimed(claim catalog.Claim) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if claim.Serial != u.claim.Serial+1 { // another node may have written a manifest meanwhile
+		u.written = written{}
+	}
+	u.claim = claim
+	signal(u.manifestDue)
+	signal(u.sweepDue)
+}
+
+// forget makes the next claim write a manifest and sweep.
+func (u *upkeep) forget() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.written = written{}
+	u.nextSweep = time.Time{}
+}
+
+func (u *upkeep) last() (catalog.Claim, written) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.claim, u.written
+}
+
+func (u *upkeep) setWritten(w written) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.written = w
+}
+
+func (u *upkeep) writeManifests(ctx context.Context) {
+	for {
+		select {
+		case <-u.manifestDue:
+			u.manifestFailure.set(ctx, u.config.Logger, "saving the definitions", errors.Join(u.selectStreams(ctx), u.writeManifest(ctx)))
+		case done := <-u.manifestWanted:
+			done <- u.writeManifest(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// flush writes a manifest now, if this node holds the claim and the definitions have changed.
+func (u *upkeep) flush(ctx context.Context) error {
+	if claim, _ := u.last(); claim.Random == 0 {
+		return nil
+	}
+	done := make(chan error, 1)
+	select {
+	case u.manifestWanted <- done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// selectStreams begins to save the streams that match the pattern, for up to half an interval.
+func (u *upkeep) selectStreams(ctx context.Context) error {
+	view, began := u.config.Metadata.View(), time.Now()
+	var selected []chunk.Incarnation
+	for s := range view.Streams() {
+		if !s.Saved() && view.Bucket().Selects(s.Name) {
+			selected = append(selected, s.Incarnation)
+		}
+	}
+	for batch := range slices.Chunk(selected, selectedMax) {
+		err := u.config.do(ctx, &catalog.SaveStreams{Cluster: view.Bucket().Cluster, Streams: batch})
+		if err != nil || time.Since(began) > u.config.Interval/2 || len(batch) < selectedMax || !sleep(ctx, selectPause) {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeManifest writes the definitions if they have changed. The key has the clock of the view that
+// they come from, so a late upload does not look newer than it is.
+func (u *upkeep) writeManifest(ctx context.Context) error {
+	claim, last := u.last()
+	now := max(u.config.Now(), 0)
+	view := u.config.Metadata.View()
+	b := view.Bucket()
+	if b == nil || b.Held != claim {
+		return nil
+	}
+	manifest, sum, err := u.manifestOf(view)
+	if err != nil || sum == last.sum {
+		return err
+	}
+	manifest.Time = time.UnixMilli(int64(now)).UTC()
+	var file bytes.Buffer
+	if err := manifest.Write(&file); err != nil {
+		return err
+	}
+	if _, err := u.lease.permit(ctx, b.Cluster); err != nil {
+		return err
+	}
+	key := layout.Manifest{ClockMillis: b.ClockMillis, Time: now, Seal: sealOf(file.Bytes())}
+	u.setWritten(written{}) // an upload that fails may still arrive
+	if err := u.config.folder(b).Put(ctx, key.Key(), file.Bytes()); err != nil {
+		return err
+	}
+	u.setWritten(written{key, sum})
+	return nil
+}
+
+// manifestOf returns a manifest without a time, and its hash.
+func (u *upkeep) manifestOf(view *catalog.State) (_ *archive.Manifest, sum [sha256.Size]byte, _ error) {
+	manifest, err := u.config.Manifest(view)
+	if err != nil {
+		return nil, sum, err
+	}
+	var file bytes.Buffer
+	err = manifest.Write(&file)
+	return manifest, sha256.Sum256(file.Bytes()), err
+}
+
+// standing returns what the next claim says about the manifests. held is what the held one says.
+func (u *upkeep) standing(view *catalog.State, held Standing, now chunk.Timestamp) Standing {
+	claim, last := u.last()
+	if b := view.Bucket(); b == nil || b.Held != claim || last == (written{}) {
+		return held
+	}
+	s := Standing{ClockMillis: last.ClockMillis, Time: last.Time, Complete: held.Complete}
+	if _, sum, err := u.manifestOf(view); err == nil && sum == last.sum {
+		s.Complete = now
+	}
+	return s
+}
+
+func (u *upkeep) sweeps(ctx context.Context) {
+	for {
+		select {
+		case <-u.sweepDue:
+		case <-ctx.Done():
+			return
+		}
+		view := u.config.Metadata.View()
+		if view.Bucket() == nil {
+			continue
+		}
+		period := millis(view.BucketKeepMillis()) / sweepsPerKeep
+		if !u.scheduleSweep(period, false) {
+			continue
+		}
+		clean, err := u.sweep(ctx)
+		u.sweepFailure.set(ctx, u.config.Logger, "the sweep of the bucket", err)
+		if !clean {
+			u.scheduleSweep(sweepRetryIntervals*u.config.Interval, true)
+		}
+	}
+}
+
+// scheduleSweep reports whether a sweep is due, and then sets the time of the next. With sooner it only moves that time closer.
+func (u *upkeep) scheduleSweep(after time.Duration, sooner bool) (due bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now := time.Now()
+	due = !now.Before(u.nextSweep)
+	if next := now.Add(after); sooner && next.Before(u.nextSweep) || !sooner && due {
+		u.nextSweep = next
+	}
+	return due
+}
+
+// sweep reports whether it has finished, and has found every stream in order.
+func (u *upkeep) sweep(ctx context.Context) (clean bool, err error) {
+	_, last := u.last()
+	var s layout.Survey
+	if s.Before, err = u.config.current(ctx); err != nil || s.Before.Bucket() == nil {
+		return false, err
+	}
+	b := s.Before.Bucket()
+	folder := u.config.folder(b)
+	if s.Inventory, err = List(ctx, folder); err != nil {
+		return false, err
+	}
+	if s.After, err = u.config.current(ctx); err != nil {
+		return false, err
+	}
+	var unread error
+	if len(s.Orphans()) > 0 {
+		if s.Named, unread = namedBy(ctx, folder, s.Inventory.Manifests...); unread != nil {
+			unread = fmt.Errorf("deleted streams stay in the bucket: %w", unread)
+		}
+	}
+	w, ok := layout.Sweep(&s)
+	if !ok {
+		return false, nil // the claimer reports what is wrong with the claims
+	}
+	if m := s.Inventory.Manifests; w.Manifest || len(m) == 0 || m[len(m)-1] != last.Manifest {
+		u.rewriteIf(last)
+	}
+	if err := u.note(ctx, s.After.Bucket(), &w); err != nil {
+		return false, err
+	}
+	for _, key := range w.Delete {
+		if _, err := u.lease.permit(ctx, b.Cluster); err != nil {
+			return false, err
+		}
+		if err := folder.Delete(ctx, key); err != nil {
+			return false, err
+		}
+	}
+	faulty := slices.ContainsFunc(w.Findings, func(f catalog.SweepFinding) bool { return f.Stream != 0 })
+	return unread == nil && !faulty, unread
+}
+
+// rewriteIf has a manifest written again, unless a later one has been written since.
+func (u *upkeep) rewriteIf(last written) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.written == last {
+		u.written = written{}
+	}
+}
+
+func namedBy(ctx context.Context, folder objects.Store, manifests ...layout.Manifest) (map[chunk.Incarnation]bool, error) {
+	named := map[chunk.Incarnation]bool{}
+	for _, m := range manifests {
+		manifest, err := ReadManifest(ctx, folder, m)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range manifest.Streams {
+			named[e.Incarnation] = true
+		}
+	}
+	return named, nil
+}
+
+func (u *upkeep) note(ctx context.Context, b *catalog.Bucket, w *layout.Sweeping) error {
+	findings := w.Findings[:min(len(w.Findings), catalog.FindingsMax)]
+	if len(w.Uncut) == 0 && slices.Equal(findings, b.Findings) {
+		return nil
+	}
+	for _, f := range findings {
+		u.config.Logger.Warn("the sweep has found something wrong in the bucket", "stream", f.Stream.String(), "finding", f.Text)
+	}
+	return u.config.do(ctx, &catalog.NoteSweep{Cluster: b.Cluster, Findings: findings, Uncut: w.Uncut})
+}

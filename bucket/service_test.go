@@ -1,0 +1,35 @@
+package bucket
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+func TestManifest_marksHaltedStream(t *testing.T) {
+	t.Parallel()
+	state := catalog.New()
+	do := func(body catalog.Body) {
+		t.Helper()
+		var result catalog.Result
+		if state, result, _ = state.Do(catalog.Command{At: 1, Body: body}); result.Err() != nil {
+			t.Fatalf("%T: %v", body, result.Err())
+		}
+	}
+	do(&catalog.CreateVHost{Name: "/"})
+	do(&catalog.PutNode{ID: "n1", Disk: "disk", Version: catalog.ReleaseOf(catalog.Version)})
+	do(&catalog.RaiseVersion{To: catalog.Version})
+	do(&catalog.StartBucket{URL: "s3://bucket", Cluster: layout.ClusterName(1)})
+	do(&catalog.RecordClaim{Ref: state.Bucket().Ref(), Claim: catalog.Claim{Serial: 1, Random: 1}})
+	do(&catalog.HoldClaim{Ref: state.Bucket().Ref(), IntervalMillis: 1000})
+	do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: "orders", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}}}})
+	for _, halt := range []string{"", "the logs differ"} {
+		s, _ := state.Incarnation(1)
+		do(&catalog.StoreStreams{Streams: []catalog.StoreStep{{Stream: 1, Epoch: s.Epoch, Halt: halt}}})
+		if m, err := manifestOf(state); err != nil || len(m.Streams) != 1 || m.Streams[0].MayLack != halt {
+			t.Errorf("with the halt %q the manifest is %+v: %v", halt, m, err)
+		}
+	}
+}

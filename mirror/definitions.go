@@ -1,0 +1,315 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// deletionsAtOnce is how many definitions one reading may delete unasked. More suggest that the source
+// has lost its metadata, which is when the standby needs its own.
+const deletionsAtOnce = 5
+
+// vhostLimits is the component of the parameter that holds the limits of a virtual host.
+const vhostLimits = "vhost-limits"
+
+// Definition is one that a feed of a whole cluster has not copied, or not deleted.
+type Definition struct {
+	Kind   string `json:"kind"`
+	VHost  string `json:"vhost,omitempty"`
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
+}
+
+func describeItem(i catalog.Item, reason string) Definition {
+	d := Definition{string(i.Kind), i.VHost, i.Name, reason}
+	switch {
+	case i.Kind == catalog.BindingItem:
+		d.Name = fmt.Sprintf("%s -> %s (%s)", i.Name, i.Binding.To, i.Binding.Key)
+	case i.Part != "":
+		d.Name += ": " + i.Part
+	}
+	return d
+}
+
+// changes are what makes this cluster's definitions follow those of a whole source.
+type changes struct {
+	// file is for the import. It lacks the streams, the users that were here before the feed, and the
+	// bindings to anything but mirrors and exchanges.
+	file         definitions.File
+	mark, unmark []catalog.Item
+	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
+	deletions []catalog.Item
+	suspicion string // why the source may have lost what it lacks
+	// leftOut has the source's queues that are no streams, and the streams that a failback leaves behind.
+	leftOut []Definition
+}
+
+// planChanges compares the definitions of a source with those here.
+func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *changes {
+	here, c := setOf(view.Items()), &changes{file: *all.Definitions}
+	live := liveOf(view, f)
+	foreign := func(i catalog.Item) bool { return here[i] && (!view.Copied(i) || live.needs(i)) }
+	foreignUser := func(name string) bool { return foreign(catalog.Item{Kind: catalog.UserItem, Name: name}) }
+	// Such a user gets permissions only where it has none.
+	settled := func(vhost, user string) bool {
+		return foreignUser(user) && foreign(catalog.Item{Kind: catalog.PermissionItem, VHost: vhost, Name: user})
+	}
+	file := &c.file
+	file.Queues = nil
+	file.VHosts = slices.Clone(file.VHosts)
+	for i := range file.VHosts {
+		if v := &file.VHosts[i]; live.vhosts[v.Name] {
+			*v = definitions.VHost{Name: v.Name}
+		} else if v.Change().DefaultQueueType == nil { // an export leaves out one that was taken back
+			v.DefaultQueueType = []byte(`""`)
+		}
+	}
+	if loginOnlyReads(f, all.Definitions) {
+		file.Users = without(file.Users, func(u definitions.User) bool { return u.Name == f.Source.User })
+		file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return p.User == f.Source.User })
+		file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return p.User == f.Source.User })
+	}
+	file.Policies = without(file.Policies, func(p definitions.Policy) bool { return live.vhosts[p.VHost] })
+	file.Parameters = without(file.Parameters, func(p definitions.Parameter) bool {
+		return live.vhosts[p.VHost] && (p.IsPolicy() || p.Component == vhostLimits)
+	})
+	file.Users = without(file.Users, func(u definitions.User) bool { return foreignUser(u.Name) })
+	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return settled(p.VHost, p.User) })
+	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return settled(p.VHost, p.User) })
+	file.Bindings = without(file.Bindings, func(b definitions.Binding) bool {
+		return b.DestinationType != definitions.ToExchange && !follows(view, f, b.VHost, b.Destination)
+	})
+	for _, i := range itemsOf(file) {
+		if !view.Copied(i) && (!here[i] || i.User() != "") {
+			c.mark = append(c.mark, i)
+		}
+	}
+	for _, q := range all.Definitions.Queues {
+		if kind := kindOf(&q); kind != "stream" {
+			c.leftOut = append(c.leftOut, Definition{kind + " queue", q.VHost, q.Name, "Millrace has only streams"})
+		}
+	}
+	if f.Replace {
+		c.leftOut = append(c.leftOut, leftBehind(view, f, all.Definitions)...)
+	}
+	there := setOf(itemsOf(all.Definitions))
+	var gone []catalog.Item
+	for i := range view.CopiedItems() {
+		switch {
+		case there[i]:
+		case !here[i]:
+			c.unmark = append(c.unmark, i)
+		case !live.needs(i):
+			gone = append(gone, i)
+		}
+	}
+	c.deletions = deletable(view, f, all.Definitions, gone)
+	c.suspicion = suspicionOf(view, f, all)
+	return c
+}
+
+// loginOnlyReads reports whether the feed's user on RabbitMQ may neither write nor configure. Such an administrator
+// was made for the move, and is not copied. A Millrace cluster's is copied, because the way back needs it.
+func loginOnlyReads(f *catalog.Feed, source *definitions.File) bool {
+	return f.All && len(f.Source.Rabbit) > 0 && !slices.ContainsFunc(source.Permissions, func(p admin.Permission) bool {
+		return p.User == f.Source.User && (grants(p.Write) || grants(p.Configure))
+	})
+}
+
+// grants reports whether a permission's pattern may match a name.
+func grants(pattern string) bool { return pattern != "" && pattern != "^$" }
+
+// leftBehind names the ordinary streams that were here before the feed, and that the source does not have.
+func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) (list []Definition) {
+	there := map[place]bool{}
+	for _, q := range source.Queues {
+		there[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+	}
+	for s := range view.Streams() {
+		if !s.Mirrored() && s.Created <= f.Created && !there[placeOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
+			list = append(list, Definition{"stream", s.VHost, s.Name, "the source does not have it, so its messages are only here; export or delete it"})
+		}
+	}
+	return list
+}
+
+// live names the virtual hosts with promoted streams, and their users. Applications run there, and an
+// operator may now take their rights away on the source.
+type live struct{ vhosts, users map[string]bool }
+
+func liveOf(view *catalog.State, f *catalog.Feed) live {
+	l := live{map[string]bool{}, map[string]bool{}}
+	if now, ok := view.Feed(f.Name); ok { // a promotion may have come since the reading began
+		for _, vhost := range now.PromotedVHosts() {
+			l.vhosts[vhost] = true
+			for p := range view.PermissionsIn(vhost) {
+				l.users[p.User] = true
+			}
+		}
+	}
+	return l
+}
+
+// needs reports whether the feed must leave an item as it is. Routes follow the rules of their streams.
+func (l live) needs(i catalog.Item) bool {
+	if i.VHost == "" {
+		return l.users[i.User()]
+	}
+	return l.vhosts[i.VHost] && i.Kind != catalog.BindingItem && i.Kind != catalog.ExchangeItem
+}
+
+// follows reports whether a stream is a mirror of the feed.
+func follows(view *catalog.State, f *catalog.Feed, vhost, name string) bool {
+	s, ok := view.Stream(vhost, name)
+	return ok && s.Mirror.Feed == f.Name
+}
+
+// deletable picks the items that the feed deletes, from those that the source no longer has. It adds the
+// exchanges that the source has declared again in another way.
+func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, gone []catalog.Item) []catalog.Item {
+	streams := map[place]bool{}
+	for _, q := range source.Queues {
+		streams[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+	}
+	// stays reports whether a stream keeps its bindings, whatever the source does.
+	stays := func(vhost, name string) bool {
+		s, ok := view.Stream(vhost, name)
+		return ok && (s.Mirror.Feed != f.Name || s.Mirror.Halted() || !streams[place{vhost, name}])
+	}
+	for _, x := range source.Exchanges {
+		i := catalog.Item{Kind: catalog.ExchangeItem, VHost: x.VHost, Name: x.Name}
+		if old, ok := view.Exchange(x.VHost, x.Name); ok && view.Copied(i) && old.Agrees(x.Declaration().Traits()) != nil {
+			gone = append(gone, i)
+		}
+	}
+	going := setOf(gone)
+	goes := func(kind catalog.ItemKind, vhost, name string) bool {
+		return going[catalog.Item{Kind: kind, VHost: vhost, Name: name}]
+	}
+	// An exchange that leads to such a stream stays too, and so keeps the bindings that lead to it.
+	kept := map[place]bool{}
+	keeps := func(i catalog.Item) bool {
+		if i.Binding.ToExchange {
+			return kept[place{i.VHost, i.Binding.To}]
+		}
+		return stays(i.VHost, i.Binding.To)
+	}
+	bindings := without(view.Items(), func(i catalog.Item) bool {
+		return i.Kind != catalog.BindingItem || !goes(catalog.ExchangeItem, i.VHost, i.Name)
+	})
+	for before := -1; before != len(kept); {
+		before = len(kept)
+		for _, b := range bindings {
+			if keeps(b) {
+				kept[place{b.VHost, b.Name}] = true
+			}
+		}
+	}
+	dropped := func(vhost, exchange string) bool {
+		return goes(catalog.ExchangeItem, vhost, exchange) && !kept[place{vhost, exchange}]
+	}
+	gone = slices.DeleteFunc(gone, func(i catalog.Item) bool {
+		switch i.Kind {
+		case catalog.BindingItem:
+			return keeps(i) || dropped(i.VHost, i.Name) || i.Binding.ToExchange && dropped(i.VHost, i.Binding.To)
+		case catalog.ExchangeItem:
+			return !dropped(i.VHost, i.Name)
+		}
+		return i.Kind != catalog.UserItem && goes(catalog.UserItem, "", i.User())
+	})
+	slices.SortStableFunc(gone, func(a, b catalog.Item) int {
+		return cmp.Compare(slices.Index(catalog.ItemKinds, a.Kind), slices.Index(catalog.ItemKinds, b.Kind))
+	})
+	return gone
+}
+
+// suspicionOf returns a sign that the source was set up anew, or "".
+func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) string {
+	mirrored := func(q definitions.Queue) bool { return follows(view, f, q.VHost, q.Name) }
+	switch {
+	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return s.Restoring }):
+		return "the source is being restored"
+	case !slices.ContainsFunc(all.Definitions.Queues, mirrored) && len(view.MirrorsOf(f)) > 0:
+		return "the source has none of the mirrored streams"
+	}
+	return ""
+}
+
+// whyWait returns why deletions wait for an operator, or "".
+func whyWait(deletions []catalog.Item, suspicion string) string {
+	if suspicion == "" && len(deletions) > deletionsAtOnce {
+		return fmt.Sprintf("%d definitions would go at once", len(deletions))
+	}
+	return suspicion
+}
+
+// itemsOf lists the definitions of a whole cluster as catalog.State.Items would after a complete import.
+func itemsOf(file *definitions.File) (list []catalog.Item) {
+	add := func(kind catalog.ItemKind, vhost, name, part string) {
+		list = append(list, catalog.Item{Kind: kind, VHost: vhost, Name: name, Part: part})
+	}
+	for _, u := range file.Users {
+		add(catalog.UserItem, "", u.Name, "")
+		if u.Hash != "" {
+			add(catalog.PasswordItem, "", u.Name, "")
+		}
+		for _, limit := range limitNames(u.Limits) {
+			add(catalog.UserLimitItem, "", u.Name, limit)
+		}
+	}
+	for _, p := range file.Permissions {
+		add(catalog.PermissionItem, p.VHost, p.User, "")
+	}
+	for _, p := range file.TopicPermissions {
+		add(catalog.TopicItem, p.VHost, p.User, *cmp.Or(p.Exchange, new("")))
+	}
+	for _, p := range file.AllPolicies() {
+		add(catalog.ItemKind(catalog.PolicyName{Operator: p.Operator}.Kind()), p.VHost, p.Name, "")
+	}
+	for _, v := range file.VHosts {
+		for _, limit := range limitNames(v.Limits) {
+			add(catalog.LimitItem, v.Name, limit, "")
+		}
+	}
+	for _, p := range without(file.Parameters, func(p definitions.Parameter) bool { return p.Component != vhostLimits }) {
+		for _, limit := range limitNames(p.Value) {
+			add(catalog.LimitItem, p.VHost, limit, "")
+		}
+	}
+	for _, x := range file.Exchanges {
+		if !strings.HasPrefix(x.Name, "amq.") {
+			add(catalog.ExchangeItem, x.VHost, x.Name, "")
+		}
+	}
+	for _, b := range file.Bindings {
+		binding := catalog.Binding{Key: b.RoutingKey, To: b.Destination, ToExchange: b.DestinationType == definitions.ToExchange}
+		list = append(list, catalog.Item{Kind: catalog.BindingItem, VHost: b.VHost, Name: b.Source, Binding: binding})
+	}
+	return list
+}
+
+func limitNames(object []byte) []string {
+	var values definitions.Values
+	_ = values.UnmarshalJSON(object) // the import names one that is no object
+	return values.Keys()
+}
+
+// without returns a copy of a list that lacks the entries which match.
+func without[T any](list []T, matches func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), matches)
+}
+
+func setOf[T comparable](list []T) map[T]bool {
+	set := make(map[T]bool, len(list))
+	for _, member := range list {
+		set[member] = true
+	}
+	return set
+}
