@@ -6,10 +6,10 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/tokens"
-	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 )

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 // Declared answers a change of an exchange or a binding.

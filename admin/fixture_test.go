@@ -19,11 +19,11 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cluster/password"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"

@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/logins"
-	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/node/config"
 )
 

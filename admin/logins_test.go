@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/broker/admission/logins"
 )
 
 func TestOrigin(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 )
 

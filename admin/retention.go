@@ -12,9 +12,9 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"

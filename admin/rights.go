@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // Tags are the tags that a user can have. They mean the same as in RabbitMQ:

@@ -14,9 +14,9 @@ import (
 
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 )
 

@@ -5,10 +5,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/logins"
-	"github.com/millrace/millrace/internal/admission/tokens"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
 // A user's oldest session ends when the user has too many. Every session ends after its lifetime.

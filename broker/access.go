@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // access says what a connection's user may do. The handshake sets vhost and quota, which never

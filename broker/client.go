@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
 

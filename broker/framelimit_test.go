@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/internal/admission/logins"
-	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // connectionLog adds a connection's name to each line.

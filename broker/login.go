@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )

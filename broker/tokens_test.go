@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/internal/admission/tokens"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
+	"github.com/millrace/millrace/broker/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

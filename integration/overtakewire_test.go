@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/wire"
 )
 

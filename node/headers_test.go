@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/node/config"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 )
 
 // httpServers serves the HTTP ports.

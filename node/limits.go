@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 )
 
 // limits divides the machine's memory and files among the node's parts.

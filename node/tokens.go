@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/node/config"
 )
 

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 packages=$(git grep -lE '^\s*go [[:alpha:](]|\.Go\(|\.AfterFunc\(' -- '*.go' ':!integration' ':!packaging' |
   xargs -n 1 dirname | sort -u | sed 's|^|./|')
 if [ -n "${CORE:-}" ]; then
-  packages=$(grep -E '^\./(segstore$|(broker|bucket|client|mirror|node|replication|internal/(admission|hosting))(/|$))' <<<"$packages")
+  packages=$(grep -E '^\./(segstore$|(broker|bucket|client|mirror|node|replication)(/|$))' <<<"$packages")
 fi
 # The detector's reports need no debug information.
 flags=(-race -gcflags=all=-dwarf=false)

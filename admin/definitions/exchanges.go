@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 // exchanges plans exchanges, super streams and bindings.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 // Export returns the definitions of the whole cluster, with the hashes of passwords.

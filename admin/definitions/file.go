@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/internal/usertext"
 )
 

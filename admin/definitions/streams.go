@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )

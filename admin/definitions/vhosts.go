@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 // VHost is a virtual host.

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/declare"
 )
 
 var (

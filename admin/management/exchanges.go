@@ -12,9 +12,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 )
 
 // exchanges serves exchanges, super streams and bindings.

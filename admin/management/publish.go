@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

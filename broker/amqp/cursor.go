@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/compress"

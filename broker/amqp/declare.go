@@ -6,8 +6,8 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/convert"
 )

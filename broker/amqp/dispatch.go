@@ -3,7 +3,7 @@ package amqp
 import (
 	"errors"
 
-	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire/amqp091"
 )

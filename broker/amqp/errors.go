@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire/amqp091"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/internal/admission/logins"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/convert"
 )

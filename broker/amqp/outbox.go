@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire/amqp091"

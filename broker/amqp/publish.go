@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/declare"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/admission/logins"
-	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/convert"

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"

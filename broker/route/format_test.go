@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )

@@ -3,7 +3,7 @@ package socket
 import (
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/broker/admission"
 )
 
 const (

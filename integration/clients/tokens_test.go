@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
 // The Java client fetches its tokens, and renews them on its open connections.

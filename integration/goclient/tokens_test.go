@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
 // tokenNode is a node that trusts an issuer on loopback, and has the streams a and b.

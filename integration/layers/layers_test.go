@@ -81,11 +81,13 @@ func judge(dir, path string, test bool) string {
 		switch {
 		case mustBePure && !slices.Contains(pure, ours):
 			return "a pure package imports only pure packages of ours"
+		case below(dir, "internal") && layerOf(ours) != layerOf(dir):
+			return "internal holds only leaf packages, which import no other package of ours"
 		case testPackage(ours) && (test || testPackage(dir) || below(dir, "integration")):
 			return ""
 		case testPackage(ours):
 			return "only tests may import it"
-		case below(ours, r.path) || listed(r.may, ours) || test && listed(r.testsMay, ours):
+		case layerOf(ours) == layerOf(dir) || listed(r.may, ours) || test && listed(r.testsMay, ours):
 			return ""
 		}
 		return fmt.Sprintf("%s may import %v of ours; %s", r.path, r.may, r.reason)
@@ -177,6 +179,9 @@ func TestLayers_judge(t *testing.T) {
 		{"broker", moduleName + "/client", true, true},
 		{"node", moduleName + "/cluster/catalog", false, true},
 		{"node", moduleName + "/client", false, false},
+		{"broker/admission", moduleName + "/broker", false, false},
+		{"internal/wait", moduleName + "/internal/ring", false, false},
+		{"internal/wait", moduleName + "/segstore/vfs/vfstest", true, false},
 		{"cmd/millrace/cli", moduleName + "/broker", false, false},
 	}
 	for _, row := range rows {

@@ -2,7 +2,7 @@ package layers
 
 const moduleName = "github.com/millrace/millrace"
 
-// A layer is a top folder, or a folder of internal, with all packages below it. These packages
+// A layer is a folder with all packages below it that have no row of their own. These packages
 // may import each other. In the lists, "a/..." stands for a and all packages below it.
 type layer struct {
 	path     string
@@ -36,33 +36,33 @@ var layers = []layer{
 	{path: "cluster", may: []string{"segstore/chunk", "segstore/vfs", "replication/protocol", "internal/disks", "internal/fields", "internal/pace"},
 		testsMay: []string{"replication/link"}, libraries: []string{"cluster/..."},
 		reason: "no message and no stored offset passes through the metadata"},
-	{path: "internal/admission", may: []string{"cluster/catalog", "internal/usertext", "internal/wait"}, libraries: []string{"internal/admission/tokens/..."},
+	{path: "broker/admission", may: []string{"cluster/catalog", "internal/usertext", "internal/wait"}, libraries: []string{"broker/admission/tokens/..."},
 		reason: "all ports share these limits, so they know no protocol"},
-	{path: "internal/declare", may: []string{"cluster/catalog", "internal/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
+	{path: "broker/declare", may: []string{"cluster/catalog", "broker/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
 		reason: "the AMQP port and the management API share these rules, so they know neither"},
-	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "replication", "cluster/actor", "cluster/catalog", "internal/admission/...", "internal/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait"},
+	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "replication", "cluster/actor", "cluster/catalog", "broker/admission/...", "broker/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait"},
 		testsMay: []string{"client", "segstore/vfs", "segstore/segfile"},
 		reason:   "a session speaks to the catalog and to replicas, never to raft or files"},
-	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "internal/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},
+	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "broker/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},
 		reason: "settings are checked without a running node"},
-	{path: "internal/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config"}, libraries: []string{"internal/hosting"},
+	{path: "node/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config"}, libraries: []string{"node/hosting"},
 		reason: "which replicas run depends on neither clients nor operators"},
-	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "internal/hosting", "internal/admission/...", "internal/declare", "internal/disks", "internal/fields", "internal/usertext"},
+	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
-	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "internal/hosting", "internal/fields", "internal/usertext"},
+	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext"},
 		reason: "mirrors, the bucket and the commands share its format, so it knows none of them"},
 	{path: "mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "backup/...", "internal/disks"},
 		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
 	{path: "bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "backup/...", "node/config", "internal/usertext", "internal/wait"},
 		libraries: []string{"bucket/objects/..."},
 		reason:    "it reads replicas and changes the catalog, and no client waits for it"},
-	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "backup/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
+	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "backup/...", "node/config", "node/hosting", "broker/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
 		reason: "it starts nodes for the tests of any client"},
-	{path: "cmd/millrace/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "internal/admission/tokens", "internal/hosting", "internal/pace", "internal/usertext"},
+	{path: "cmd/millrace/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "broker/admission/tokens", "node/hosting", "internal/pace", "internal/usertext"},
 		libraries: []string{"cmd/millrace/cli/..."},
 		reason:    "commands reach a running node through its ports"},
 	{path: "cmd", may: []string{"cmd/millrace/cli"}, testsMay: []string{"*"},

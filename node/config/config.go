@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )

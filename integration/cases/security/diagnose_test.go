@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
 // A cluster has handled every kind of secret, and one of its nodes is down. The file of diagnose has

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp091"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
-	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/usertext"
 )
 

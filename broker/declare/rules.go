@@ -20,8 +20,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 )
 
 // ErrRefused says that the user lacks a right, or that nobody may do this.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens"
 )
 
 // Port is the kind of port that a login came by.

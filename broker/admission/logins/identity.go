@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/tokens"
 )
 
 // TokenPrefix begins the name of a token's user. Much belongs to a name: connections, limits, and

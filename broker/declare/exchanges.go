@@ -7,8 +7,8 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 )
 
 // The arguments of exchanges and bindings that have a meaning.

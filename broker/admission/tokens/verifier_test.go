@@ -16,7 +16,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 )
 
 // world is a verifier whose issuer answers without a network.

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/tokens"
 )
 
 // The reasons why a login fails. They are for the log. A client must learn only that the login

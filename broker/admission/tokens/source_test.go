@@ -21,7 +21,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
+	"github.com/millrace/millrace/broker/admission/tokens/tokentest"
 )
 
 func save(t *testing.T, text string) string {

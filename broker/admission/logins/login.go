@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/broker/admission/tokens"
 )
 
 // ErrNoCertificate refuses the mechanism EXTERNAL.
