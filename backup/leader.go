@@ -26,9 +26,9 @@ import (
 // local answers a call from this node's replica. Except in survivor.go, that is the stream's leader.
 type local struct {
 	*admin.Parts
-	stream     *catalog.Stream
-	replica    *replication.Replica
-	mirrorCuts *mirrorCuts
+	stream              *catalog.Stream
+	replica             *replication.Replica
+	mirrorRestorePoints *mirrorRestorePoints
 }
 
 func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) admin.Handler {
@@ -41,7 +41,7 @@ func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) adm
 		if !ok {
 			return nil, admin.ErrNotLed
 		}
-		result, err := handle(local{&s.Parts, stream, replica, s.mirrorCuts}, r)
+		result, err := handle(local{&s.Parts, stream, replica, s.mirrorRestorePoints}, r)
 		_, refused := errors.AsType[*replication.RefusedError](err)
 		switch {
 		case errors.Is(err, replication.ErrRestoreBatch):
@@ -70,74 +70,74 @@ func await(ctx context.Context, begin func(done func(error))) error {
 	}
 }
 
-// cut answers with the stream's description, stored offsets and sequences at one moment.
-func (l local) cut(r *admin.Request) (any, error) {
-	var cut *replication.Cut
+// restorePoint answers with the stream's description, stored offsets and sequences at one moment.
+func (l local) restorePoint(r *admin.Request) (any, error) {
+	var point *replication.RestorePoint
 	err := await(r.Context(), func(done func(error)) {
-		l.replica.BeginCut(func(c *replication.Cut, err error) {
-			cut = c
+		l.replica.BeginRestorePoint(func(c *replication.RestorePoint, err error) {
+			point = c
 			done(err)
 		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	return l.answerCut(r, cut), nil
+	return l.answerRestorePoint(r, point), nil
 }
 
-func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
+func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
 	s := l.stream
 	batch := archive.Batch{Description: DescriptionOf(s)}
-	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
-	batch.Description.Skips = cut.Skips
-	batch.Offsets, batch.Sequences = ReferencesOf(cut, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
+	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(point.Time)).UTC(), archive.Extent{First: point.First, Next: point.Next, Holes: point.Holes}
+	batch.Description.Skips = point.Skips
+	batch.Offsets, batch.Sequences = ReferencesOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
 	body := batch.Encode()
-	if len(body) > forwardedCutBytesMax && r.Query("via") != l.Config.NodeName {
+	if len(body) > forwardedRestorePointBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
 			"%q has more references than one node can pass to another", s.Name)
 	}
-	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
+	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorRestorePoints.first(r.User, s.Incarnation)) {
 		r.Log("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body)
 }
 
 // ReferencesOf returns a cut's stored offsets and sequences. withStarts includes the consumers that begin at offset 0.
-func ReferencesOf(cut *replication.Cut, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
-	stored := cut.Offsets
+func ReferencesOf(point *replication.RestorePoint, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
+	stored := point.Offsets
 	if withStarts {
-		stored = slices.Concat(stored, cut.Starts)
+		stored = slices.Concat(stored, point.Starts)
 	}
 	for _, o := range stored {
 		offsets = append(offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
 	}
-	for _, q := range cut.Sequences {
+	for _, q := range point.Sequences {
 		sequences = append(sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
 	}
 	return offsets, sequences
 }
 
-// mirrorCuts lets the audit log name each user and stream once an hour. A mirror takes a cut every
+// mirrorRestorePoints lets the audit log name each user and stream once an hour. A mirror takes a cut every
 // 250 ms to 5 s.
-type mirrorCuts struct {
+type mirrorRestorePoints struct {
 	mu    sync.Mutex
 	since time.Time
-	seen  map[mirrorCut]bool
+	seen  map[mirrorRestorePoint]bool
 }
 
-type mirrorCut struct {
+type mirrorRestorePoint struct {
 	user   string
 	stream chunk.Incarnation
 }
 
-func (m *mirrorCuts) first(user string, stream chunk.Incarnation) bool {
+func (m *mirrorRestorePoints) first(user string, stream chunk.Incarnation) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Since(m.since) >= time.Hour {
-		m.since, m.seen = time.Now(), map[mirrorCut]bool{}
+		m.since, m.seen = time.Now(), map[mirrorRestorePoint]bool{}
 	}
-	seen := m.seen[mirrorCut{user, stream}]
-	m.seen[mirrorCut{user, stream}] = true
+	seen := m.seen[mirrorRestorePoint{user, stream}]
+	m.seen[mirrorRestorePoint{user, stream}] = true
 	return !seen
 }
 

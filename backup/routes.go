@@ -32,8 +32,8 @@ const (
 	ownRoomPath  = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
-	// forwardedCutBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
-	forwardedCutBytesMax = 16 << 20
+	// forwardedRestorePointBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
+	forwardedRestorePointBytesMax = 16 << 20
 	// callTimeout bounds the wait for a majority. The command then tries again.
 	callTimeout = 15 * time.Second
 	// callsAtOnce bounds the batches that a node works on for its clients.
@@ -82,14 +82,14 @@ type Finish struct {
 
 type service struct {
 	admin.Parts
-	peers      *admin.Peers
-	slots      chan struct{}
-	mirrorCuts *mirrorCuts
+	peers               *admin.Peers
+	slots               chan struct{}
+	mirrorRestorePoints *mirrorRestorePoints
 }
 
 // Extend adds the calls to a server that is not serving yet.
 func Extend(server *admin.Server, parts admin.Parts) {
-	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce), new(mirrorCuts)}
+	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce), new(mirrorRestorePoints)}
 	route := func(method, path string, handle admin.Handler) admin.Route {
 		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
 	}
@@ -108,12 +108,12 @@ func Extend(server *admin.Server, parts admin.Parts) {
 	)
 	server.ExtendPeers(
 		route("GET", ownRoomPath, s.ownRoom),
-		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.cut)),
+		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.restorePoint)),
 		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
 		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),
 		route("POST", leaderPrefix+Path+"finish", s.atReplica(local.finish)),
 		route("GET", copyPrefix+Path+"state", s.atReplica(local.copyState)),
-		route("GET", copyPrefix+Path+"cut", s.atReplica(local.copyCut)),
+		route("GET", copyPrefix+Path+"cut", s.atReplica(local.copyRestorePoint)),
 		route("GET", copyPrefix+Path+"chunks", s.atReplica(local.copyChunks)),
 	)
 }
@@ -180,7 +180,7 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 			all.Streams = append(all.Streams, *describe(stream))
 		}
 	}
-	if r.Query("for") != "mirror" || s.mirrorCuts.first(r.User, 0) {
+	if r.Query("for") != "mirror" || s.mirrorRestorePoints.first(r.User, 0) {
 		r.Log("definitions exported with the hashes of passwords")
 	}
 	return all, nil

@@ -110,20 +110,20 @@ func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
 	return s
 }
 
-func (l local) ownCopy(ctx context.Context, withCut bool) (replication.Copy, *replication.Cut, error) {
+func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	var own replication.Copy
-	var cut *replication.Cut
+	var point *replication.RestorePoint
 	err := await(ctx, func(done func(error)) {
-		l.replica.BeginCopy(withCut, func(c replication.Copy, at *replication.Cut, err error) {
+		l.replica.BeginCopy(withRestorePoint, func(c replication.Copy, at *replication.RestorePoint, err error) {
 			own = c
-			cut = at
+			point = at
 			done(err)
 		})
 	})
 	if err != nil {
 		return replication.Copy{}, nil, err // the turn may still write the results
 	}
-	return own, cut, nil
+	return own, point, nil
 }
 
 // copyState answers with this node's Copy.
@@ -136,26 +136,26 @@ var errChanged = errors.New("the copy has changed while it was read")
 
 // unchanged is ownCopy for a copy that must still continue the tail in ?epoch= and ?lsn=. Within
 // one epoch a log only grows, so all calls of an export then see one history.
-func (l local) unchanged(r *admin.Request, withCut bool) (replication.Copy, *replication.Cut, error) {
+func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	epoch, errEpoch := strconv.ParseUint(r.Query("epoch"), 10, 64)
 	lsn, errLSN := strconv.ParseUint(r.Query("lsn"), 10, 64)
 	if errEpoch != nil || errLSN != nil {
 		return replication.Copy{}, nil, fmt.Errorf("%w: epoch and lsn must be numbers", admin.ErrBadQuery)
 	}
-	own, cut, err := l.ownCopy(r.Context(), withCut)
+	own, point, err := l.ownCopy(r.Context(), withRestorePoint)
 	if err == nil && (uint64(own.Tail.Epoch) != epoch || uint64(own.Tail.LSN) < lsn) {
 		err = errChanged
 	}
-	return own, cut, err
+	return own, point, err
 }
 
-// copyCut is cut for any replica.
-func (l local) copyCut(r *admin.Request) (any, error) {
-	_, cut, err := l.unchanged(r, true)
+// copyRestorePoint is cut for any replica.
+func (l local) copyRestorePoint(r *admin.Request) (any, error) {
+	_, point, err := l.unchanged(r, true)
 	if err != nil {
 		return nil, err
 	}
-	return l.answerCut(r, cut), nil
+	return l.answerRestorePoint(r, point), nil
 }
 
 // copyChunks is chunks for any replica, up to its tail. It passes over damage, and over what the

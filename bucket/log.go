@@ -19,11 +19,11 @@ type replicaLog struct{ replica *replication.Replica }
 
 func (l replicaLog) Progress() saving.Progress { return saving.Progress(l.replica.Progress()) }
 
-func (l replicaLog) Cut(ctx context.Context) (*saving.Cut, error) {
-	var cut *replication.Cut
+func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, error) {
+	var point *replication.RestorePoint
 	done := make(chan error, 1)
-	l.replica.BeginCut(func(c *replication.Cut, err error) {
-		cut = c
+	l.replica.BeginRestorePoint(func(c *replication.RestorePoint, err error) {
+		point = c
 		done <- err
 	})
 	select {
@@ -34,9 +34,9 @@ func (l replicaLog) Cut(ctx context.Context) (*saving.Cut, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	offsets, sequences := backup.ReferencesOf(cut, true)
-	return &saving.Cut{
-		Epoch: cut.Epoch, Time: cut.Time, First: cut.LogFirst, Next: cut.Next, Digest: cut.Digest, Skips: cut.Skips, Offsets: offsets, Sequences: sequences,
+	offsets, sequences := backup.ReferencesOf(point, true)
+	return &saving.RestorePoint{
+		Epoch: point.Epoch, Time: point.Time, First: point.LogFirst, Next: point.Next, Digest: point.Digest, Skips: point.Skips, Offsets: offsets, Sequences: sequences,
 	}, nil
 }
 

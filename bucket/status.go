@@ -142,10 +142,10 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 	stored, held := &s.Stored, s.Stored.Held()
 	out := StreamStatus{
 		VHost: s.VHost, Stream: s.Name, State: Saved, Reason: u.Reason, UnsavedMS: u.MS,
-		First: uint64(stored.First), Next: uint64(max(stored.Next, stored.Cut.Next)), Messages: held.Messages, Bytes: held.Bytes,
+		First: uint64(stored.First), Next: uint64(max(stored.Next, stored.RestorePoint.Next)), Messages: held.Messages, Bytes: held.Bytes,
 	}
-	if stored.Cut.Epoch != 0 {
-		out.SavedAt = time.UnixMilli(int64(stored.Cut.Time)).UTC()
+	if stored.RestorePoint.Epoch != 0 {
+		out.SavedAt = time.UnixMilli(int64(stored.RestorePoint.Time)).UTC()
 	}
 	finding := slices.IndexFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
 	switch halt := cmp.Or(b.Halt, stored.Halt); {
@@ -167,7 +167,7 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 		out.State = Unknown
 	case u.Late:
 		out.State = Late
-	case u.Stream != 0 || stored.Cut.Sum == 0:
+	case u.Stream != 0 || stored.RestorePoint.Sum == 0:
 		out.State = Saving
 	}
 	return out

@@ -190,11 +190,11 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 		a.add(Noted, KindMessages, placeOf(s), "the source no longer has it")
 		return
 	}
-	if cut := s.Retention().Cuts(source.Retention()); cut != "" {
-		a.add(Refuses, KindRetention, placeOf(s), "it keeps less than its source: %s", cut)
+	if point := s.Retention().Cuts(source.Retention()); point != "" {
+		a.add(Refuses, KindRetention, placeOf(s), "it keeps less than its source: %s", point)
 	}
-	if cut := source.Retention().Cuts(s.Retention()); cut != "" {
-		a.add(Noted, KindRetention, placeOf(s), "it keeps more than its source, which has %s", cut)
+	if point := source.Retention().Cuts(s.Retention()); point != "" {
+		a.add(Noted, KindRetention, placeOf(s), "it keeps more than its source, which has %s", point)
 	}
 }
 

@@ -137,8 +137,8 @@ func (a adoption) run(ctx context.Context) Mirror {
 
 // noteFor returns what users should know about a mirror of the stream.
 func (o *offered) noteFor(mirror *catalog.Stream) string {
-	if cut := mirror.Retention().Cuts(o.Retention()); cut != "" {
-		return "it keeps less than its source: " + cut
+	if point := mirror.Retention().Cuts(o.Retention()); point != "" {
+		return "it keeps less than its source: " + point
 	}
 	return o.note
 }

@@ -163,12 +163,12 @@ func await[T any](ctx context.Context, begin func(func(*T, error))) (*T, error) 
 func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState, err error) {
 	name := w.stream.Name
 	if !a.fromRabbit {
-		cut, err := w.source.cutByName(ctx, name)
+		point, err := w.source.restorePointByName(ctx, name)
 		if err != nil {
 			return there, err
 		}
-		there = logState{cut.Description.First, cut.Description.Next, storedOffsets{}}
-		for _, o := range cut.Offsets {
+		there = logState{point.Description.First, point.Description.Next, storedOffsets{}}
+		for _, o := range point.Offsets {
 			there.offsets[o.Reference] = o.Offset
 		}
 		return there, nil

@@ -61,34 +61,34 @@ func (f *fromMillrace) follow(ctx context.Context) error {
 
 func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) error {
 	began, t := time.Now(), f.tail
-	cut, err := f.source.cut(ctx, stream, f.parts.Cluster.View().Agreed() >= catalog.Release04)
+	point, err := f.source.restorePoint(ctx, stream, f.parts.Cluster.View().Agreed() >= catalog.Release04)
 	if err != nil {
 		return err
 	}
-	if name := cut.Description.Name; name != f.stream.Name { // the next attempt looks the name up again
+	if name := point.Description.Name; name != f.stream.Name { // the next attempt looks the name up again
 		return sourceFailed(fmt.Errorf("it has renamed the stream to %q", name))
 	}
-	extent := cut.Description.Extent
+	extent := point.Description.Extent
 	f.note(func(p *progress) {
 		p.end = extent.Next
-		p.holes = cut.Description.Skips
+		p.holes = point.Description.Skips
 	})
 	if halt := t.ends(extent.Next); halt != nil {
 		return halt
 	}
-	if err := f.adoptHoles(ctx, cut.Description.Skips, t.next); err != nil {
+	if err := f.adoptHoles(ctx, point.Description.Skips, t.next); err != nil {
 		return err
 	}
 	if err := t.begins(extent.First); err != nil {
 		return err
 	}
 	if extent.Next > t.next || !f.checked {
-		if err := f.copyChunks(ctx, stream, cut); err != nil {
+		if err := f.copyChunks(ctx, stream, point); err != nil {
 			return err
 		}
 	}
-	f.checked, t.batch.Sequences = true, f.correctSequences(cut)
-	offsets := offsetsOf(cut, func(chunk.Offset) bool { return true })
+	f.checked, t.batch.Sequences = true, f.correctSequences(point)
+	offsets := offsetsOf(point, func(chunk.Offset) bool { return true })
 	f.copied.forgetOthers(offsets)
 	if err := f.write(ctx, t, offsets, 0); err != nil {
 		return err
@@ -102,12 +102,12 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 }
 
 // copyChunks reads from the mirror's last chunk on, so every round checks that the source still has it.
-func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation, cut *archive.Batch) error {
+func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation, point *archive.Batch) error {
 	t, final := f.tail, map[chunk.LSN][]archive.Sequence{}
-	for _, s := range cut.Sequences {
+	for _, s := range point.Sequences {
 		final[s.LSN] = append(final[s.LSN], s)
 	}
-	return f.source.chunks(ctx, stream, max(t.anchor(), cut.Description.First), cut.Description.Next, func(chunks []archive.Chunk) error {
+	return f.source.chunks(ctx, stream, max(t.anchor(), point.Description.First), point.Description.Next, func(chunks []archive.Chunk) error {
 		for i := range chunks {
 			c := &chunks[i]
 			if err := t.begins(c.Start()); err != nil {
@@ -118,12 +118,12 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 			}
 		}
 		if t.next > f.seen().next { // the source continues the mirror
-			f.sourceBegins(cut.Description.First)
+			f.sourceBegins(point.Description.First)
 		}
 		if !t.writeDue() {
 			return f.submit(ctx, t)
 		}
-		return f.write(ctx, t, offsetsOf(cut, func(o chunk.Offset) bool { return o < t.next }), 0)
+		return f.write(ctx, t, offsetsOf(point, func(o chunk.Offset) bool { return o < t.next }), 0)
 	})
 }
 
@@ -156,9 +156,9 @@ func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (
 }
 
 // correctSequences returns the changes after which the mirror has the cut's sequences.
-func (f *fromMillrace) correctSequences(cut *archive.Batch) (changes []tracking.SequenceUpdate) {
-	wanted := make(map[string]uint64, len(cut.Sequences))
-	for _, s := range cut.Sequences {
+func (f *fromMillrace) correctSequences(point *archive.Batch) (changes []tracking.SequenceUpdate) {
+	wanted := make(map[string]uint64, len(point.Sequences))
+	for _, s := range point.Sequences {
 		if has, ok := f.sequences[s.Reference]; !ok || has != s.Sequence {
 			changes = append(changes, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
 		}
@@ -173,9 +173,9 @@ func (f *fromMillrace) correctSequences(cut *archive.Batch) (changes []tracking.
 	return changes
 }
 
-func offsetsOf(cut *archive.Batch, wanted func(chunk.Offset) bool) map[string]replication.TrackingChange {
+func offsetsOf(point *archive.Batch, wanted func(chunk.Offset) bool) map[string]replication.TrackingChange {
 	offsets := map[string]replication.TrackingChange{}
-	for _, o := range cut.Offsets {
+	for _, o := range point.Offsets {
 		if wanted(o.Offset) {
 			offsets[o.Reference] = replication.TrackingChange{Reference: o.Reference, Offset: o.Offset}
 		}
@@ -209,22 +209,22 @@ func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error)
 	return batch, nil
 }
 
-// cut asks the source for a cut. With starts, its offsets include those that are tracking.AtStart.
-func (s *source) cut(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
-	cut, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
-	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.CopiedOffsetMax || cut.Description.First > cut.Description.Next ||
-		cut.Description.Skips.Check() != nil) {
+// restorePoint asks the source for a cut. With starts, its offsets include those that are tracking.AtStart.
+func (s *source) restorePoint(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
+	point, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
+	if err == nil && (point.Description == nil || point.Description.Next > chunk.CopiedOffsetMax || point.Description.First > point.Description.Next ||
+		point.Description.Skips.Check() != nil) {
 		return nil, sourceFailed(errors.New("its cut is malformed"))
 	}
-	return cut, err
+	return point, err
 }
 
-func (s *source) cutByName(ctx context.Context, name string) (*archive.Batch, error) {
+func (s *source) restorePointByName(ctx context.Context, name string) (*archive.Batch, error) {
 	stream, err := s.lookUp(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return s.cut(ctx, stream, false)
+	return s.restorePoint(ctx, stream, false)
 }
 
 // chunks passes the chunks between two offsets to use. It fetches the next batch while use runs.

@@ -240,9 +240,9 @@ func (s *source) firstOffset(ctx context.Context, name string) (chunk.Offset, er
 	if s.rabbit != nil {
 		return s.rabbit.firstOffset(ctx, name)
 	}
-	cut, err := s.cutByName(ctx, name)
+	point, err := s.restorePointByName(ctx, name)
 	if err != nil {
 		return 0, err
 	}
-	return cut.Description.First, nil
+	return point.Description.First, nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Cut is a consistent state of a stream. Its sequences are exactly those of the messages
+// RestorePoint is a consistent state of a stream. Its sequences are exactly those of the messages
 // before Next.
-type Cut struct {
+type RestorePoint struct {
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
 	// LogFirst is where the log starts. The stream's History has the messages before it.
@@ -26,12 +26,12 @@ type Cut struct {
 	Tracked
 }
 
-// BeginCut takes a cut at the end of the log. It answers when that end is committed and a
+// BeginRestorePoint takes a cut at the end of the log. It answers when that end is committed and a
 // majority has confirmed that this replica still leads, so the cut holds every message that
 // was confirmed before the call.
 //
 // Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed, a *RefusedError.
-func (r *Replica) BeginCut(answer func(*Cut, error)) {
+func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
 	r.inbox.call(func(err error) {
 		var tracked *Tracked
 		if err == nil {
@@ -42,13 +42,13 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 			return
 		}
 		log := r.core.run.log
-		cut := &Cut{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Epoch: r.core.epoch, Digest: log.Digest(), Tracked: *tracked}
-		if cut.Holes, err = log.Holes(cut.First, cut.Next); err != nil {
+		point := &RestorePoint{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Epoch: r.core.epoch, Digest: log.Digest(), Tracked: *tracked}
+		if point.Holes, err = log.Holes(point.First, point.Next); err != nil {
 			answer(nil, err)
 			return
 		}
-		cut.addPast(r.core.pastOf(log, cut.Skips))
-		r.requests.awaitTail(func(err error) { answer(cut, err) })
+		point.addPast(r.core.pastOf(log, point.Skips))
+		r.requests.awaitTail(func(err error) { answer(point, err) })
 	})
 }
 
@@ -76,12 +76,12 @@ type Copy struct {
 	TrackingKnown bool
 }
 
-// BeginCopy describes the replica's own log, and with withCut takes a cut at its end. It needs no
+// BeginCopy describes the replica's own log, and with withRestorePoint takes a cut at its end. It needs no
 // leader, so that a backup can save a stream that has none. The cut may lack confirmed messages,
 // and may hold unconfirmed ones.
 //
 // Errors: ErrUnavailable, ErrClosed.
-func (r *Replica) BeginCopy(withCut bool, answer func(Copy, *Cut, error)) {
+func (r *Replica) BeginCopy(withRestorePoint bool, answer func(Copy, *RestorePoint, error)) {
 	r.inbox.call(func(err error) {
 		c := &r.core
 		if err == nil && c.run == nil {
@@ -94,17 +94,17 @@ func (r *Replica) BeginCopy(withCut bool, answer func(Copy, *Cut, error)) {
 		log := c.run.log
 		own := Copy{Tail: log.Tail(), Aside: c.run.protocol.Aside(), TrackingKnown: log.Tracking().Known()}
 		own.Damaged = len(log.Integrity.Damaged()) > 0 || log.Integrity.DamagedAbove(0) != nil || errors.Is(log.Err(), segstore.ErrDamaged)
-		if !withCut {
+		if !withRestorePoint {
 			answer(own, nil, nil)
 			return
 		}
-		cut := &Cut{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes, Skips: c.stream.Settings.Holes}
-		cut.Time = c.node.time.Time(c.now)
-		cut.addPast(c.pastOf(log, cut.Skips))
+		point := &RestorePoint{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes, Skips: c.stream.Settings.Holes}
+		point.Time = c.node.time.Time(c.now)
+		point.addPast(c.pastOf(log, point.Skips))
 		if own.TrackingKnown {
-			cut.Tracked = *r.editor.list()
+			point.Tracked = *r.editor.list()
 		}
-		answer(own, cut, nil)
+		answer(own, point, nil)
 	})
 }
 

@@ -92,7 +92,7 @@ func (c *core) pastUnder(policy retention.Policy, now chunk.Timestamp) *retentio
 }
 
 // addPast extends a cut of the log to the whole stream.
-func (c *Cut) addPast(past *retention.Past) {
+func (c *RestorePoint) addPast(past *retention.Past) {
 	c.LogFirst = c.First
 	if past != nil {
 		c.First = past.First.Offset

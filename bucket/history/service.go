@@ -200,7 +200,7 @@ func firm(s *catalog.Stream, b *catalog.Bucket) bool {
 	// The findings of streams come first. If they fill the list, it may lack this stream's.
 	unlisted := len(b.Findings) == catalog.FindingsMax && b.Findings[catalog.FindingsMax-1].Stream != 0
 	// After a recovery the log may have other messages than the parts, until a cut or a resume has compared them.
-	compared := max(s.Stored.Cut.Epoch, s.Stored.Since) >= s.Recovered
+	compared := max(s.Stored.RestorePoint.Epoch, s.Stored.Since) >= s.Recovered
 	return b.Halt == "" && s.Stored.Halt == "" && compared && !flawed && !unlisted
 }
 

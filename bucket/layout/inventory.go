@@ -22,12 +22,12 @@ type Inventory struct {
 	streams map[chunk.Incarnation]*Objects
 }
 
-// Objects are those of one stream. Parts and Cuts lack the flawed ones.
+// Objects are those of one stream. Parts and RestorePoints lack the flawed ones.
 type Objects struct {
-	Stream chunk.Incarnation
-	Parts  []Part
-	Cuts   []Cut
-	Flawed []Flaw
+	Stream        chunk.Incarnation
+	Parts         []Part
+	RestorePoints []RestorePoint
+	Flawed        []Flaw
 }
 
 // Flaw is an object of ours that can't be read.
@@ -61,10 +61,10 @@ func (v *Inventory) Add(key string, size int64, archived bool) {
 			}
 			return
 		}
-	case CutsPrefix:
-		if c, ok := ParseCut(key); ok {
+	case RestorePointsPrefix:
+		if c, ok := ParseRestorePoint(key); ok {
 			if o := v.enter(c.Stream); sound(c.Seal, &o.Flawed) {
-				o.Cuts = append(o.Cuts, c)
+				o.RestorePoints = append(o.RestorePoints, c)
 			}
 			return
 		}
@@ -122,17 +122,17 @@ func (v *Inventory) Strays() (texts []string) {
 	return texts
 }
 
-// LastCut returns the newest cut by the order of the keys.
-func (o *Objects) LastCut() (_ Cut, ok bool) {
-	if len(o.Cuts) == 0 {
-		return Cut{}, false
+// LastRestorePoint returns the newest cut by the order of the keys.
+func (o *Objects) LastRestorePoint() (_ RestorePoint, ok bool) {
+	if len(o.RestorePoints) == 0 {
+		return RestorePoint{}, false
 	}
-	return o.Cuts[len(o.Cuts)-1], true
+	return o.RestorePoints[len(o.RestorePoints)-1], true
 }
 
 // newestClock returns the highest clock of a cut, or 0.
 func (o *Objects) newestClock() (newest int64) {
-	for _, c := range o.Cuts {
+	for _, c := range o.RestorePoints {
 		newest = max(newest, c.ClockMillis)
 	}
 	return newest
@@ -140,7 +140,7 @@ func (o *Objects) newestClock() (newest int64) {
 
 // Keys returns the keys of the cuts, and then those of the parts.
 func (o *Objects) Keys() (keys []string) {
-	for _, c := range o.Cuts {
+	for _, c := range o.RestorePoints {
 		keys = append(keys, c.Key())
 	}
 	for _, p := range o.Parts {
@@ -152,7 +152,7 @@ func (o *Objects) Keys() (keys []string) {
 // Condemn moves an object to the flawed ones, because reading it has shown damage.
 func (o *Objects) Condemn(key, why string) {
 	o.Parts = slices.DeleteFunc(o.Parts, func(p Part) bool { return p.Key() == key })
-	o.Cuts = slices.DeleteFunc(o.Cuts, func(c Cut) bool { return c.Key() == key })
+	o.RestorePoints = slices.DeleteFunc(o.RestorePoints, func(c RestorePoint) bool { return c.Key() == key })
 	o.Flawed = append(o.Flawed, Flaw{Key: key, Why: why})
 }
 
@@ -210,18 +210,18 @@ func (o *Objects) Faults(before, after *catalog.Stream, view *catalog.State) (fa
 	for _, f := range o.Flawed {
 		faults = append(faults, f.String())
 	}
-	if last, _ := o.LastCut(); last.Epoch > after.Epoch {
+	if last, _ := o.LastRestorePoint(); last.Epoch > after.Epoch {
 		faults = append(faults, fmt.Sprintf("%s was not written by this cluster, whose stream is at epoch %d", last.Key(), after.Epoch))
 	}
 	for _, gap := range gapsOf(o.Parts, after.Stored.First, before.Stored.Next) {
 		faults = append(faults, fmt.Sprintf("the bucket lacks %s", gap))
 	}
-	return append(faults, o.cutFaults(after.Stored.First, view)...)
+	return append(faults, o.restorePointFaults(after.Stored.First, view)...)
 }
 
-// cutFaults describes the gaps below an offset that cuts need. It leaves out the cuts that a sweep may be deleting.
-func (o *Objects) cutFaults(below chunk.Offset, view *catalog.State) (faults []string) {
-	kept := o.keptCuts(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
+// restorePointFaults describes the gaps below an offset that cuts need. It leaves out the cuts that a sweep may be deleting.
+func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (faults []string) {
+	kept := o.keptRestorePoints(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
 	for _, gap := range gapsOf(o.Parts, 0, below) {
 		needed := Range{gap.Next, gap.First}
 		for _, c := range kept {
@@ -236,9 +236,9 @@ func (o *Objects) cutFaults(below chunk.Offset, view *catalog.State) (faults []s
 	return faults
 }
 
-// keptCuts returns the cuts from the last old one on.
-func (o *Objects) keptCuts(old func(clockMillis int64) bool) []Cut {
-	kept := o.Cuts
+// keptRestorePoints returns the cuts from the last old one on.
+func (o *Objects) keptRestorePoints(old func(clockMillis int64) bool) []RestorePoint {
+	kept := o.RestorePoints
 	for len(kept) > 1 && old(kept[1].ClockMillis) {
 		kept = kept[1:]
 	}
@@ -246,7 +246,7 @@ func (o *Objects) keptCuts(old func(clockMillis int64) bool) []Cut {
 }
 
 // Lacks reports whether a cut that was written before the list is missing, and has no successor.
-func (o *Objects) Lacks(cut catalog.SavedCut) bool {
-	last, _ := o.LastCut()
-	return last.Place().Compare(cut) < 0
+func (o *Objects) Lacks(point catalog.SavedRestorePoint) bool {
+	last, _ := o.LastRestorePoint()
+	return last.Place().Compare(point) < 0
 }

@@ -19,11 +19,11 @@ import (
 
 // The prefixes of the kinds of keys. A list shows all cuts before the parts that they need.
 const (
-	AsidePrefix     = "aside/"
-	ClaimsPrefix    = "claims/"
-	CutsPrefix      = "cuts/"
-	ManifestsPrefix = "manifests/"
-	PartsPrefix     = "parts/"
+	AsidePrefix         = "aside/"
+	ClaimsPrefix        = "claims/"
+	RestorePointsPrefix = "cuts/"
+	ManifestsPrefix     = "manifests/"
+	PartsPrefix         = "parts/"
 )
 
 // ClusterName returns the name of a cluster's folder.
@@ -71,9 +71,9 @@ func PartsAfter(stream chunk.Incarnation, o chunk.Offset) string {
 	return fmt.Sprintf("%s%020d.", PartsOf(stream), o)
 }
 
-// Cut is a stream file with a stream's state at one moment. The stream then had the offsets from
+// RestorePoint is a stream file with a stream's state at one moment. The stream then had the offsets from
 // First up to Next. Parts hold those below From, and the cut holds the rest.
-type Cut struct {
+type RestorePoint struct {
 	Stream            chunk.Incarnation
 	Epoch             chunk.Epoch
 	ClockMillis       int64 // catalog.Bucket.ClockMillis; it rises with each cut of an epoch
@@ -84,21 +84,23 @@ type Cut struct {
 }
 
 // Key returns the cut's key.
-func (c Cut) Key() string {
-	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", CutsFrom(c.Stream, c.Place()), c.Time, c.First, c.From, c.Next, c.Digest, c.text())
+func (c RestorePoint) Key() string {
+	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", RestorePointsFrom(c.Stream, c.Place()), c.Time, c.First, c.From, c.Next, c.Digest, c.text())
 }
 
 // Place returns what orders the cut among those of its stream.
-func (c Cut) Place() catalog.SavedCut {
-	return catalog.SavedCut{Epoch: c.Epoch, ClockMillis: c.ClockMillis}
+func (c RestorePoint) Place() catalog.SavedRestorePoint {
+	return catalog.SavedRestorePoint{Epoch: c.Epoch, ClockMillis: c.ClockMillis}
 }
 
-// CutsOf returns the prefix of a stream's cuts.
-func CutsOf(stream chunk.Incarnation) string { return CutsPrefix + stream.String() + "-" }
+// RestorePointsOf returns the prefix of a stream's cuts.
+func RestorePointsOf(stream chunk.Incarnation) string {
+	return RestorePointsPrefix + stream.String() + "-"
+}
 
-// CutsFrom returns a text that sorts before a cut and all later ones.
-func CutsFrom(stream chunk.Incarnation, c catalog.SavedCut) string {
-	return fmt.Sprintf("%s%020d-%015d-", CutsOf(stream), c.Epoch, c.ClockMillis)
+// RestorePointsFrom returns a text that sorts before a cut and all later ones.
+func RestorePointsFrom(stream chunk.Incarnation, c catalog.SavedRestorePoint) string {
+	return fmt.Sprintf("%s%020d-%015d-", RestorePointsOf(stream), c.Epoch, c.ClockMillis)
 }
 
 // Manifest is the manifest of a backup, with the definitions at one moment.
@@ -133,10 +135,10 @@ func ParsePart(key string) (Part, bool) {
 	return p, p.First < p.Next && p.Key() == key
 }
 
-// ParseCut reverses Cut.Key.
-func ParseCut(key string) (Cut, bool) {
-	f := fieldsOf(strings.TrimPrefix(key, CutsPrefix))
-	c := Cut{
+// ParseRestorePoint reverses Cut.Key.
+func ParseRestorePoint(key string) (RestorePoint, bool) {
+	f := fieldsOf(strings.TrimPrefix(key, RestorePointsPrefix))
+	c := RestorePoint{
 		Stream: chunk.Incarnation(f.hex()), Epoch: chunk.Epoch(f.count()), ClockMillis: f.millis(), Time: chunk.Timestamp(f.millis()),
 		First: chunk.Offset(f.count()), From: chunk.Offset(f.count()), Next: chunk.Offset(f.count()), Digest: chunk.Digest(f.hex()), Seal: f.seal(),
 	}

@@ -13,29 +13,29 @@ import (
 
 // These keys are the examples of ../FORMAT.md. Later releases must read them.
 const (
-	partKey     = "parts/00000000000000ab/00000000000000000200-00000000000000000100-001772366400000-00000000000000009000-00000000000000000200-00000000000000d1-00000000000000000003-0000004800-0000c0de"
-	cutKey      = "cuts/00000000000000ab-00000000000000000003-000000000060000-001772366400000-00000000000000000050-00000000000000000200-00000000000000000207-00000000000000d2-0000000700-0000c0de"
-	manifestKey = "manifests/000000000060000-001772366400000-0000000900-0000c0de"
-	claimKey    = "claims/00000000000000000007-00000000000000ff"
+	partKey         = "parts/00000000000000ab/00000000000000000200-00000000000000000100-001772366400000-00000000000000009000-00000000000000000200-00000000000000d1-00000000000000000003-0000004800-0000c0de"
+	restorePointKey = "cuts/00000000000000ab-00000000000000000003-000000000060000-001772366400000-00000000000000000050-00000000000000000200-00000000000000000207-00000000000000d2-0000000700-0000c0de"
+	manifestKey     = "manifests/000000000060000-001772366400000-0000000900-0000c0de"
+	claimKey        = "claims/00000000000000000007-00000000000000ff"
 )
 
 func TestKeys_golden(t *testing.T) {
 	const at = 1772366400000
 	var v Inventory
-	for key, size := range map[string]int64{partKey: 4800, cutKey: 700, manifestKey: 900, claimKey: 3} {
+	for key, size := range map[string]int64{partKey: 4800, restorePointKey: 700, manifestKey: 900, claimKey: 3} {
 		v.Add(key, size, false)
 	}
-	got := []any{v.Of(0xab).Parts, v.Of(0xab).Cuts, v.Manifests, v.Claims}
+	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
 	want := []any{
 		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}}},
-		[]Cut{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
+		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
 		[]catalog.Claim{{Serial: 7, Random: 0xff}},
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(cutKey, CutsFrom(0xab, catalog.SavedCut{Epoch: 3, ClockMillis: 60000})) {
+	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
 		t.Error("a list does not find the part or the cut")
 	}
 }
@@ -44,7 +44,7 @@ func TestKeys_foreign(t *testing.T) {
 	for _, key := range []string{
 		"", "parts", "parts/", partKey + "-0", partKey + " ", partKey[:len(partKey)-1], "/" + partKey, strings.ToUpper(claimKey),
 		strings.Replace(partKey, "0100", "0200", 1), strings.Replace(partKey, "ab/", "ab-", 1), strings.Replace(partKey, "/000000000000000002", "/+00000000000000002", 1),
-		strings.Replace(cutKey, "0207", "0199", 1), strings.Replace(cutKey, "0003-", "0000-", 1), strings.Replace(cutKey, "-00000000000000000003", "-18446744073709551615", 1),
+		strings.Replace(restorePointKey, "0207", "0199", 1), strings.Replace(restorePointKey, "0003-", "0000-", 1), strings.Replace(restorePointKey, "-00000000000000000003", "-18446744073709551615", 1),
 		strings.Replace(manifestKey, "c0de", "C0DE", 1), strings.Replace(claimKey, "ff", "00", 1),
 	} {
 		var v Inventory
@@ -56,7 +56,7 @@ func TestKeys_foreign(t *testing.T) {
 
 // FuzzKeys checks that every key is either understood exactly, or named.
 func FuzzKeys(f *testing.F) {
-	for _, key := range []string{partKey, cutKey, manifestKey, claimKey} {
+	for _, key := range []string{partKey, restorePointKey, manifestKey, claimKey} {
 		f.Add(key, int64(700))
 	}
 	f.Fuzz(func(t *testing.T, key string, size int64) {
@@ -163,29 +163,29 @@ func TestSweep(t *testing.T) {
 		&catalog.StartBucket{URL: "u", Cluster: "c"}, &catalog.HaltBucket{Ref: ref(0), Why: "to set the clock"}, &catalog.ResumeBucket{Ref: ref(1), URL: "u", ClockMillis: 999},
 		&catalog.RecordClaim{Ref: ref(2), Claim: claim}, &catalog.HoldClaim{Ref: ref(3), IntervalMillis: 10},
 		&catalog.ReportBucket{Cluster: "c", Member: catalog.BucketMember{Node: "n1", KeepMillis: 100}}, create("s", 1),
-		step(catalog.StoreStep{Parts: catalog.NewParts{Next: 30}, First: 20, Cut: catalog.SavedCut{Epoch: 1, ClockMillis: 871}}))
-	cut := func(stream chunk.Incarnation, epoch chunk.Epoch, clock int64, first chunk.Offset) string {
-		return Cut{Stream: stream, Epoch: epoch, ClockMillis: clock, First: first, From: 30, Next: 30}.Key()
+		step(catalog.StoreStep{Parts: catalog.NewParts{Next: 30}, First: 20, RestorePoint: catalog.SavedRestorePoint{Epoch: 1, ClockMillis: 871}}))
+	point := func(stream chunk.Incarnation, epoch chunk.Epoch, clock int64, first chunk.Offset) string {
+		return RestorePoint{Stream: stream, Epoch: epoch, ClockMillis: clock, First: first, From: 30, Next: 30}.Key()
 	}
 	keys := map[string]string{
 		"claim": ClaimKey(claim), "manifest": Manifest{ClockMillis: 1}.Key(), "last manifest": Manifest{ClockMillis: 870}.Key(),
-		"cut": cut(1, 1, 5, 0), "second cut": cut(1, 1, 870, 10), "last cut": cut(1, 1, 871, 20),
-		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": cut(2, 1, 869, 0),
+		"cut": point(1, 1, 5, 0), "second cut": point(1, 1, 870, 10), "last cut": point(1, 1, 871, 20),
+		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": point(2, 1, 869, 0),
 	}
 	const all = "manifest, cut, part, orphan"
 	for _, row := range []struct {
-		name, lacks, cutShort, adds string
-		after                       []catalog.Body
-		named                       map[chunk.Incarnation]bool
-		unread                      bool
-		deletes, finds              string
+		name, lacks, truncated, adds string
+		after                        []catalog.Body
+		named                        map[chunk.Incarnation]bool
+		unread                       bool
+		deletes, finds               string
 	}{
 		{name: "as it is", deletes: all},
 		{name: "a manifest names the deleted stream", named: map[chunk.Incarnation]bool{2: true}, deletes: "manifest, cut, part"},
 		{name: "a manifest can't be read", unread: true, deletes: "manifest, cut, part"},
-		{name: "a manifest is cut", cutShort: "last manifest", deletes: "cut, part", finds: "has 1 bytes"},
-		{name: "the deleted stream has a young cut", adds: cut(2, 1, 871, 0), deletes: "manifest, cut, part"},
-		{name: "no old manifest follows its last cut", adds: cut(2, 1, 870, 0), deletes: "manifest, cut, part"},
+		{name: "a manifest is cut", truncated: "last manifest", deletes: "cut, part", finds: "has 1 bytes"},
+		{name: "the deleted stream has a young cut", adds: point(2, 1, 871, 0), deletes: "manifest, cut, part"},
+		{name: "no old manifest follows its last cut", adds: point(2, 1, 870, 0), deletes: "manifest, cut, part"},
 		{name: "the stream appears during the list", after: []catalog.Body{create("t", 2)}, deletes: "manifest, cut, part"},
 		{name: "it can be undeleted", after: []catalog.Body{&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s", Incarnation: 1}}, KeepMillis: 1}}, deletes: "manifest, orphan"},
 		{name: "parts are recorded during the list", after: []catalog.Body{step(catalog.StoreStep{Parts: catalog.NewParts{From: 30, Next: 40}})}, deletes: all},
@@ -193,9 +193,9 @@ func TestSweep(t *testing.T) {
 		{name: "a part is missing", lacks: "last part", deletes: "manifest, orphan", finds: "lacks offsets 20 to 29"},
 		{name: "only an earlier cut needs it", lacks: "second part", deletes: "manifest, orphan", finds: "lacks offsets 10 to 19, which a restore"},
 		{name: "only an expired cut needs it", lacks: "part", deletes: "manifest, cut, orphan"},
-		{name: "a part is cut", cutShort: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
+		{name: "a part is cut", truncated: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
 		{name: "the last cut is missing", lacks: "last cut", deletes: "manifest, orphan"},
-		{name: "a cut is from the future", adds: cut(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},
+		{name: "a cut is from the future", adds: point(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},
 		{name: "a foreign key", adds: "parts/x", deletes: all, finds: `"parts/x" is not an object`},
 		{name: "a member keeps longer", after: []catalog.Body{&catalog.ReportBucket{Cluster: "c", Member: catalog.BucketMember{Node: "n2", KeepMillis: 101}}}},
 		{name: "the cluster is halted", after: []catalog.Body{&catalog.HaltBucket{Ref: ref(4), Why: "why"}}},
@@ -211,7 +211,7 @@ func TestSweep(t *testing.T) {
 		}
 		s := Survey{Inventory: new(Inventory), Before: state, After: do(state, row.after...), Named: row.named}
 		for _, key := range slices.Sorted(slices.Values(listed)) {
-			if key != "" && key == keys[row.cutShort] {
+			if key != "" && key == keys[row.truncated] {
 				s.Inventory.Add(key, 1, false)
 			} else if key != "" {
 				s.Inventory.Add(key, 0, false)

@@ -22,7 +22,7 @@ func (o *Objects) Probes(s *catalog.Stored) []chunk.Offset {
 	for _, p := range o.Parts {
 		probes = append(probes, p.Next)
 	}
-	for _, c := range o.Cuts {
+	for _, c := range o.RestorePoints {
 		probes = append(probes, c.Next)
 	}
 	slices.Sort(probes)
@@ -44,7 +44,7 @@ func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	if !boundary || stored.First < stored.Next && !l.agrees(s, stored.Next, stored.Digest) {
 		return fmt.Sprintf("the bucket's messages up to offset %d are not those of the leader's log", stored.Next)
 	}
-	for _, c := range o.Cuts {
+	for _, c := range o.RestorePoints {
 		if c.Epoch >= s.Epoch || !l.agrees(s, c.Next, c.Digest) {
 			return fmt.Sprintf("the bucket has a cut of epoch %d up to offset %d that does not fit the leader's log", c.Epoch, c.Next)
 		}
@@ -99,7 +99,7 @@ func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
 		r.Stored.Since = max(r.Stored.Since, p.Epoch+1)
 	}
 	agreed := r.Stored.Next
-	for _, c := range o.Cuts {
+	for _, c := range o.RestorePoints {
 		r.Stored.Since = max(r.Stored.Since, c.Epoch+1)
 		switch {
 		case !l.agrees(s, c.Next, c.Digest):
@@ -122,9 +122,9 @@ func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
 			r.Aside = append(r.Aside, f.Key)
 		}
 	}
-	last, _ := o.LastCut()
+	last, _ := o.LastRestorePoint()
 	moved := first != s.Stored.First || r.Stored.Next < s.Stored.Next || s.Stored.Next < l.First
-	r.Needed = moved || s.Stored.Halt != "" || len(r.Aside) > 0 || last.Place().Compare(s.Stored.Cut) != 0
+	r.Needed = moved || s.Stored.Halt != "" || len(r.Aside) > 0 || last.Place().Compare(s.Stored.RestorePoint) != 0
 	return r
 }
 

@@ -24,8 +24,8 @@ type Sweeping struct {
 	// Delete must be carried out in order, and only up to the first failure.
 	Delete   []string
 	Findings []catalog.SweepFinding
-	// Uncut are the streams whose last cut is missing.
-	Uncut []chunk.Incarnation
+	// WithoutRestorePoint are the streams whose last cut is missing.
+	WithoutRestorePoint []chunk.Incarnation
 	// Manifest asks for a new one, whose age will show how long a stream has been deleted.
 	Manifest bool
 }
@@ -86,16 +86,16 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 	for _, text := range faults {
 		w.Findings = append(w.Findings, catalog.SweepFinding{Stream: o.Stream, Text: text})
 	}
-	if o.Lacks(before.Stored.Cut) {
-		w.Uncut = append(w.Uncut, o.Stream)
+	if o.Lacks(before.Stored.RestorePoint) {
+		w.WithoutRestorePoint = append(w.WithoutRestorePoint, o.Stream)
 		return
 	}
-	last, cut := o.LastCut()
-	if len(faults) > 0 || !cut || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
+	last, point := o.LastRestorePoint()
+	if len(faults) > 0 || !point || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
 		return
 	}
-	kept := o.keptCuts(s.old)
-	for _, c := range o.Cuts[:len(o.Cuts)-len(kept)] {
+	kept := o.keptRestorePoints(s.old)
+	for _, c := range o.RestorePoints[:len(o.RestorePoints)-len(kept)] {
 		w.Delete = append(w.Delete, c.Key())
 	}
 	needed := after.Stored.First
@@ -148,7 +148,7 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 			texts = append(texts, f.String())
 		}
 		if known(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
-			texts = append(texts, o.cutFaults(math.MaxUint64, view)...)
+			texts = append(texts, o.restorePointFaults(math.MaxUint64, view)...)
 		}
 		for _, text := range texts {
 			faults = append(faults, fmt.Sprintf("in the deleted stream %s, which no resume can mend, %s", i, text))

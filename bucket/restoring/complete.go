@@ -74,20 +74,20 @@ func (st *State) judgeManifests(last layout.Manifest) error {
 // judge sets Complete, Deleted and what has vanished.
 func (p *Plan) judge(claim *saving.Statement) {
 	stated, live := claim.Streams[p.Stream]
-	var last layout.Cut
-	if len(p.cuts) > 0 {
-		last = *p.cuts[len(p.cuts)-1].cut
+	var last layout.RestorePoint
+	if len(p.restorePoints) > 0 {
+		last = *p.restorePoints[len(p.restorePoints)-1].restorePoint
 	}
 	p.Complete = last.Time
 	switch {
-	case p.stop != NoEnd && p.chosen < len(p.cuts)-1: // an interrupted restore keeps its older cut
+	case p.stop != NoEnd && p.chosen < len(p.restorePoints)-1: // an interrupted restore keeps its older cut
 		p.Complete = p.Saved
 	case p.bounds.Until <= last.Time:
 	case last.Place().Compare(stated.Place()) < 0:
 		p.vanished = &stated
 	case live:
 		p.Complete = max(last.Time, stated.Complete)
-	case len(p.cuts) > 0 && p.cuts[0].time < claim.Time:
+	case len(p.restorePoints) > 0 && p.restorePoints[0].time < claim.Time:
 		p.Deleted = true
 	}
 }
@@ -95,13 +95,13 @@ func (p *Plan) judge(claim *saving.Statement) {
 // findGivenUp looks for a cut that a resume has moved aside, and that may have had changes up to the wanted time.
 // Such a cut lies between the two cuts of the main folder that enclose that time.
 func (p *Plan) findGivenUp(aside *layout.Objects) {
-	at := lastIndex(p.cuts, func(c piece) bool { return c.time <= p.bounds.Until })
-	if at < 0 && p.Basis == LaterCut || at >= 0 && p.cuts[at].time == p.bounds.Until {
+	at := lastIndex(p.restorePoints, func(c piece) bool { return c.time <= p.bounds.Until })
+	if at < 0 && p.Basis == LaterRestorePoint || at >= 0 && p.restorePoints[at].time == p.bounds.Until {
 		return // Inexact says so already, or the cut is exact
 	}
-	for _, c := range withFlawed(aside.Cuts, aside.Flawed, layout.ParseCut) {
-		follows := at < 0 || c.Place().Compare(p.cuts[at].cut.Place()) > 0
-		precedes := at+1 == len(p.cuts) || c.Place().Compare(p.cuts[at+1].cut.Place()) < 0
+	for _, c := range withFlawed(aside.RestorePoints, aside.Flawed, layout.ParseRestorePoint) {
+		follows := at < 0 || c.Place().Compare(p.restorePoints[at].restorePoint.Place()) > 0
+		precedes := at+1 == len(p.restorePoints) || c.Place().Compare(p.restorePoints[at+1].restorePoint.Place()) < 0
 		if follows && precedes {
 			p.givenUp = &c
 		}
@@ -119,7 +119,7 @@ func (p *Plan) Doubt() string {
 			TimeText(p.vanished.Time), p.vanished.Next)
 	case p.Halt != "":
 		return fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", TimeText(p.Saved), p.Halt)
-	case p.Basis == NoCut:
+	case p.Basis == NoRestorePoint:
 		return "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages"
 	}
 	return ""

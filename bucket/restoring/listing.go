@@ -74,18 +74,18 @@ func (l *Listing) manifests() []layout.Manifest {
 type piece struct {
 	// Range holds the offsets of the object. In a plan it holds those that are taken from it.
 	layout.Range
-	part  *layout.Part
-	cut   *layout.Cut
-	time  chunk.Timestamp
-	epoch chunk.Epoch
-	aside bool
-	flaw  string
+	part         *layout.Part
+	restorePoint *layout.RestorePoint
+	time         chunk.Timestamp
+	epoch        chunk.Epoch
+	aside        bool
+	flaw         string
 	// rank says which of several objects with the same offset is read. The lowest wins, and then the highest epoch.
 	rank int
 }
 
 const (
-	rankChosenCut = iota
+	rankChosenRestorePoint = iota
 	rankOwn
 	rankShared
 	rankFlawed
@@ -93,21 +93,21 @@ const (
 
 // compare puts the piece first that is read in place of the other. A part beats a cut of its epoch, because it lasts longer.
 func (p piece) compare(q piece) int {
-	isCut := func(p piece) int {
-		if p.cut != nil {
+	isRestorePoint := func(p piece) int {
+		if p.restorePoint != nil {
 			return 1
 		}
 		return 0
 	}
-	return cmp.Or(cmp.Compare(p.rank, q.rank), cmp.Compare(q.epoch, p.epoch), isCut(p)-isCut(q), cmp.Compare(q.Next, p.Next))
+	return cmp.Or(cmp.Compare(p.rank, q.rank), cmp.Compare(q.epoch, p.epoch), isRestorePoint(p)-isRestorePoint(q), cmp.Compare(q.Next, p.Next))
 }
 
-func (p *piece) isGap() bool { return p.part == nil && p.cut == nil }
+func (p *piece) isGap() bool { return p.part == nil && p.restorePoint == nil }
 
 func (p *piece) damage(why string) *Damage {
 	d := &Damage{Range: p.Range, Why: why}
-	if p.cut != nil {
-		d.Key = p.cut.Key()
+	if p.restorePoint != nil {
+		d.Key = p.restorePoint.Key()
 	} else if p.part != nil {
 		d.Key = p.part.Key()
 	}
@@ -139,10 +139,10 @@ func (l *Listing) parts(stream chunk.Incarnation) []piece {
 	return partsOf(l.own.Of(stream), l.aside, rankOwn)
 }
 
-func (l *Listing) cuts(stream chunk.Incarnation) (pieces []piece) {
+func (l *Listing) restorePoints(stream chunk.Incarnation) (pieces []piece) {
 	o := l.own.Of(stream)
-	for _, c := range withFlawed(o.Cuts, o.Flawed, layout.ParseCut) {
-		one := piece{Range: layout.Range{First: c.From, Next: c.Next}, cut: &c, time: c.Time, epoch: c.Epoch, aside: l.aside, rank: rankOwn}
+	for _, c := range withFlawed(o.RestorePoints, o.Flawed, layout.ParseRestorePoint) {
+		one := piece{Range: layout.Range{First: c.From, Next: c.Next}, restorePoint: &c, time: c.Time, epoch: c.Epoch, aside: l.aside, rank: rankOwn}
 		pieces = append(pieces, one.checked(o.Flawed, c.Key))
 	}
 	return pieces
@@ -168,9 +168,9 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 	type span struct{ first, last int64 }
 	clocks, now := map[chunk.Incarnation]span{}, m.ClockMillis
 	for _, i := range l.streams() {
-		cuts := l.cuts(i)
-		if at := lastIndex(cuts, func(c piece) bool { return c.time <= until }); at >= 0 {
-			clocks[i] = span{cuts[0].cut.ClockMillis, cuts[at].cut.ClockMillis}
+		points := l.restorePoints(i)
+		if at := lastIndex(points, func(c piece) bool { return c.time <= until }); at >= 0 {
+			clocks[i] = span{points[0].restorePoint.ClockMillis, points[at].restorePoint.ClockMillis}
 			now = max(now, clocks[i].last)
 		}
 	}
@@ -180,7 +180,7 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 		case named[i]:
 		case l.aside, existed && clock.first >= m.ClockMillis && (m.Size == 0 || now-clock.last <= manifestLagMillis):
 			created = append(created, i)
-		case existed, len(l.cuts(i)) == 0:
+		case existed, len(l.restorePoints(i)) == 0:
 			deleted = append(deleted, i)
 		}
 	}
@@ -192,9 +192,9 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 // Some may have existed by then, because an outage delays both the manifest and the first cut.
 func (l *Listing) savedLater(m layout.Manifest, named map[chunk.Incarnation]bool, until chunk.Timestamp) []chunk.Incarnation {
 	return slices.DeleteFunc(l.streams(), func(i chunk.Incarnation) bool {
-		cuts := l.cuts(i)
-		return named[i] || l.aside || len(cuts) == 0 || cuts[0].cut.ClockMillis < m.ClockMillis ||
-			slices.ContainsFunc(cuts, func(c piece) bool { return c.time <= until })
+		points := l.restorePoints(i)
+		return named[i] || l.aside || len(points) == 0 || points[0].restorePoint.ClockMillis < m.ClockMillis ||
+			slices.ContainsFunc(points, func(c piece) bool { return c.time <= until })
 	})
 }
 
@@ -205,7 +205,7 @@ type Damage struct {
 	// Key is relative to the cluster's folder, and Why follows it in a sentence. Both are empty for a gap.
 	Key, Why string
 	// Earlier is the cut before a damaged one, if any.
-	Earlier *layout.Cut
+	Earlier *layout.RestorePoint
 }
 
 func (d *Damage) Error() string {

@@ -24,14 +24,14 @@ type Bounds struct {
 type Basis int
 
 const (
-	// EarlierCut is the last cut within the bounds. The marks of later chunks raise its sequences.
-	EarlierCut Basis = iota
+	// EarlierRestorePoint is the last cut within the bounds. The marks of later chunks raise its sequences.
+	EarlierRestorePoint Basis = iota
 	// NewStream had no cut yet. It gets no stored offsets.
 	NewStream
-	// LaterCut is the oldest cut, because the earlier ones are swept. Its state is moved back.
-	LaterCut
-	// NoCut leaves only the marks in the parts.
-	NoCut
+	// LaterRestorePoint is the oldest cut, because the earlier ones are swept. Its state is moved back.
+	LaterRestorePoint
+	// NoRestorePoint leaves only the marks in the parts.
+	NoRestorePoint
 )
 
 // Plan says which objects make up a stream.
@@ -40,7 +40,7 @@ type Plan struct {
 	Basis  Basis
 	// Inexact means that the bucket no longer knows the stored offsets of Bounds.Until.
 	Inexact bool
-	// Saved is the time of the cut, or with NoCut that of the last part.
+	// Saved is the time of the cut, or with NoRestorePoint that of the last part.
 	Saved chunk.Timestamp
 	// Halt is Stream.Halt.
 	Halt string
@@ -55,14 +55,14 @@ type Plan struct {
 	Lost *layout.Range
 
 	vanished *saving.Standing
-	givenUp  *layout.Cut
+	givenUp  *layout.RestorePoint
 
-	source *Source
-	bounds Bounds
-	cuts   []piece
-	chosen int // in cuts, or -1
-	pieces []piece
-	first  chunk.Offset
+	source        *Source
+	bounds        Bounds
+	restorePoints []piece
+	chosen        int // in cuts, or -1
+	pieces        []piece
+	first         chunk.Offset
 	// The stream had the offsets below sure, whatever their timestamps say. A later cut has those
 	// from vouched on. A gap in either range is damage.
 	sure, vouched chunk.Offset
@@ -78,42 +78,42 @@ type Origin struct {
 	Request uint32
 	Stream  chunk.Incarnation
 	// Manifest and Cut are checksums, or 0 for none.
-	Manifest, Cut uint32
-	First, Next   chunk.Offset
+	Manifest, RestorePoint uint32
+	First, Next            chunk.Offset
 }
 
 const originForm = "bucket/%16s/%08x/%016x/%08x/%08x/%x-%x"
 
 func (o Origin) String() string {
-	return fmt.Sprintf(originForm, o.Cluster, o.Request, uint64(o.Stream), o.Manifest, o.Cut, uint64(o.First), uint64(o.Next))
+	return fmt.Sprintf(originForm, o.Cluster, o.Request, uint64(o.Stream), o.Manifest, o.RestorePoint, uint64(o.First), uint64(o.Next))
 }
 
 // ParseOrigin reverses Origin.String.
 func ParseOrigin(text string) (o Origin, ok bool) {
-	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.Request, (*uint64)(&o.Stream), &o.Manifest, &o.Cut, (*uint64)(&o.First), (*uint64)(&o.Next))
+	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.Request, (*uint64)(&o.Stream), &o.Manifest, &o.RestorePoint, (*uint64)(&o.First), (*uint64)(&o.Next))
 	return o, err == nil && layout.IsCluster(o.Cluster) && o.First <= o.Next && o.String() == text
 }
 
-// CutChecksum returns Origin.Cut.
-func (p *Plan) CutChecksum() uint32 {
+// RestorePointChecksum returns Origin.Cut.
+func (p *Plan) RestorePointChecksum() uint32 {
 	if p.chosen < 0 {
 		return 0
 	}
-	return p.cuts[p.chosen].cut.Checksum
+	return p.restorePoints[p.chosen].restorePoint.Checksum
 }
 
 // plan chooses a stream's objects. isNew means that the stream's first cut can't have been swept.
 // begun is nil unless a restore is continued. The result is nil if the cut of that restore is gone.
 func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
-	p := &Plan{Stream: stream, bounds: b, cuts: l.cuts(stream), vouched: NoEnd, stop: NoEnd}
+	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd}
 	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
-	p.chosen = lastIndex(p.cuts, within)
-	if p.chosen < 0 && len(p.cuts) > 0 {
+	p.chosen = lastIndex(p.restorePoints, within)
+	if p.chosen < 0 && len(p.restorePoints) > 0 {
 		p.chosen = 0
 	}
 	if begun != nil {
-		p.chosen = lastIndex(p.cuts, func(c piece) bool { return c.cut.Checksum == begun.Cut })
-		if p.chosen < 0 && begun.Cut != 0 {
+		p.chosen = lastIndex(p.restorePoints, func(c piece) bool { return c.restorePoint.Checksum == begun.RestorePoint })
+		if p.chosen < 0 && begun.RestorePoint != 0 {
 			return nil
 		}
 	}
@@ -121,11 +121,11 @@ func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Or
 	var end chunk.Offset
 	switch {
 	case p.chosen < 0:
-		end = p.withoutCut(parts)
-	case within(p.cuts[p.chosen]):
-		end = p.fromEarlierCut(parts)
+		end = p.withoutRestorePoint(parts)
+	case within(p.restorePoints[p.chosen]):
+		end = p.fromEarlierRestorePoint(parts)
 	default:
-		end = p.fromLaterCut(parts, isNew)
+		end = p.fromLaterRestorePoint(parts, isNew)
 	}
 	end = min(end, b.Before)
 	p.first = min(max(p.first, b.From), end)
@@ -140,8 +140,8 @@ func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Or
 
 // Each of the next three methods sets the plan's basis, and returns where the wanted messages end at the latest.
 
-func (p *Plan) withoutCut(parts []piece) (end chunk.Offset) {
-	p.Basis = NoCut
+func (p *Plan) withoutRestorePoint(parts []piece) (end chunk.Offset) {
+	p.Basis = NoRestorePoint
 	if len(parts) == 0 {
 		return 0
 	}
@@ -151,14 +151,14 @@ func (p *Plan) withoutCut(parts []piece) (end chunk.Offset) {
 	return last.Next
 }
 
-func (p *Plan) fromEarlierCut(parts []piece) (end chunk.Offset) {
-	c := p.cuts[p.chosen].cut
-	p.Basis = EarlierCut
+func (p *Plan) fromEarlierRestorePoint(parts []piece) (end chunk.Offset) {
+	c := p.restorePoints[p.chosen].restorePoint
+	p.Basis = EarlierRestorePoint
 	p.Saved = c.Time
 	p.first = c.First
 	p.sure = c.Next
-	if p.chosen+1 < len(p.cuts) {
-		later := p.cuts[p.chosen+1].cut
+	if p.chosen+1 < len(p.restorePoints) {
+		later := p.restorePoints[p.chosen+1].restorePoint
 		p.vouched = later.First
 		return max(c.Next, later.Next)
 	}
@@ -174,10 +174,10 @@ func (p *Plan) fromEarlierCut(parts []piece) (end chunk.Offset) {
 	return end
 }
 
-// fromLaterCut also takes the parts that lead up to the cut's first offset.
-func (p *Plan) fromLaterCut(parts []piece, isNew bool) (end chunk.Offset) {
-	c := p.cuts[p.chosen].cut
-	p.Basis = LaterCut
+// fromLaterRestorePoint also takes the parts that lead up to the cut's first offset.
+func (p *Plan) fromLaterRestorePoint(parts []piece, isNew bool) (end chunk.Offset) {
+	c := p.restorePoints[p.chosen].restorePoint
+	p.Basis = LaterRestorePoint
 	if early := c.Time > p.bounds.Until; early && isNew {
 		p.Basis = NewStream
 	} else {
@@ -198,15 +198,15 @@ func (p *Plan) fromLaterCut(parts []piece, isNew bool) (end chunk.Offset) {
 // A resume moves aside the messages that the cluster has lost, and the cluster gives their offsets to
 // new ones. So a cut from there takes no part of the main folder that is newer or longer than itself.
 func (p *Plan) candidates(l *Listing, parts []piece) []piece {
-	all := slices.Concat(parts, p.cuts)
+	all := slices.Concat(parts, p.restorePoints)
 	if p.chosen < 0 {
 		return all
 	}
 	chosen := &all[len(parts)+p.chosen]
 	if chosen.flaw == "" {
-		chosen.rank = rankChosenCut
+		chosen.rank = rankChosenRestorePoint
 	}
-	c := chosen.cut
+	c := chosen.restorePoint
 	for _, shared := range partsOf(l.shared.Of(p.Stream), false, rankShared) {
 		if shared.time <= c.Time && shared.First < c.Next {
 			shared.Next = min(shared.Next, c.Next)

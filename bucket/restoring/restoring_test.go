@@ -79,7 +79,7 @@ func (f *folder) add(script string) {
 			f.created = cmp.Or(f.created, chunk.Timestamp(n[0]))
 			f.clock = max(f.clock+1, int64(n[0]))
 			data, seal := f.file(offset(2), offset(3), true)
-			f.put(layout.Cut{Stream: f.stream, Epoch: f.epoch, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
+			f.put(layout.RestorePoint{Stream: f.stream, Epoch: f.epoch, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
 		case "manifest":
 			f.manifest(n[0], words[2:])
 		case "stream":
@@ -124,7 +124,7 @@ func sealed(file *bytes.Buffer) ([]byte, layout.Seal) {
 	return data, layout.Seal{Size: int64(len(data)), Checksum: binary.BigEndian.Uint32(data[len(data)-4:])}
 }
 
-func (f *folder) file(first, next chunk.Offset, isCut bool) ([]byte, layout.Seal) {
+func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, layout.Seal) {
 	var file bytes.Buffer
 	w := archive.NewWriter(&file, archive.Version3, f.stream, first)
 	for o := first; o < next; o++ {
@@ -136,7 +136,7 @@ func (f *folder) file(first, next chunk.Offset, isCut bool) ([]byte, layout.Seal
 		f.must(w.Add(c))
 	}
 	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock), Created: f.created}}
-	if isCut && next > 0 {
+	if isRestorePoint && next > 0 {
 		end.Description.Skips = f.skips
 		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
 		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
@@ -170,7 +170,7 @@ func (f *folder) claim(at, complete chunk.Timestamp) {
 	m := v.Manifests[len(v.Manifests)-1]
 	s := saving.Statement{Time: at, Manifest: saving.Standing{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
 	s.Streams = map[chunk.Incarnation]saving.Standing{}
-	if c, ok := v.Of(f.stream).LastCut(); ok {
+	if c, ok := v.Of(f.stream).LastRestorePoint(); ok {
 		s.Streams[f.stream] = saving.Standing{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}
 	}
 	f.put(layout.ClaimKey(catalog.Claim{Serial: uint64(at), Random: 1}), s.Encode())
@@ -333,8 +333,8 @@ func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
 		{name: "its uploads fail", folder: "claim 60 58; claim 90 58", want: "definitions 90, stream 58"},
 		{name: "objects are newer than the claim", folder: "claim 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
 		{name: "it was deleted", folder: "stream 2 other; claim 90 88", want: "stream 50 deleted"},
-		{name: "its last cut has vanished", folder: "claim 90 88", harm: lose, prefix: layout.CutsPrefix, want: "stream 25 its last cut has vanished"},
-		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.CutsPrefix, want: "stream 25 ."},
+		{name: "its last cut has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last cut has vanished"},
+		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 ."},
 		{name: "the last manifest has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
 		{name: "the claim has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ClaimsPrefix, want: "definitions 40, stream 50 claims/ is empty"},
 		{name: "the claim is damaged", folder: "claim 90 88", harm: flip, prefix: layout.ClaimsPrefix, want: "0000000000000001 is damaged"},
@@ -391,7 +391,7 @@ func TestScan_namesEveryDamage(t *testing.T) {
 		"has vanished":           nil,
 	}
 	for why, harm := range harms {
-		for prefix, offsets := range map[string]string{layout.ManifestsPrefix: "", layout.CutsPrefix: "offsets 8 to 9", layout.PartsPrefix: "offsets 4 to 7"} {
+		for prefix, offsets := range map[string]string{layout.ManifestsPrefix: "", layout.RestorePointsPrefix: "offsets 8 to 9", layout.PartsPrefix: "offsets 4 to 7"} {
 			f := write(t, script)
 			key := f.Keys(prefix)[1]
 			source := &Source{folder: f}
@@ -463,7 +463,7 @@ func TestScan_repeatsFailedRequests(t *testing.T) {
 	})
 }
 
-func TestScan_continuesWithTheSameCut(t *testing.T) {
+func TestScan_continuesWithTheSameRestorePoint(t *testing.T) {
 	t.Parallel()
 	f := write(t, "manifest 0 orders=1; cut 25 0 0 3; part 0 4")
 	source := &Source{folder: f}
@@ -471,13 +471,13 @@ func TestScan_continuesWithTheSameCut(t *testing.T) {
 	f.must(err)
 	p, err := state.Plan(t.Context(), state.Streams[0])
 	f.must(err)
-	again := Query{Bounds: everything, Begun: []Origin{{Stream: 1, Manifest: state.Manifest, Cut: p.CutChecksum(), Next: 4}}}
+	again := Query{Bounds: everything, Begun: []Origin{{Stream: 1, Manifest: state.Manifest, RestorePoint: p.RestorePointChecksum(), Next: 4}}}
 	f.add("part 4 8; cut 100 4 8 10; stream 2 orders; cut 110 0 0 1; manifest 120 orders=2")
 	if got := restored(t.Context(), source, again); got != "0-4 reader@2 idle=77 writer=4" {
 		t.Error(got)
 	}
-	f.must(f.Delete(t.Context(), f.Keys(layout.CutsPrefix)[0]))
-	if got := restored(t.Context(), source, again); !strings.Contains(got, ErrCutGone.Error()) {
+	f.must(f.Delete(t.Context(), f.Keys(layout.RestorePointsPrefix)[0]))
+	if got := restored(t.Context(), source, again); !strings.Contains(got, ErrRestorePointGone.Error()) {
 		t.Error(got)
 	}
 }

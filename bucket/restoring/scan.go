@@ -16,7 +16,7 @@ type pass struct {
 	*Plan
 	visit func(*archive.Chunk) error
 
-	// state has the description, stored offsets and sequences of the cut. With NoCut it is that of a part.
+	// state has the description, stored offsets and sequences of the cut. With NoRestorePoint it is that of a part.
 	state    *archive.Contents
 	digester *archive.Digester // nil before the first chunk
 	marks    archive.Marks
@@ -29,11 +29,11 @@ func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*arc
 	s := &pass{Plan: p, visit: visit, state: new(archive.Contents)}
 	p.Lost = nil
 	if p.chosen >= 0 {
-		cut := p.source.read(ctx, &p.cuts[p.chosen])
-		if cut.err != nil {
-			return nil, p.withEarlier(cut.err)
+		point := p.source.read(ctx, &p.restorePoints[p.chosen])
+		if point.err != nil {
+			return nil, p.withEarlier(point.err)
 		}
-		s.state = cut.Contents
+		s.state = point.Contents
 	}
 	for o, c := range p.source.readAll(ctx, p.pieces) {
 		more, err := s.take(o, c)
@@ -49,7 +49,7 @@ func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*arc
 
 func (p *Plan) withEarlier(err error) error {
 	if d, ok := errors.AsType[*Damage](err); ok && p.chosen > 0 {
-		d.Earlier = p.cuts[p.chosen-1].cut
+		d.Earlier = p.restorePoints[p.chosen-1].restorePoint
 	}
 	return err
 }
@@ -68,7 +68,7 @@ func (s *pass) take(o *piece, c content) (more bool, _ error) {
 		return false, nil
 	case c.err != nil:
 		return false, c.err
-	case s.Basis == NoCut:
+	case s.Basis == NoRestorePoint:
 		s.state = &archive.Contents{Description: c.Description}
 	}
 	for _, one := range c.chunks {
@@ -102,7 +102,7 @@ func (s *pass) add(o *piece, c *archive.Chunk) error {
 	if err := s.digester.Add(c); err != nil {
 		return o.damage("does not continue the earlier messages: " + err.Error())
 	}
-	if s.Basis == EarlierCut && c.BaseOffset >= s.sure && (s.last == nil || s.last.BaseOffset < s.sure) {
+	if s.Basis == EarlierRestorePoint && c.BaseOffset >= s.sure && (s.last == nil || s.last.BaseOffset < s.sure) {
 		clear(s.marks.Sequences) // the cut knows better what came before it
 	}
 	s.marks.Follow(c)
@@ -119,7 +119,7 @@ func (s *pass) contents() *archive.Contents {
 	c.Extent = s.digester.Extent()
 	if s.Basis == NewStream {
 		c.Offsets = nil
-	} else if s.Basis == LaterCut && c.Next < s.state.Next {
+	} else if s.Basis == LaterRestorePoint && c.Next < s.state.Next {
 		c.RewindOffsets()
 	}
 	// As in a file, the checksum covers all that the stream gets.
@@ -131,12 +131,12 @@ func (s *pass) contents() *archive.Contents {
 // that may belong to a message that is left out.
 func (s *pass) sequences() (list []archive.Sequence) {
 	all := map[string]uint64{}
-	if s.Basis != EarlierCut || s.last != nil && s.last.BaseOffset >= s.sure {
+	if s.Basis != EarlierRestorePoint || s.last != nil && s.last.BaseOffset >= s.sure {
 		maps.Copy(all, s.marks.Sequences)
 	}
 	for _, q := range s.state.Sequences {
 		_, marked := all[q.Reference]
-		if s.Basis == EarlierCut && !marked || s.Basis != EarlierCut && s.holds(q) {
+		if s.Basis == EarlierRestorePoint && !marked || s.Basis != EarlierRestorePoint && s.holds(q) {
 			all[q.Reference] = q.Sequence
 		}
 	}

@@ -124,7 +124,7 @@ func (s *Source) glance(ctx context.Context) (err error) {
 	if m, ok := layout.ParseManifest(manifest); ok {
 		s.Began = max(m.Time-chunk.Timestamp(m.ClockMillis), 1)
 	}
-	for _, prefix := range []string{layout.CutsPrefix, layout.PartsPrefix} {
+	for _, prefix := range []string{layout.RestorePointsPrefix, layout.PartsPrefix} {
 		if err == nil && !s.HasStreams {
 			var key string
 			key, err = first(prefix)
@@ -188,7 +188,7 @@ func isLost(err error) bool {
 func (s *Source) list(ctx context.Context, prefixes ...string) (*Listing, error) {
 	l := &Listing{aside: s.Aside}
 	for _, prefix := range prefixes {
-		if s.Aside && prefix != "" || strings.HasPrefix(prefix, layout.CutsPrefix) {
+		if s.Aside && prefix != "" || strings.HasPrefix(prefix, layout.RestorePointsPrefix) {
 			if err := s.listInto(ctx, l, layout.AsidePrefix+prefix); err != nil {
 				return nil, err
 			}
@@ -226,7 +226,7 @@ func (s *Source) listInto(ctx context.Context, l *Listing, prefix string) error 
 
 // Has reports whether the folder has objects of a stream.
 func (s *Source) Has(ctx context.Context, stream chunk.Incarnation) (bool, error) {
-	l, err := s.list(ctx, layout.CutsOf(stream), layout.PartsOf(stream))
+	l, err := s.list(ctx, layout.RestorePointsOf(stream), layout.PartsOf(stream))
 	return err == nil && len(l.streams()) > 0, err
 }
 
@@ -254,8 +254,8 @@ func (s *Source) read(ctx context.Context, p *piece) (c content) {
 	}
 	err := s.retry(ctx, func() (err error) {
 		c.chunks = nil
-		if p.cut != nil {
-			c.Contents, err = saving.ReadCut(ctx, s.storeOf(p.aside), *p.cut, keep)
+		if p.restorePoint != nil {
+			c.Contents, err = saving.ReadRestorePoint(ctx, s.storeOf(p.aside), *p.restorePoint, keep)
 		} else {
 			c.Contents, err = saving.ReadPart(ctx, s.storeOf(p.aside), *p.part, keep)
 		}

@@ -137,7 +137,7 @@ func (s *Source) newState(ctx context.Context, q Query, prefixes ...string) (_ *
 }
 
 func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
-	st, err := s.newState(ctx, q, layout.CutsOf(q.Stream), layout.PartsOf(q.Stream))
+	st, err := s.newState(ctx, q, layout.RestorePointsOf(q.Stream), layout.PartsOf(q.Stream))
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
 		halt = outline.Streams[at].Halt
 	}
 	// The plan may not need the object that describe would read, so any other may give the name.
-	pieces := slices.Concat(st.listing.parts(q.Stream), st.listing.cuts(q.Stream))
+	pieces := slices.Concat(st.listing.parts(q.Stream), st.listing.restorePoints(q.Stream))
 	for _, o := range slices.Backward(pieces) {
 		c := s.read(ctx, &o)
 		if err = c.err; err == nil {
@@ -255,7 +255,7 @@ func (st *State) loadOldest(ctx context.Context) error {
 func (st *State) describe(ctx context.Context, streams []chunk.Incarnation) (found []Stream, _ error) {
 	var last []piece
 	for _, i := range streams {
-		own := st.listing.cuts(i)
+		own := st.listing.restorePoints(i)
 		if len(own) == 0 {
 			own = st.listing.parts(i)
 		}
@@ -306,14 +306,14 @@ func (st *State) begun(stream chunk.Incarnation) *Origin {
 	return nil
 }
 
-// ErrCutGone means that the bucket no longer has the cut with which a restore has begun.
-var ErrCutGone = errors.New("the bucket no longer has the state with which the restore began")
+// ErrRestorePointGone means that the bucket no longer has the cut with which a restore has begun.
+var ErrRestorePointGone = errors.New("the bucket no longer has the state with which the restore began")
 
-// Plan returns nil if the stream has no object. Errors: ErrCutGone, ErrStore.
+// Plan returns nil if the stream has no object. Errors: ErrRestorePointGone, ErrStore.
 func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	l, i := st.listing, stream.Incarnation
 	if l == nil {
-		if l, err = st.source.list(ctx, layout.CutsOf(i), layout.PartsOf(i)); err != nil {
+		if l, err = st.source.list(ctx, layout.RestorePointsOf(i), layout.PartsOf(i)); err != nil {
 			return nil, err
 		}
 	}
@@ -322,7 +322,7 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	p := l.plan(i, st.query.Bounds, isNew, st.begun(i))
 	switch {
 	case p == nil:
-		return nil, ErrCutGone
+		return nil, ErrRestorePointGone
 	case p.chosen < 0 && len(l.parts(i)) == 0:
 		return nil, nil
 	}
@@ -331,7 +331,7 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	p.judge(st.claim)
 	p.findGivenUp(l.givenUp.Of(i))
 	for _, key := range l.own.Foreign {
-		if strings.HasPrefix(key, layout.CutsOf(i)) || strings.HasPrefix(key, layout.PartsOf(i)) {
+		if strings.HasPrefix(key, layout.RestorePointsOf(i)) || strings.HasPrefix(key, layout.PartsOf(i)) {
 			p.Foreign = append(p.Foreign, key)
 		}
 	}

@@ -92,12 +92,12 @@ func termsOf(c *Config, s *catalog.Stream) uint64 {
 }
 
 // sumOf returns a hash of all that a cut says, but for its time. It is never 0. Each leader may list references in another order.
-func sumOf(cut *Cut, first chunk.Offset, terms uint64) uint64 {
-	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, cut.Next, cut.Digest, terms))
-	for _, o := range cut.Offsets {
+func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
+	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, point.Next, point.Digest, terms))
+	for _, o := range point.Offsets {
 		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.Reference))
 	}
-	for _, s := range cut.Sequences {
+	for _, s := range point.Sequences {
 		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.Reference))
 	}
 	return sum | 1
@@ -109,10 +109,10 @@ func hash(b []byte) uint64 {
 }
 
 // compareWith asks a log for its digests at the offsets that matter for some objects.
-func compareWith(log Log, cut *Cut, probes []chunk.Offset) (*layout.Log, error) {
-	l := &layout.Log{First: cut.First, Next: cut.Next, Digests: map[chunk.Offset]chunk.Digest{cut.Next: cut.Digest}}
+func compareWith(log Log, point *RestorePoint, probes []chunk.Offset) (*layout.Log, error) {
+	l := &layout.Log{First: point.First, Next: point.Next, Digests: map[chunk.Offset]chunk.Digest{point.Next: point.Digest}}
 	for _, o := range probes {
-		if o < cut.First || o >= cut.Next {
+		if o < point.First || o >= point.Next {
 			continue
 		}
 		failed := errMoved

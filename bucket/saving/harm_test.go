@@ -78,13 +78,13 @@ func TestVerify_haltsForADamagedPart(t *testing.T) {
 	})
 }
 
-func TestSweep_hasMissingCutAndManifestWritten(t *testing.T) {
+func TestSweep_hasMissingRestorePointAndManifestWritten(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, _ *model) {
-		for _, key := range slices.Concat(c.bucket.Keys(layout.CutsPrefix), c.bucket.Keys(layout.ManifestsPrefix)) {
+		for _, key := range slices.Concat(c.bucket.Keys(layout.RestorePointsPrefix), c.bucket.Keys(layout.ManifestsPrefix)) {
 			_ = c.bucket.Delete(t.Context(), key)
 		}
 		c.pass(30 * time.Second)
-		if len(c.bucket.Keys(layout.CutsPrefix)) != 1 || len(c.bucket.Keys(layout.ManifestsPrefix)) != 1 {
+		if len(c.bucket.Keys(layout.RestorePointsPrefix)) != 1 || len(c.bucket.Keys(layout.ManifestsPrefix)) != 1 {
 			t.Errorf("the bucket has\n%s", strings.Join(c.data(), "\n"))
 		}
 	})
@@ -98,7 +98,7 @@ func TestResume_afterHarm(t *testing.T) {
 			_ = c.bucket.Put(c.t.Context(), key, change(slices.Clone(data)))
 		}
 	}
-	cut := rewrite(func(b []byte) []byte { return b[:100] })
+	point := rewrite(func(b []byte) []byte { return b[:100] })
 	flip := rewrite(func(b []byte) []byte { return slices.Replace(b, 500, 501, b[500]^1) })
 	for _, row := range []struct {
 		name    string
@@ -109,7 +109,7 @@ func TestResume_afterHarm(t *testing.T) {
 		first   chunk.Offset
 	}{
 		{"missing, and in the log", 0, remove, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}}, 0},
-		{"cut, and in the log", 0, cut, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
+		{"cut, and in the log", 0, point, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
 		{"damaged, and in the log", 0, flip, "", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
 		{"missing from the history", 4, remove, "lacks offsets 8 to 11", Change{GivesUp: []layout.Range{{First: 0, Next: 12}}, Aside: 3}, 12},
 	} {
@@ -200,7 +200,7 @@ func TestHalt(t *testing.T) {
 				}
 				c.mustResume(Resume{})
 				c.pass(3 * c.settings.Interval)
-				if c.stored(2).Cut.Next != 2 || len(c.bucket.Keys(layout.PartsOf(1))) != 10 {
+				if c.stored(2).RestorePoint.Next != 2 || len(c.bucket.Keys(layout.PartsOf(1))) != 10 {
 					t.Errorf("after the resume: %+v\n%s", c.stored(2), strings.Join(c.data(), "\n"))
 				}
 			})

@@ -51,20 +51,20 @@ type job struct {
 	progress Progress
 	seen     bool // by the present scan
 
-	saved    mark      // what the bucket has
-	unsaved  time.Time // since when mark differs from it, or zero
-	whole    time.Time // when the bucket last lacked nothing, or zero if that was before this job
-	cutAt    time.Time
-	parted   int64     // the value of Progress.Bytes up to which the data is in parts
-	backlog  bool      // the last round has left full parts
-	paid     bool      // a full part has gone since the last cut
-	doomed   time.Time // since when a new limit waits for a round
-	warned   uint64    // the terms under which a loss was logged since the last cut, or 0
-	waiters  []chan<- error
-	running  bool
-	failures int
-	retryAt  time.Time
-	err      error
+	saved          mark      // what the bucket has
+	unsaved        time.Time // since when mark differs from it, or zero
+	whole          time.Time // when the bucket last lacked nothing, or zero if that was before this job
+	restorePointAt time.Time
+	parted         int64     // the value of Progress.Bytes up to which the data is in parts
+	backlog        bool      // the last round has left full parts
+	paid           bool      // a full part has gone since the last cut
+	doomed         time.Time // since when a new limit waits for a round
+	warned         uint64    // the terms under which a loss was logged since the last cut, or 0
+	waiters        []chan<- error
+	running        bool
+	failures       int
+	retryAt        time.Time
+	err            error
 }
 
 // mark changes whenever a new cut might differ from the last one.
@@ -176,7 +176,7 @@ func (q *queue) scan(ctx context.Context) {
 		}
 		j.seen = false
 	}
-	slices.SortStableFunc(q.due, func(a, b *job) int { return a.cutAt.Compare(b.cutAt) })
+	slices.SortStableFunc(q.due, func(a, b *job) int { return a.restorePointAt.Compare(b.restorePointAt) })
 	// A claim may take three intervals, and each stream before this one up to two uploads.
 	report.Patience = 5*q.config.Interval + time.Duration(2*float64(len(report.Unsaved))/q.config.UploadsPerSecond*float64(time.Second))
 	q.report.Store(report)
@@ -247,7 +247,7 @@ func (j *job) mark() mark { return mark{j.progress.Changes, j.terms, j.stream.St
 
 // dirty reports whether the stream may need a cut. An incomplete restore gets none.
 func (j *job) dirty() bool {
-	return (j.mark() != j.saved || j.stream.Stored.Cut.Sum == 0) && !j.stream.Restoring()
+	return (j.mark() != j.saved || j.stream.Stored.RestorePoint.Sum == 0) && !j.stream.Restoring()
 }
 
 func (j *job) obstacle(barred error) error {
@@ -264,7 +264,7 @@ func (j *job) obstacle(barred error) error {
 // first lets a round save what it deletes. Its patience begins when the process is no longer starting.
 func (j *job) expires(now time.Time, barred error) bool {
 	stored := &j.stream.Stored
-	unsaved := j.progress.Expired > max(stored.First, stored.Cut.Next) && j.terms != stored.Cut.Terms
+	unsaved := j.progress.Expired > max(stored.First, stored.RestorePoint.Next) && j.terms != stored.RestorePoint.Terms
 	if !unsaved || barred != nil && !errors.Is(barred, errNoClaim) || stored.Halt != "" {
 		j.doomed = time.Time{}
 		return j.progress.Expired > stored.First
@@ -285,7 +285,7 @@ func (j *job) hurry() {
 // warnOfLoss logs that an expiry takes unsaved messages. A limit that outruns the uploads is logged once between two cuts.
 func (q *queue) warnOfLoss(j *job, barred error) {
 	stored := &j.stream.Stored
-	lost := layout.Range{First: max(stored.Next, stored.Cut.Next), Next: j.progress.Expired}
+	lost := layout.Range{First: max(stored.Next, stored.RestorePoint.Next), Next: j.progress.Expired}
 	if lost.First < lost.Next && j.warned != j.terms {
 		j.warned = j.terms
 		q.config.Logger.Warn("a limit or a trim deletes messages that the bucket lacks",
@@ -304,8 +304,8 @@ func (j *job) answer(err error) {
 
 // plan is the next round of a job.
 type plan struct {
-	due, budgeted, withCut bool
-	partsMax               int
+	due, budgeted, withRestorePoint bool
+	partsMax                        int
 }
 
 func (q *queue) plan(j *job, now time.Time) plan {
@@ -314,9 +314,9 @@ func (q *queue) plan(j *job, now time.Time) plan {
 	}
 	full := int(min((int64(j.progress.Bytes)-j.parted)/int64(q.config.PartBytes), roundPartsMax))
 	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
-	switch cut := j.dirty() && now.Sub(j.cutAt) >= q.config.Interval; {
-	case cut || urgent:
-		return plan{due: true, budgeted: !urgent && !j.paid && !j.backlog && full <= 0, withCut: true, partsMax: roundPartsMax}
+	switch point := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
+	case point || urgent:
+		return plan{due: true, budgeted: !urgent && !j.paid && !j.backlog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
 	case j.backlog:
 		return plan{due: true, partsMax: roundPartsMax}
 	}
@@ -365,7 +365,7 @@ func (q *queue) dispatch(ctx context.Context) {
 }
 
 func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
-	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, reign: j.reign, partsMax: p.partsMax, withCut: p.withCut}
+	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, reign: j.reign, partsMax: p.partsMax, withRestorePoint: p.withRestorePoint}
 	e := ended{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
 	j.waiters = nil
 	j.running = true
@@ -411,7 +411,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		j.waiters = append(j.waiters, e.waiters...)
 	}
 	if r.saved && r.small > 0 {
-		j.cutAt = e.began
+		j.restorePointAt = e.began
 	}
 	if !errors.Is(r.err, errMoved) && !errors.Is(r.err, ErrStarting) {
 		q.failure.set(ctx, q.config.Logger, "saving streams", r.err)

@@ -36,7 +36,7 @@ func List(ctx context.Context, folder objects.Store) (*layout.Inventory, error) 
 // ListStream lists the objects of one stream.
 func ListStream(ctx context.Context, folder objects.Store, stream chunk.Incarnation) (*layout.Inventory, error) {
 	v := new(layout.Inventory)
-	if err := list(ctx, folder, v, layout.CutsOf(stream), ""); err != nil {
+	if err := list(ctx, folder, v, layout.RestorePointsOf(stream), ""); err != nil {
 		return nil, err
 	}
 	return v, list(ctx, folder, v, layout.PartsOf(stream), "")
@@ -48,8 +48,8 @@ func ReadPart(ctx context.Context, folder objects.Store, p layout.Part, visit fu
 	return readStream(ctx, folder, p.Key(), p.Seal, layout.Range{First: p.First, Next: p.Next}, visit)
 }
 
-// ReadCut is ReadPart for a cut.
-func ReadCut(ctx context.Context, folder objects.Store, c layout.Cut, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+// ReadRestorePoint is ReadPart for a cut.
+func ReadRestorePoint(ctx context.Context, folder objects.Store, c layout.RestorePoint, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	return readStream(ctx, folder, c.Key(), c.Seal, layout.Range{First: c.From, Next: c.Next}, visit)
 }
 
@@ -117,8 +117,8 @@ func ReadObject(ctx context.Context, folder objects.Store, key string) (err erro
 		if _, err = ReadPart(ctx, folder, p, nil); err != nil {
 			err = fmt.Errorf("%s: %w", layout.Range{First: p.First, Next: p.Next}, err)
 		}
-	} else if c, is := layout.ParseCut(key); is {
-		_, err = ReadCut(ctx, folder, c, nil)
+	} else if c, is := layout.ParseRestorePoint(key); is {
+		_, err = ReadRestorePoint(ctx, folder, c, nil)
 	} else if m, is := layout.ParseManifest(key); is {
 		_, err = ReadManifest(ctx, folder, m)
 	}

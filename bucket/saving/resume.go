@@ -248,10 +248,10 @@ func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout
 		return nil, layout.Resumption{}, errMoved
 	}
 	for range resumeAttempts {
-		var cut *Cut
+		var point *RestorePoint
 		var compared *layout.Log
-		if _, stream, cut, err = takeCut(ctx, s.config, i, log); err == nil {
-			compared, err = compareWith(log, cut, append(o.Probes(&stream.Stored), cut.First))
+		if _, stream, point, err = takeRestorePoint(ctx, s.config, i, log); err == nil {
+			compared, err = compareWith(log, point, append(o.Probes(&stream.Stored), point.First))
 		}
 		if err == nil {
 			if p, found := o.Straddler(stream, compared); found {
@@ -377,15 +377,15 @@ func flawedManifests(ctx context.Context, folder objects.Store, v *layout.Invent
 
 // describeStranger takes the name from the last cut, if that can be read.
 func describeStranger(ctx context.Context, folder objects.Store, o *layout.Objects) Change {
-	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.Cuts) + len(o.Parts)}
-	last, cut := o.LastCut()
-	if !cut {
+	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.RestorePoints) + len(o.Parts)}
+	last, point := o.LastRestorePoint()
+	if !point {
 		return change
 	}
 	if last.First < last.Next {
 		change.GivesUp = []layout.Range{{First: last.First, Next: last.Next}}
 	}
-	if contents, err := ReadCut(ctx, folder, last, nil); err == nil {
+	if contents, err := ReadRestorePoint(ctx, folder, last, nil); err == nil {
 		change.VHost = contents.VHost
 		change.Name = contents.Name
 	}

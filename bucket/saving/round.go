@@ -28,13 +28,13 @@ type round struct {
 	lease   *lease
 	buffers chan struct{}
 	*reign
-	// partsMax full parts are uploaded. Without withCut, the remainder waits.
-	partsMax int
-	withCut  bool
+	// partsMax full parts are uploaded. Without withRestorePoint, the remainder waits.
+	partsMax         int
+	withRestorePoint bool
 
-	bucket *catalog.Bucket
-	stream *catalog.Stream
-	cut    *Cut
+	bucket       *catalog.Bucket
+	stream       *catalog.Stream
+	restorePoint *RestorePoint
 	outcome
 }
 
@@ -67,9 +67,9 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	stored := &r.stream.Stored
-	saved := catalog.SavedCut{Epoch: r.epoch, Time: max(r.cut.Time, 0), Next: r.cut.Next, Terms: termsOf(r.config, r.stream)}
-	saved.Sum = sumOf(r.cut, stored.First, saved.Terms)
-	if saved.Sum == stored.Cut.Sum && !r.unsure {
+	saved := catalog.SavedRestorePoint{Epoch: r.epoch, Time: max(r.restorePoint.Time, 0), Next: r.restorePoint.Next, Terms: termsOf(r.config, r.stream)}
+	saved.Sum = sumOf(r.restorePoint, stored.First, saved.Terms)
+	if saved.Sum == stored.RestorePoint.Sum && !r.unsure {
 		r.saved = true
 		return nil
 	}
@@ -78,21 +78,21 @@ func (r *round) run(ctx context.Context) error {
 	}
 	step := catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch}
 	remainder, err := r.putParts(ctx, &step.Parts)
-	if err == nil && remainder != nil && r.withCut {
+	if err == nil && remainder != nil && r.withRestorePoint {
 		saved.From = remainder.part.First
 		saved.Remainder = remainder.part.Totals.Minus(cmp.Or(step.Parts.Totals, stored.Totals))
-		if err = r.putCut(ctx, remainder, &saved); err == nil {
-			step.Cut = saved
+		if err = r.putRestorePoint(ctx, remainder, &saved); err == nil {
+			step.RestorePoint = saved
 		}
 	}
-	if step.Parts.Next == 0 && step.Cut.Epoch == 0 {
+	if step.Parts.Next == 0 && step.RestorePoint.Epoch == 0 {
 		return err
 	}
 	if refused := r.record(ctx, step); refused != nil {
 		r.parted = 0
 		return cmp.Or(err, refused)
 	}
-	r.saved = step.Cut.Epoch != 0
+	r.saved = step.RestorePoint.Epoch != 0
 	r.unsure = r.unsure && !r.saved
 	return err
 }
@@ -112,24 +112,24 @@ func (r *round) halt(ctx context.Context, why string) error {
 
 // begin takes a cut, and checks that the log continues the parts.
 func (r *round) begin(ctx context.Context) error {
-	view, stream, cut, err := takeCut(ctx, r.config, r.incarnation, r.log)
+	view, stream, point, err := takeRestorePoint(ctx, r.config, r.incarnation, r.log)
 	if err != nil {
 		return err
 	}
 	r.bucket = view.Bucket()
 	r.stream = stream
-	r.cut = cut
+	r.restorePoint = point
 	switch stored := &stream.Stored; {
-	case cut.Epoch != r.epoch || stored.Halt != "":
+	case point.Epoch != r.epoch || stored.Halt != "":
 		return errMoved
-	case cut.Next < stored.Next:
-		return r.halt(ctx, fmt.Sprintf("the saved stream reaches offset %d, and the leader's log ends at %d", stored.Next, cut.Next))
-	case cut.First <= stored.Next:
+	case point.Next < stored.Next:
+		return r.halt(ctx, fmt.Sprintf("the saved stream reaches offset %d, and the leader's log ends at %d", stored.Next, point.Next))
+	case point.First <= stored.Next:
 		return nil
 	case stored.First < stored.Next:
-		return r.halt(ctx, fmt.Sprintf("neither the bucket's parts nor the leader's log have %s", layout.Range{First: stored.Next, Next: cut.First}))
+		return r.halt(ctx, fmt.Sprintf("neither the bucket's parts nor the leader's log have %s", layout.Range{First: stored.Next, Next: point.First}))
 	}
-	step, err := startOf(ctx, r.config, r.lease, stream, cut.First)
+	step, err := startOf(ctx, r.config, r.lease, stream, point.First)
 	switch {
 	case err != nil:
 		return err
@@ -168,24 +168,24 @@ func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, l
 	return step, nil
 }
 
-// takeCut returns a cut together with the catalog's stream at that moment.
-func takeCut(ctx context.Context, c *Config, i chunk.Incarnation, log Log) (*catalog.State, *catalog.Stream, *Cut, error) {
+// takeRestorePoint returns a cut together with the catalog's stream at that moment.
+func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log Log) (*catalog.State, *catalog.Stream, *RestorePoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	before, existed := c.Metadata.View().Incarnation(i)
-	cut, err := log.Cut(ctx)
+	point, err := log.RestorePoint(ctx)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("take a cut: %w", err)
 	}
 	view := c.Metadata.View()
 	s, exists := view.Incarnation(i)
 	switch {
-	case !existed || !exists || !s.Saved() || s.Epoch != cut.Epoch:
+	case !existed || !exists || !s.Saved() || s.Epoch != point.Epoch:
 		return nil, nil, nil, errMoved
 	case s.Stored != before.Stored:
 		return nil, nil, nil, errAgain
 	}
-	return view, s, cut, nil
+	return view, s, point, nil
 }
 
 // compare runs before a leader's first upload. The log may come from an old copy, whose offsets the bucket has for other messages.
@@ -195,13 +195,13 @@ func (r *round) compare(ctx context.Context) error {
 	}
 	var later layout.Inventory
 	folder, i, stored := r.config.folder(r.bucket), r.incarnation, &r.stream.Stored
-	if err := list(ctx, folder, &later, layout.CutsOf(i), layout.CutsFrom(i, stored.Cut)); err != nil {
+	if err := list(ctx, folder, &later, layout.RestorePointsOf(i), layout.RestorePointsFrom(i, stored.RestorePoint)); err != nil {
 		return err
 	}
 	if err := list(ctx, folder, &later, layout.PartsOf(i), layout.PartsAfter(i, stored.Next)); err != nil {
 		return err
 	}
-	log, err := compareWith(r.log, r.cut, later.Of(i).Probes(stored))
+	log, err := compareWith(r.log, r.restorePoint, later.Of(i).Probes(stored))
 	if err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remaind
 	var failed atomic.Bool
 	from := &r.stream.Stored
 	last := layout.Part{Stream: r.incarnation, Next: from.Next, Totals: from.Totals, Epoch: r.epoch}
-	for err == nil && remainder == nil && !failed.Load() && (len(uploads) < r.partsMax || last.Next == r.cut.Next) {
+	for err == nil && remainder == nil && !failed.Load() && (len(uploads) < r.partsMax || last.Next == r.restorePoint.Next) {
 		var u upload
 		if u, remainder, err = r.nextPart(ctx, last, &failed); u.done != nil {
 			uploads = append(uploads, u)
@@ -260,7 +260,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		}
 	}()
 	fullBytes := r.config.PartBytes
-	f, err := fill(r.log, last, r.cut.Next, fullBytes)
+	f, err := fill(r.log, last, r.restorePoint.Next, fullBytes)
 	switch {
 	case err != nil:
 		return u, nil, err
@@ -268,7 +268,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		return u, f, nil
 	case f.buffer.Len() >= fullBytes:
 		r.full++
-	case r.withCut && (f.buffer.Len() >= fullBytes/remainderShare || r.cut.Time-f.oldest >= remainderAgeMax):
+	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax):
 		r.small++
 	default:
 		return u, f, nil
@@ -300,15 +300,15 @@ func (r *round) put(ctx context.Context, key string, data []byte) error {
 // description has the cut's time. So a part that is uploaded again gets a new key, and a late deletion of the old one can't take it.
 func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
-	d.Time = time.UnixMilli(int64(r.cut.Time)).UTC()
+	d.Time = time.UnixMilli(int64(r.restorePoint.Time)).UTC()
 	d.Created = max(r.stream.Created, r.stream.Origin.Finished)
 	d.LogFirst = r.stream.Origin.FirstOffset
 	return d
 }
 
-func (r *round) putCut(ctx context.Context, remainder *file, saved *catalog.SavedCut) error {
-	end := archive.Batch{Offsets: r.cut.Offsets, Sequences: r.cut.Sequences, Description: r.description()}
-	end.Description.Skips = r.cut.Skips
+func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *catalog.SavedRestorePoint) error {
+	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
+	end.Description.Skips = r.restorePoint.Skips
 	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {
 		return err
@@ -321,9 +321,9 @@ func (r *round) putCut(ctx context.Context, remainder *file, saved *catalog.Save
 	r.unsure = true
 	r.small++
 	saved.ClockMillis = r.clock
-	key := layout.Cut{
+	key := layout.RestorePoint{
 		Stream: r.incarnation, Epoch: r.epoch, ClockMillis: r.clock, Time: saved.Time,
-		First: r.stream.Stored.First, From: remainder.part.First, Next: r.cut.Next, Digest: r.cut.Digest, Seal: sealOf(data),
+		First: r.stream.Stored.First, From: remainder.part.First, Next: r.restorePoint.Next, Digest: r.restorePoint.Digest, Seal: sealOf(data),
 	}.Key()
 	return r.config.folder(b).Put(ctx, key, data)
 }

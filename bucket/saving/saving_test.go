@@ -30,7 +30,7 @@ func scene(t *testing.T, local int, test func(*testing.T, *site, *model)) {
 			c.publish(m, 4200)
 		}
 		c.pass(15 * time.Second)
-		if s := c.stored(1); s.Next != 40 || s.Cut.Next != 40 || s.Size().Messages != 40 {
+		if s := c.stored(1); s.Next != 40 || s.RestorePoint.Next != 40 || s.Size().Messages != 40 {
 			t.Fatalf("the stream is not saved: %+v", s)
 		}
 		test(t, c, m)
@@ -165,7 +165,7 @@ func TestUploads_keepToTheirBuffers(t *testing.T) {
 		c.pass(5 * time.Second)
 		c.publish(m, 10)
 		c.pass(time.Minute)
-		if small, large := c.stored(1), c.stored(2); small.Cut.Next != 42 || large.Cut.Next != 0 {
+		if small, large := c.stored(1), c.stored(2); small.RestorePoint.Next != 42 || large.RestorePoint.Next != 0 {
 			t.Errorf("the small stream has %+v, and a large one %+v", small, large)
 		}
 		c.locked(func() {
@@ -194,7 +194,7 @@ func TestOutage_limitsStillApply(t *testing.T) {
 		}
 		c.locked(func() { c.down = false })
 		c.pass(3 * c.settings.Interval)
-		if s := c.stored(1); s.Cut.Next != 80 || s.Size().Messages != 16 || len(c.nodes[1].service.Report().Unsaved) > 0 {
+		if s := c.stored(1); s.RestorePoint.Next != 80 || s.Size().Messages != 16 || len(c.nodes[1].service.Report().Unsaved) > 0 {
 			t.Errorf("saving has not resumed: %+v", s)
 		}
 	})
@@ -211,7 +211,7 @@ func TestNewLimit_savesFirst(t *testing.T) {
 		c.locked(func() { m.keep = 4 })
 		c.pass(10 * time.Second)
 		v, _ := List(t.Context(), c.folder())
-		if !slices.ContainsFunc(v.Of(1).Cuts, func(c layout.Cut) bool { return c.First == 0 && c.Next == 80 }) || c.stored(1).First != 72 {
+		if !slices.ContainsFunc(v.Of(1).RestorePoints, func(c layout.RestorePoint) bool { return c.First == 0 && c.Next == 80 }) || c.stored(1).First != 72 {
 			t.Errorf("no cut has what the limit has deleted: %+v\n%s", c.stored(1), strings.Join(c.data(), "\n"))
 		}
 	})
@@ -233,11 +233,11 @@ func slowScene(t *testing.T, test func(*testing.T, *site, *model)) {
 			for range 10 {
 				c.publish(m, 10)
 			}
-			if c.stored(1).Cut.Next == 0 {
+			if c.stored(1).RestorePoint.Next == 0 {
 				_ = c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1})
 			}
 		}
-		if s := c.stored(1); s.Cut.Next != 20 {
+		if s := c.stored(1); s.RestorePoint.Next != 20 {
 			t.Fatalf("the stream has %+v", s)
 		}
 		test(t, c, m)
@@ -256,7 +256,7 @@ func (c *site) wantLimited(saved bool) {
 	v, _ := List(c.t.Context(), c.folder())
 	var log string
 	c.locked(func() { log = strings.Join(c.logged, "\n") })
-	whole := slices.ContainsFunc(v.Of(1).Cuts, func(c layout.Cut) bool { return c.First == 0 && c.Next == 40 })
+	whole := slices.ContainsFunc(v.Of(1).RestorePoints, func(c layout.RestorePoint) bool { return c.First == 0 && c.Next == 40 })
 	if warnings := strings.Count(log, "range offsets 20 to 31"); c.stored(1).First != 32 || whole != saved || saved != (warnings == 0) || warnings > 1 {
 		c.t.Errorf("%+v\n%s\n%s", c.stored(1), strings.Join(c.data(), "\n"), log)
 	}
@@ -264,12 +264,12 @@ func (c *site) wantLimited(saved bool) {
 
 // failRounds returns when the store works again, and the next round is half a minute away.
 func (c *site) failRounds() {
-	c.locked(func() { c.noCuts = true })
+	c.locked(func() { c.noRestorePoints = true })
 	for before := c.counts()["put cuts/"]; c.counts()["put cuts/"] < before+6; {
 		c.pass(time.Second)
 	}
 	c.pass(2 * time.Second)
-	c.locked(func() { c.noCuts = false })
+	c.locked(func() { c.noRestorePoints = false })
 }
 
 func TestNewLimit_savesAfterFailedRounds(t *testing.T) {
@@ -301,7 +301,7 @@ func TestFlush_afterFailedRounds(t *testing.T) {
 		c.failRounds()
 		began := time.Now()
 		err := c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1})
-		if err != nil || c.stored(1).Cut.Next != 40 || time.Since(began) > time.Second {
+		if err != nil || c.stored(1).RestorePoint.Next != 40 || time.Since(began) > time.Second {
 			t.Errorf("after %v: %v, %+v", time.Since(began), err, c.stored(1))
 		}
 	})
@@ -323,7 +323,7 @@ func TestFlush_beforeTheFirstClaim(t *testing.T) {
 			t.Errorf("after a change: %v", err)
 		}
 		c.pass(firstClaimWaitMax)
-		if err := flush(); err != nil || c.stored(1).Cut.Next != 42 {
+		if err := flush(); err != nil || c.stored(1).RestorePoint.Next != 42 {
 			t.Errorf("after the first claim: %v, %+v", err, c.stored(1))
 		}
 	})
@@ -349,7 +349,7 @@ func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
 		idle := now()
 		want("while all is idle", idle, idle)
 
-		c.locked(func() { c.noCuts = true })
+		c.locked(func() { c.noRestorePoints = true })
 		c.publish(m, 10)
 		c.pass(time.Minute)
 		named := now()
@@ -406,7 +406,7 @@ func TestSaveLast(t *testing.T) {
 		}
 		v, _ := List(t.Context(), c.folder())
 		named, err := namedBy(t.Context(), c.folder(), v.Manifests...)
-		if c.stored(1).Cut.Next != 40 || !named[1] {
+		if c.stored(1).RestorePoint.Next != 40 || !named[1] {
 			t.Errorf("%+v, and the manifests name %v: %v", c.stored(1), named, err)
 		}
 
@@ -428,7 +428,7 @@ func TestFlush(t *testing.T) {
 			c.publish(m, 10)
 			began := time.Now()
 			err := c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1, 2})
-			if err != nil || c.stored(1).Cut.Next != next || time.Since(began) > time.Second {
+			if err != nil || c.stored(1).RestorePoint.Next != next || time.Since(began) > time.Second {
 				t.Errorf("after %v: %v, %+v", time.Since(began), err, c.stored(1))
 			}
 		}

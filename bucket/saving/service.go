@@ -47,8 +47,8 @@ type Metadata interface {
 type Log interface {
 	// Progress is cheap, and never waits.
 	Progress() Progress
-	// Cut fails unless the replica leads. All of the cut's messages are committed.
-	Cut(ctx context.Context) (*Cut, error)
+	// RestorePoint fails unless the replica leads. All of the cut's messages are committed.
+	RestorePoint(ctx context.Context) (*RestorePoint, error)
 	// Read yields the committed chunks of the local log, from the one that holds an offset or follows it.
 	// Each is valid until the next.
 	Read(from chunk.Offset) iter.Seq2[*Chunk, error]
@@ -67,8 +67,8 @@ type Progress struct {
 	Expired chunk.Offset
 }
 
-// Cut is a consistent state of a log.
-type Cut struct {
+// RestorePoint is a consistent state of a log.
+type RestorePoint struct {
 	Epoch       chunk.Epoch
 	Time        chunk.Timestamp
 	First, Next chunk.Offset // of the local log

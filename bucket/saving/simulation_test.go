@@ -306,21 +306,21 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	if c != s.owner || c.state.Bucket() == nil {
 		return
 	}
-	cut, isCut := layout.ParseCut(key)
+	point, isRestorePoint := layout.ParseRestorePoint(key)
 	part, isPart := layout.ParsePart(key)
 	claim, isClaim := layout.ParseClaim(key)
 	_, aside := s.bucket.Bytes(c.state.Bucket().Cluster + "/" + layout.AsidePrefix + key)
 	switch {
-	case kind == objects.Put && isCut:
+	case kind == objects.Put && isRestorePoint:
 		s.sent[key] = issued
-		if contents, err := ReadCut(s.t.Context(), c.folderLocked(), cut, nil); err != nil || contents.Sequences[0].Sequence != uint64(cut.Next) {
+		if contents, err := ReadRestorePoint(s.t.Context(), c.folderLocked(), point, nil); err != nil || contents.Sequences[0].Sequence != uint64(point.Next) {
 			s.t.Errorf("invariant 5: %s has the sequences %v: %v", key, contents, err)
 		}
 	case kind == objects.Put && isClaim:
 		s.checkClaim(claim)
 	case kind != objects.Delete || aside:
-	case isCut:
-		s.checkDeletedCut(cut)
+	case isRestorePoint:
+		s.checkDeletedRestorePoint(point)
 	case isPart:
 		s.checkDeletedPart(part)
 	}
@@ -355,14 +355,14 @@ func (s *simulation) checkGone(i chunk.Incarnation, key string) {
 	}
 }
 
-// checkDeletedCut uses true time, which no node knows.
-func (s *simulation) checkDeletedCut(cut layout.Cut) {
-	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), cut.Stream)
-	replaced := func(c layout.Cut) bool {
-		return c.Key() > cut.Key() && time.Since(s.sent[c.Key()]) >= s.settings.KeepDeleted
+// checkDeletedRestorePoint uses true time, which no node knows.
+func (s *simulation) checkDeletedRestorePoint(point layout.RestorePoint) {
+	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), point.Stream)
+	replaced := func(c layout.RestorePoint) bool {
+		return c.Key() > point.Key() && time.Since(s.sent[c.Key()]) >= s.settings.KeepDeleted
 	}
-	if !slices.ContainsFunc(v.Of(cut.Stream).Cuts, replaced) {
-		s.checkGone(cut.Stream, cut.Key())
+	if !slices.ContainsFunc(v.Of(point.Stream).RestorePoints, replaced) {
+		s.checkGone(point.Stream, point.Key())
 	}
 }
 
@@ -370,13 +370,13 @@ func (s *simulation) checkDeletedPart(part layout.Part) {
 	v, _ := ListStream(s.t.Context(), s.owner.folderLocked(), part.Stream)
 	o := v.Of(part.Stream)
 	stream, live := s.owner.state.Incarnation(part.Stream)
-	last, _ := o.LastCut() // the stream may have been deleted since the sweep began
+	last, _ := o.LastRestorePoint() // the stream may have been deleted since the sweep began
 	needed := live && part.Next > stream.Stored.First || !live && part.Next > last.First
-	for i, c := range o.Cuts {
-		expired := slices.ContainsFunc(o.Cuts[i+1:], func(later layout.Cut) bool { return time.Since(s.sent[later.Key()]) >= s.settings.KeepDeleted })
+	for i, c := range o.RestorePoints {
+		expired := slices.ContainsFunc(o.RestorePoints[i+1:], func(later layout.RestorePoint) bool { return time.Since(s.sent[later.Key()]) >= s.settings.KeepDeleted })
 		needed = needed || !expired && c.First < part.Next && part.First < c.From
 	}
-	if needed && len(o.Cuts) > 0 || live && needed {
+	if needed && len(o.RestorePoints) > 0 || live && needed {
 		s.checkGone(part.Stream, part.Key())
 	}
 }
@@ -393,7 +393,7 @@ func (s *simulation) checkReading(stream *catalog.Stream) {
 	s.checkMessages(stream, stored.First, stored.Next, nil)
 }
 
-func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Offset, cut *layout.Cut) {
+func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Offset, point *layout.RestorePoint) {
 	ctx, folder, m := s.t.Context(), s.owner.folderLocked(), s.owner.logs[stream.Incarnation]
 	v, _ := ListStream(ctx, folder, stream.Incarnation)
 	parts := v.Of(stream.Incarnation).Parts
@@ -414,8 +414,8 @@ func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Off
 		err = errors.Join(err, failed)
 		first = best.Next
 	}
-	if cut != nil {
-		contents, failed := ReadCut(ctx, folder, *cut, visit)
+	if point != nil {
+		contents, failed := ReadRestorePoint(ctx, folder, *point, visit)
 		if err = errors.Join(err, failed); err == nil && (contents.Next != m.next() || contents.Offsets[0].Offset != m.offset) {
 			err = fmt.Errorf("the last cut has %+v, and the log ends at %d with offset %d", contents, m.next(), m.offset)
 		}
@@ -443,11 +443,11 @@ func (s *simulation) checkEnd() {
 	}
 	for stream := range view.Streams() {
 		o := v.Of(stream.Incarnation)
-		cut, _ := o.LastCut()
-		if len(o.Cuts) != 1 || cut.First != stream.Stored.First || len(o.Parts) > 0 && o.Parts[0].Next <= cut.First {
+		point, _ := o.LastRestorePoint()
+		if len(o.RestorePoints) != 1 || point.First != stream.Stored.First || len(o.Parts) > 0 && o.Parts[0].Next <= point.First {
 			s.t.Errorf("the end: %s with %+v has\n%s", stream.Name, stream.Stored, strings.Join(o.Keys(), "\n"))
 			continue
 		}
-		s.checkMessages(stream, cut.First, cut.From, &cut)
+		s.checkMessages(stream, point.First, point.From, &point)
 	}
 }

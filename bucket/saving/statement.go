@@ -38,8 +38,8 @@ type Standing struct {
 }
 
 // Place returns what orders the cut among those of its stream.
-func (s Standing) Place() catalog.SavedCut {
-	return catalog.SavedCut{Epoch: s.Epoch, ClockMillis: s.ClockMillis}
+func (s Standing) Place() catalog.SavedRestorePoint {
+	return catalog.SavedRestorePoint{Epoch: s.Epoch, ClockMillis: s.ClockMillis}
 }
 
 // statementBytesMax fits half a million streams.
@@ -122,8 +122,8 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 		return nil, err
 	}
 	for stream := range view.Streams() {
-		if cut := &stream.Stored.Cut; stream.Saved() {
-			s.Streams[stream.Incarnation] = Standing{cut.Epoch, cut.ClockMillis, cut.Time, cut.Next, held.Streams[stream.Incarnation].Complete}
+		if point := &stream.Stored.RestorePoint; stream.Saved() {
+			s.Streams[stream.Incarnation] = Standing{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}
 		}
 	}
 	for _, l := range lags {

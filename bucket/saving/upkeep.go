@@ -291,11 +291,11 @@ func namedBy(ctx context.Context, folder objects.Store, manifests ...layout.Mani
 
 func (u *upkeep) note(ctx context.Context, b *catalog.Bucket, w *layout.Sweeping) error {
 	findings := w.Findings[:min(len(w.Findings), catalog.FindingsMax)]
-	if len(w.Uncut) == 0 && slices.Equal(findings, b.Findings) {
+	if len(w.WithoutRestorePoint) == 0 && slices.Equal(findings, b.Findings) {
 		return nil
 	}
 	for _, f := range findings {
 		u.config.Logger.Warn("the sweep has found something wrong in the bucket", "stream", f.Stream.String(), "finding", f.Text)
 	}
-	return u.config.do(ctx, &catalog.NoteSweep{Cluster: b.Cluster, Findings: findings, Uncut: w.Uncut})
+	return u.config.do(ctx, &catalog.NoteSweep{Cluster: b.Cluster, Findings: findings, WithoutRestorePoint: w.WithoutRestorePoint})
 }

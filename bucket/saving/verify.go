@@ -87,7 +87,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 		if len(faults) > 0 && stream.Stored.Halt == "" && old.Stored.Since == stream.Stored.Since {
 			news = append(news, catalog.SweepFinding{Stream: stream.Incarnation, Text: faults[0]})
 		}
-		if o.Lacks(old.Stored.Cut) {
+		if o.Lacks(old.Stored.RestorePoint) {
 			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
 		}
 		for _, text := range faults {
@@ -129,9 +129,9 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 		return err
 	}
 	folder, end := s.config.folder(view.Bucket()), time.Now().Add(pageTime)
-	prefixes := []string{layout.CutsPrefix, layout.ManifestsPrefix, layout.PartsPrefix}
+	prefixes := []string{layout.RestorePointsPrefix, layout.ManifestsPrefix, layout.PartsPrefix}
 	if only != 0 {
-		prefixes = []string{layout.CutsOf(only), layout.PartsOf(only)}
+		prefixes = []string{layout.RestorePointsOf(only), layout.PartsOf(only)}
 	}
 	for _, prefix := range prefixes {
 		for o, err := range folder.List(ctx, prefix, after, 0) {

@@ -38,14 +38,14 @@ type world struct {
 	bucket   objectstest.Memory
 	group    sync.WaitGroup
 
-	mu          sync.Mutex
-	random      *rand.Rand // only for the test's own goroutine
-	faults      int        // percent of all calls
-	down        bool       // the store
-	noManifests bool       // their uploads fail
-	noCuts      bool       // the same
-	requests    map[string]int
-	logged      []string
+	mu              sync.Mutex
+	random          *rand.Rand // only for the test's own goroutine
+	faults          int        // percent of all calls
+	down            bool       // the store
+	noManifests     bool       // their uploads fail
+	noRestorePoints bool       // the same
+	requests        map[string]int
+	logged          []string
 	// changed is called after a node's request has changed the bucket, and issued when it sends one.
 	changed func(c *site, kind objects.Kind, key string, issued time.Time)
 	issued  func(c *site, kind objects.Kind, key string)
@@ -445,14 +445,14 @@ func (r replica) Progress() Progress {
 	return p
 }
 
-func (r replica) Cut(context.Context) (*Cut, error) {
+func (r replica) RestorePoint(context.Context) (*RestorePoint, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m, epoch := r.logs[r.stream], r.leads(r.state)
 	if epoch == 0 || r.frozen != nil {
 		return nil, errFault
 	}
-	return &Cut{
+	return &RestorePoint{
 		Epoch: epoch, Time: r.now(), First: m.offsetAt(m.start), Next: m.next(), Digest: m.digest(),
 		Offsets: []archive.Offset{{Reference: "reader", Offset: m.offset}}, Sequences: []archive.Sequence{{Reference: "writer", Sequence: uint64(m.next())}},
 	}, nil
@@ -506,7 +506,7 @@ func (s nodeStore) request(ctx context.Context, kind objects.Kind, key string, e
 	return s.call(ctx, what, 2*s.settings.KeepDeleted, func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.down || s.noManifests && what == "put "+layout.ManifestsPrefix || s.noCuts && what == "put "+layout.CutsPrefix {
+		if s.down || s.noManifests && what == "put "+layout.ManifestsPrefix || s.noRestorePoints && what == "put "+layout.RestorePointsPrefix {
 			return errFault
 		}
 		err := effect()

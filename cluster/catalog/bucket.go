@@ -301,8 +301,8 @@ func (c *ReportBucket) apply(e *edit) []Outcome {
 type NoteSweep struct {
 	Cluster  string         `json:"cluster"`
 	Findings []SweepFinding `json:"findings,omitempty"`
-	// Uncut are streams whose last cut is missing. Their leaders write a new one.
-	Uncut []chunk.Incarnation `json:"uncut,omitempty"`
+	// WithoutRestorePoint are streams whose last cut is missing. Their leaders write a new one.
+	WithoutRestorePoint []chunk.Incarnation `json:"uncut,omitempty"`
 }
 
 func (*NoteSweep) kind() string { return "bucket.swept" }
@@ -310,9 +310,9 @@ func (*NoteSweep) kind() string { return "bucket.swept" }
 func (c *NoteSweep) apply(e *edit) []Outcome {
 	return e.changeBucket(c.Cluster, func(b *Bucket) *Refusal {
 		b.Findings = append([]SweepFinding(nil), c.Findings[:min(len(c.Findings), FindingsMax)]...)
-		for _, i := range c.Uncut {
+		for _, i := range c.WithoutRestorePoint {
 			if s, r := e.modify(i); r == nil {
-				s.Stored.Cut.Sum = 0
+				s.Stored.RestorePoint.Sum = 0
 				e.putStream(s)
 			}
 		}

@@ -18,9 +18,9 @@ type Stored struct {
 	Next   chunk.Offset `json:"next,omitempty"`
 	Digest chunk.Digest `json:"digest,omitempty"`
 	// Dropped and Totals are the running totals at First and at Next.
-	Dropped Totals   `json:"dropped,omitzero"`
-	Totals  Totals   `json:"totals,omitzero"`
-	Cut     SavedCut `json:"cut,omitzero"`
+	Dropped      Totals            `json:"dropped,omitzero"`
+	Totals       Totals            `json:"totals,omitzero"`
+	RestorePoint SavedRestorePoint `json:"cut,omitzero"`
 	// Halt says why the stream's objects are neither written nor deleted, or is empty.
 	Halt string `json:"halt,omitempty"`
 }
@@ -42,8 +42,8 @@ func (t Totals) Minus(u Totals) Totals {
 // AtMost returns the lower of each count.
 func (t Totals) AtMost(u Totals) Totals { return t.Minus(t.Minus(u)) }
 
-// SavedCut describes the last cut that is known to be in the bucket.
-type SavedCut struct {
+// SavedRestorePoint describes the last cut that is known to be in the bucket.
+type SavedRestorePoint struct {
 	Epoch       chunk.Epoch     `json:"epoch"`
 	ClockMillis int64           `json:"clock-ms"`
 	Time        chunk.Timestamp `json:"time"`
@@ -57,7 +57,7 @@ type SavedCut struct {
 }
 
 // Compare orders cuts as their keys do.
-func (c SavedCut) Compare(d SavedCut) int {
+func (c SavedRestorePoint) Compare(d SavedRestorePoint) int {
 	return cmp.Or(cmp.Compare(c.Epoch, d.Epoch), cmp.Compare(c.ClockMillis, d.ClockMillis))
 }
 
@@ -69,10 +69,10 @@ func (s *Stored) Size() Totals { return s.Totals.Minus(s.Dropped) }
 
 // Held counts the stream's messages in the bucket: those of the parts, and those that only the last cut has.
 func (s *Stored) Held() Totals {
-	if s.Cut.From != s.Next {
+	if s.RestorePoint.From != s.Next {
 		return s.Size()
 	}
-	return s.Size().Plus(s.Cut.Remainder)
+	return s.Size().Plus(s.RestorePoint.Remainder)
 }
 
 // beginSaving is for a stream whose present epoch has no leader yet.
@@ -110,10 +110,10 @@ func (c *SaveStreams) apply(e *edit) []Outcome {
 
 // StoreStep is what a stream's leader reports. All but Stream and Epoch are optional.
 type StoreStep struct {
-	Stream chunk.Incarnation `json:"stream"`
-	Epoch  chunk.Epoch       `json:"epoch"`
-	Parts  NewParts          `json:"parts,omitzero"`
-	Cut    SavedCut          `json:"cut,omitzero"`
+	Stream       chunk.Incarnation `json:"stream"`
+	Epoch        chunk.Epoch       `json:"epoch"`
+	Parts        NewParts          `json:"parts,omitzero"`
+	RestorePoint SavedRestorePoint `json:"cut,omitzero"`
 	// First raises Stored.First, and Dropped are the running totals there.
 	First   chunk.Offset `json:"first,omitempty"`
 	Dropped Totals       `json:"dropped,omitzero"`
@@ -159,8 +159,8 @@ func (s *Stored) take(step *StoreStep) {
 		s.Digest = p.Digest
 		s.Totals = p.Totals
 	}
-	if step.Cut.Compare(s.Cut) > 0 {
-		s.Cut = step.Cut
+	if step.RestorePoint.Compare(s.RestorePoint) > 0 {
+		s.RestorePoint = step.RestorePoint
 	}
 	if step.First > s.First {
 		s.First = step.First

@@ -77,7 +77,7 @@ func TestRestore_afterAHalt(t *testing.T) {
 	wantLines(t, cat(t, config, "orders"+during).Want(8, "complete only up to"), 10)
 
 	folder := s.folder()
-	last, _ := s.objectsOf(orders).LastCut()
+	last, _ := s.objectsOf(orders).LastRestorePoint()
 	harness.Must(t, folder.Put(t.Context(), layout.PartsOf(orders)+"notes.txt", nil))
 	harness.Must(t, folder.Put(t.Context(), last.Key(), s.download(last.Key())[:50]))
 	cat(t, config, "orders").Want(1, "notes.txt", last.Key(), "has 50 bytes")
@@ -123,9 +123,9 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	s.Next["orders"] = 1e12 + 1
 	s.awaitSaved("orders")
 	s.run(0, "bucket verify --read")
-	last, _ := s.objectsOf(orders).LastCut()
-	if cut, err := saving.ReadCut(t.Context(), s.folder(), last, nil); err != nil || int(cut.LogFirst) != parted {
-		t.Errorf("the cut does not say that its log began at %d: %+v, %v", parted, cut, err)
+	last, _ := s.objectsOf(orders).LastRestorePoint()
+	if point, err := saving.ReadRestorePoint(t.Context(), s.folder(), last, nil); err != nil || int(point.LogFirst) != parted {
+		t.Errorf("the cut does not say that its log began at %d: %+v, %v", parted, point, err)
 	}
 	if kept := s.objectsOf(orders).Parts; len(kept) != len(parts) {
 		t.Errorf("%d of %d parts are kept", len(kept), len(parts))
@@ -220,7 +220,7 @@ func TestRestore_whatClusterRecoverDropped(t *testing.T) {
 	back.create("swept")
 	back.awaitSaved("swept")
 	back.run(0, "stream delete swept --now --yes")
-	rig.Eventually(t, "a sweep that deletes", func() bool { return len(back.keys(back.folderName()[1:]+"/"+layout.CutsPrefix)) == 0 })
+	rig.Eventually(t, "a sweep that deletes", func() bool { return len(back.keys(back.folderName()[1:]+"/"+layout.RestorePointsPrefix)) == 0 })
 	survivor.Run(t, suggested(t, resumed.Text(), dropped.String(), "dropped")...).Want(0)
 	back.want("dropped", 0, s.Next["dropped"], 7)
 }

@@ -78,8 +78,8 @@ func (s *saver) storeOffset(stream string, offset int) {
 	harness.Must(s.T, i.UnmarshalText([]byte(s.Describe(stream).Incarnation)))
 	s.awaitSaved(stream)
 	rig.Eventually(s.T, "a cut with the stored offset", func() bool {
-		cut, _ := s.objectsOf(i).LastCut()
-		c, err := saving.ReadCut(s.T.Context(), s.folder(), cut, nil)
+		point, _ := s.objectsOf(i).LastRestorePoint()
+		c, err := saving.ReadRestorePoint(s.T.Context(), s.folder(), point, nil)
 		return err == nil && len(c.Offsets) == 1 && int(c.Offsets[0].Offset) == offset
 	})
 }
@@ -311,8 +311,8 @@ func TestRestore_namesWhatIsMissing(t *testing.T) {
 	v, err := saving.ListStream(t.Context(), folder, orders)
 	harness.Must(t, err)
 	o := v.Of(orders)
-	for _, cut := range o.Cuts[:len(o.Cuts)-1] {
-		harness.Must(t, folder.Delete(t.Context(), cut.Key()))
+	for _, point := range o.RestorePoints[:len(o.RestorePoints)-1] {
+		harness.Must(t, folder.Delete(t.Context(), point.Key()))
 	}
 	lost := o.Parts[1]
 	harness.Must(t, folder.Delete(t.Context(), lost.Key()))

@@ -169,34 +169,34 @@ func (s *saver) download(key string) []byte {
 	return data
 }
 
-// readCut gives visit each message of a cut and its parts once, from the bucket alone.
-func (s *saver) readCut(o *layout.Objects, cut layout.Cut, visit func(offset uint64, body []byte)) *archive.Contents {
+// readRestorePoint gives visit each message of a cut and its parts once, from the bucket alone.
+func (s *saver) readRestorePoint(o *layout.Objects, point layout.RestorePoint, visit func(offset uint64, body []byte)) *archive.Contents {
 	s.T.Helper()
-	next, folder := cut.First, s.folder()
+	next, folder := point.First, s.folder()
 	each := func(c *archive.Chunk) error {
 		header := chunk.Header{Type: chunk.User, BaseOffset: c.BaseOffset, Entries: c.Entries, Records: c.Records}
 		for entries := header.EntriesIn(c.Data); entries.Next(); {
-			if e := entries.Entry(); e.Offset >= next && e.Offset < cut.Next {
+			if e := entries.Entry(); e.Offset >= next && e.Offset < point.Next {
 				visit(uint64(e.Offset), e.Body)
 				next = e.Offset + 1
 			}
 		}
 		return nil
 	}
-	parts, _ := layout.Cover(o.Parts, cut.First, cut.From)
+	parts, _ := layout.Cover(o.Parts, point.First, point.From)
 	for _, p := range parts {
 		_, err := saving.ReadPart(s.T.Context(), folder, p, each)
 		harness.Must(s.T, err)
 	}
-	contents, err := saving.ReadCut(s.T.Context(), folder, cut, each)
+	contents, err := saving.ReadRestorePoint(s.T.Context(), folder, point, each)
 	harness.Must(s.T, err)
 	return contents
 }
 
 // wantNumbered fails unless a cut has exactly the numbered messages from first up to next.
-func (s *saver) wantNumbered(o *layout.Objects, cut layout.Cut, first, next int) *archive.Contents {
+func (s *saver) wantNumbered(o *layout.Objects, point layout.RestorePoint, first, next int) *archive.Contents {
 	s.T.Helper()
-	contents := s.readCut(o, cut, func(offset uint64, body []byte) {
+	contents := s.readRestorePoint(o, point, func(offset uint64, body []byte) {
 		if offset != uint64(first) || !strings.HasSuffix(string(body), string(rig.NumberedMessage(first))) {
 			s.T.Fatalf("the bucket has %.20q at offset %d, and %d is due", body, offset, first)
 		}
@@ -212,9 +212,9 @@ func (s *saver) wantNumbered(o *layout.Objects, cut layout.Cut, first, next int)
 func (s *saver) wantSaved(stream string, i chunk.Incarnation) *archive.Contents {
 	s.T.Helper()
 	status, o := s.awaitSaved(stream), s.objectsOf(i)
-	cut, _ := o.LastCut()
+	point, _ := o.LastRestorePoint()
 	if want := uint64(s.Next[stream]) - status.First; status.Messages != want {
 		s.T.Errorf("the status counts %d messages, want %d", status.Messages, want)
 	}
-	return s.wantNumbered(o, cut, int(status.First), s.Next[stream])
+	return s.wantNumbered(o, point, int(status.First), s.Next[stream])
 }

@@ -124,7 +124,7 @@ func (g *retentionGuard) send(ctx context.Context, s *session, f *definitions.Fi
 
 // check compares the limits that each stream had with those that it will get.
 func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
-	var cuts []string
+	var points []string
 	for _, job := range jobs {
 		if job.report.Outcome != wouldImport {
 			continue
@@ -134,14 +134,14 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 			return about(job.vhost, job.name, err)
 		}
 		g.policies[job.vhost].Govern(stream)
-		if cut := stream.Retention().Cuts(had); cut != "" {
-			cuts = append(cuts, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, cut))
-			s.note("%s", cuts[len(cuts)-1])
+		if point := stream.Retention().Cuts(had); point != "" {
+			points = append(points, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, point))
+			s.note("%s", points[len(points)-1])
 		}
 	}
-	if len(cuts) == 0 || g.shorten {
+	if len(points) == 0 || g.shorten {
 		return nil
 	}
-	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(cuts), "stream")).
+	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(points), "stream")).
 		Suggest("millrace policy set --help    a policy of higher priority can keep the limits", "--shorten-retention    accepts the lower limits")
 }

@@ -83,7 +83,7 @@ func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
 	if d.Range.First > b.First() {
 		lines = append(lines, fmt.Sprintf("%s --before-offset %d    restores the earlier messages", line, d.Range.First))
 	}
-	if !strings.Contains(d.Key, layout.CutsPrefix) {
+	if !strings.Contains(d.Key, layout.RestorePointsPrefix) {
 		lines = append(lines, fmt.Sprintf("%s --from-offset %d    restores the later messages", line, d.Range.Next))
 	}
 	return lines
@@ -247,7 +247,7 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 			r.addUnsaved(to, reasons[name].Reason, existing[to] != nil)
 			continue
 		}
-		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, Cut: plan.CutChecksum()}
+		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{plan, source, origin}})
 	}
 	if len(names) == 0 && source.Aside {

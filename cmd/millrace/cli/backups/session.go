@@ -190,16 +190,16 @@ func (s *session) fetch(ctx context.Context, path string) (*archive.Batch, error
 	return batch, nil
 }
 
-func (s *session) cut(ctx context.Context, stream *backup.Stream) (*archive.Batch, error) {
-	return s.cutAt(ctx, pathOf("cut", stream))
+func (s *session) restorePoint(ctx context.Context, stream *backup.Stream) (*archive.Batch, error) {
+	return s.restorePointAt(ctx, pathOf("cut", stream))
 }
 
-func (s *session) cutAt(ctx context.Context, path string) (*archive.Batch, error) {
-	cut, err := s.fetch(ctx, path+"&starts=true")
-	if err == nil && cut.Description == nil {
+func (s *session) restorePointAt(ctx context.Context, path string) (*archive.Batch, error) {
+	point, err := s.fetch(ctx, path+"&starts=true")
+	if err == nil && point.Description == nil {
 		err = terminal.Fail(terminal.Failed, "the answer of %s is incomplete", s.Addr)
 	}
-	return cut, err
+	return point, err
 }
 
 var errOvertaken = errors.New("retention has deleted messages before they were copied")

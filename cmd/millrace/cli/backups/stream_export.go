@@ -92,16 +92,16 @@ func (s *session) unreadable(stream *backup.Stream) error {
 
 func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {
 	return s.fromBestSource(ctx, stream, func(from *survivor) (_ *streamReport, err error) {
-		var cut *archive.Batch
+		var point *archive.Batch
 		if from == nil {
-			cut, err = s.cut(ctx, stream)
+			point, err = s.restorePoint(ctx, stream)
 		} else {
-			cut, err = s.survivorCut(ctx, stream, from)
+			point, err = s.survivorRestorePoint(ctx, stream, from)
 		}
 		if err != nil {
 			return nil, err
 		}
-		return reportOf(wouldExport, &archive.Contents{Description: *cut.Description, Offsets: cut.Offsets, Sequences: cut.Sequences}), nil
+		return reportOf(wouldExport, &archive.Contents{Description: *point.Description, Offsets: point.Offsets, Sequences: point.Sequences}), nil
 	})
 }
 
@@ -137,11 +137,11 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 // exportAfter keeps the prefix if it can. It always takes a new cut, so an export that is
 // continued days later is not stale.
 func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
-	cut, err := s.cut(ctx, stream)
+	point, err := s.restorePoint(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
-	resumes, err := s.continues(ctx, stream, cut.Description, prefix)
+	resumes, err := s.continues(ctx, stream, point.Description, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -157,13 +157,13 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if resumes {
 		w = prefix.Continue(buffer)
 	} else {
-		w = archive.NewWriter(buffer, cut.Description.Version(), stream.Incarnation, cut.Description.First)
+		w = archive.NewWriter(buffer, point.Description.Version(), stream.Incarnation, point.Description.First)
 	}
 	resumed := w.Messages()
-	if err := s.read(ctx, stream, w.Next(), cut.Description.Next, w.Add); err != nil {
+	if err := s.read(ctx, stream, w.Next(), point.Description.Next, w.Add); err != nil {
 		return nil, err
 	}
-	report, err := finishExport(w, cut, buffer, file)
+	report, err := finishExport(w, point, buffer, file)
 	if err == nil {
 		report.Resumed = resumed
 	}
@@ -175,8 +175,8 @@ func bufferAt(file *os.File, length int64) (*bufio.Writer, error) {
 	return bufio.NewWriterSize(io.NewOffsetWriter(file, length), 256<<10), file.Truncate(length)
 }
 
-func finishExport(w *archive.Writer, cut *archive.Batch, buffer *bufio.Writer, file *os.File) (*streamReport, error) {
-	contents, err := w.Finish(cut)
+func finishExport(w *archive.Writer, point *archive.Batch, buffer *bufio.Writer, file *os.File) (*streamReport, error) {
+	contents, err := w.Finish(point)
 	if err != nil {
 		return nil, err
 	}

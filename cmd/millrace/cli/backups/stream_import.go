@@ -128,11 +128,11 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	}
 	var held chunk.Offset // by an interrupted run
 	if existing != nil && existing.Restoring {
-		cut, err := s.cut(ctx, existing)
+		point, err := s.restorePoint(ctx, existing)
 		if err != nil {
 			return about(j.vhost, j.name, err)
 		}
-		held, j.need.nodes = cut.Description.Next, existing.Nodes
+		held, j.need.nodes = point.Description.Next, existing.Nodes
 	}
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset >= held {
@@ -316,15 +316,15 @@ func halves(b *archive.Batch) (first, second *archive.Batch) {
 
 // sendMessages sends the chunks that the stream lacks.
 func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup.Stream) (*archive.Contents, error) {
-	cut, err := s.cut(ctx, stream)
+	point, err := s.restorePoint(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
-	j.report.Resumed = cut.Description.Messages()
+	j.report.Resumed = point.Description.Messages()
 	batch, size := &archive.Batch{}, 0
 	var sent steps
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
-		if c.BaseOffset < cut.Description.Next {
+		if c.BaseOffset < point.Description.Next {
 			sent.add(c)
 			return nil
 		}
@@ -395,7 +395,7 @@ func (s *session) sendTracking(ctx context.Context, stream *backup.Stream, conte
 
 // verifyTracking finds references that the cluster has evicted because its limits are lower.
 func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, want *archive.Contents) error {
-	held, err := s.cut(ctx, stream)
+	held, err := s.restorePoint(ctx, stream)
 	if err != nil {
 		return err
 	}

@@ -46,18 +46,18 @@ func (v *survivor) mayLack(next chunk.Offset) string {
 	return text + "; its stored offsets may be old"
 }
 
-func (s *session) survivorCut(ctx context.Context, stream *backup.Stream, v *survivor) (*archive.Batch, error) {
-	cut, err := s.cutAt(ctx, v.path("cut", stream))
+func (s *session) survivorRestorePoint(ctx context.Context, stream *backup.Stream, v *survivor) (*archive.Batch, error) {
+	point, err := s.restorePointAt(ctx, v.path("cut", stream))
 	if err == nil {
-		cut.Description.MayLack = v.mayLack(cut.Description.Next)
+		point.Description.MayLack = v.mayLack(point.Description.Next)
 	}
-	return cut, err
+	return point, err
 }
 
 // exportSurvivor writes all that a copy can read. Damage becomes a hole. The file names no
 // incarnation, so no later run continues it and takes such a hole for the stream's own.
 func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *survivor, file *os.File) (*streamReport, error) {
-	cut, err := s.survivorCut(ctx, stream, v)
+	point, err := s.survivorRestorePoint(ctx, stream, v)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 	if err != nil {
 		return nil, err
 	}
-	w, end := archive.NewWriter(buffer, cut.Description.Version(), 0, cut.Description.First), cut.Description.Next
+	w, end := archive.NewWriter(buffer, point.Description.Version(), 0, point.Description.First), point.Description.Next
 	var last chunk.LSN
 	for w.Next() < end {
 		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d", v.path("chunks", stream), w.Next(), end))
@@ -74,7 +74,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 		}
 		if len(batch.Chunks) == 0 {
 			// The sequence of an unsaved message would make the stream drop it when it is sent again.
-			cut.Sequences = slices.DeleteFunc(cut.Sequences, func(q archive.Sequence) bool { return q.LSN > last })
+			point.Sequences = slices.DeleteFunc(point.Sequences, func(q archive.Sequence) bool { return q.LSN > last })
 			v.lose(w.Next(), end)
 			break
 		}
@@ -90,10 +90,10 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 			last = c.LSN
 		}
 	}
-	saved := archive.Contents{Offsets: cut.Offsets}
+	saved := archive.Contents{Offsets: point.Offsets}
 	saved.Next = w.Next()
 	saved.RewindOffsets()
-	cut.Offsets = saved.Offsets
-	cut.Description.MayLack = v.mayLack(w.Next())
-	return finishExport(w, cut, buffer, file)
+	point.Offsets = saved.Offsets
+	point.Description.MayLack = v.mayLack(w.Next())
+	return finishExport(w, point, buffer, file)
 }

@@ -88,7 +88,7 @@ func BucketProblem(s *restoring.Source, err error) error {
 			p.Suggest(terminal.ShellWord(s.URL+"/aside") + "    has what millrace bucket resume gave up")
 		}
 		return p
-	case errors.Is(err, restoring.ErrCutGone):
+	case errors.Is(err, restoring.ErrRestorePointGone):
 		return terminal.Fail(terminal.Failed, "%w", err).Suggest("delete the stream and start again")
 	}
 	return err
