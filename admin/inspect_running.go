@@ -34,7 +34,7 @@ func (r runningFiles) OpenFile(name string, flag int, perm fs.FileMode) (vfs.Fil
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return cutFile{file, end}, nil
+	return truncatedFile{file, end}, nil
 }
 
 var errBehind = errors.New("behind the last written chunk")
@@ -59,10 +59,10 @@ func (f StreamFolder) writtenEnd(name string) (end int64, err error) {
 	return end, err
 }
 
-// cutFile reports a smaller size than the file has.
-type cutFile struct {
+// truncatedFile reports a smaller size than the file has.
+type truncatedFile struct {
 	vfs.File
 	end int64
 }
 
-func (c cutFile) Size() (int64, error) { return c.end, nil }
+func (c truncatedFile) Size() (int64, error) { return c.end, nil }

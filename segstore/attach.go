@@ -94,13 +94,13 @@ const triesMax = 100
 // compaction may still replace a file, and then the search starts again.
 func (r *Reader) lookUp(search func() error) error {
 	err := errMoved
-	r.segments.betweenCuts(func() {
+	r.segments.betweenTruncations(func() {
 		for tries := 0; errors.Is(err, errMoved) && tries < triesMax; tries++ {
 			if r.progress.closed() {
 				err = ErrClosed
 				return
 			}
-			*r = Reader{progress: r.progress, segments: r.segments, cache: r.cache, history: r.history, cuts: r.segments.cuts.Load()}
+			*r = Reader{progress: r.progress, segments: r.segments, cache: r.cache, history: r.history, truncations: r.segments.truncations.Load()}
 			err = search()
 		}
 	})
@@ -140,7 +140,7 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 		if spec.Kind == AtTimestamp && r.lsn > tail.LSN {
 			spec.Kind = Next
 		}
-		r.pending = &pendingStart{spec: spec, tail: tail, safe: safe, cuts: r.cuts}
+		r.pending = &pendingStart{spec: spec, tail: tail, safe: safe, truncations: r.truncations}
 	}
 	return err
 }
@@ -149,10 +149,10 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 // replace that part of the log, and the Reader's LSN then belongs to other offsets. So after a
 // cut, the Reader goes back to the commit and looks for its first chunk again.
 type pendingStart struct {
-	spec Spec
-	tail chunk.Tail // of the log when the Reader was attached
-	safe chunk.LSN  // no cut removes this chunk
-	cuts uint64
+	spec        Spec
+	tail        chunk.Tail // of the log when the Reader was attached
+	safe        chunk.LSN  // no cut removes this chunk
+	truncations uint64
 }
 
 // reachedBy reports whether a user chunk is at or after the start.
@@ -166,10 +166,10 @@ func (p *pendingStart) reachedBy(h *chunk.Header) bool {
 	return h.LSN > p.tail.LSN || h.Epoch > p.tail.Epoch
 }
 
-// rewindAfterCut moves a Reader with a pending start back if the log was cut.
-func (r *Reader) rewindAfterCut() {
-	if p := r.pending; p != nil && p.cuts != r.segments.cuts.Load() {
-		p.cuts = r.segments.cuts.Load()
+// rewindAfterTruncation moves a Reader with a pending start back if the log was cut.
+func (r *Reader) rewindAfterTruncation() {
+	if p := r.pending; p != nil && p.truncations != r.segments.truncations.Load() {
+		p.truncations = r.segments.truncations.Load()
 		r.lsn, r.anchored = p.safe+1, false
 		r.forgetPlace()
 	}
@@ -265,8 +265,8 @@ func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 // locate finds the place of the Reader's LSN. It leaves segment nil where the
 // log has no such chunk now.
 func (r *Reader) locate() error {
-	if cuts := r.segments.cuts.Load(); r.cuts != cuts {
-		r.cuts, r.anchored = cuts, false
+	if truncations := r.segments.truncations.Load(); r.truncations != truncations {
+		r.truncations, r.anchored = truncations, false
 	}
 	lay := r.segments.layout.Load()
 	if r.lsn < lay.start.LSN {

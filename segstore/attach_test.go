@@ -14,7 +14,7 @@ import (
 )
 
 // Cuts above the commit change no answer about the committed part, and look like no damage.
-func TestLookups_duringCuts(t *testing.T) {
+func TestLookups_duringTruncations(t *testing.T) {
 	f := memFixture(t)
 	f.barrier()
 	f.publish(50, 20)
@@ -48,7 +48,7 @@ func TestLookups_duringCuts(t *testing.T) {
 
 // A subscriber that gets no chunk sleeps until new messages are committed, which may never
 // happen. So a cut must not look like the end of the log to a reader below the commit.
-func TestReader_reachesTheCommitDuringCuts(t *testing.T) {
+func TestReader_reachesTheCommitDuringTruncations(t *testing.T) {
 	f := memFixture(t)
 	f.publish(50, 20)
 	f.sync()
@@ -132,7 +132,7 @@ func TestAttach_inATailThatIsReplaced(t *testing.T) {
 }
 
 // "Next" does not go back to messages that were there before and have survived the cut.
-func TestAttach_nextAfterAPartialCut(t *testing.T) {
+func TestAttach_nextAfterAPartialTruncation(t *testing.T) {
 	f := memFixture(t)
 	f.sync()
 	f.publish(5, 50)

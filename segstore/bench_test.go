@@ -64,7 +64,7 @@ func BenchmarkRead(b *testing.B) {
 			f.barrier()
 			f.fill(64<<20, messages)
 			f.sync()
-			f.store.cache.cut(&f.log.cache.own, 0)
+			f.store.cache.truncate(&f.log.cache.own, 0)
 			b.SetBytes(f.log.progress.summary.UserBytes)
 			b.ReportAllocs()
 			for b.Loop() {

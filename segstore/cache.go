@@ -44,7 +44,7 @@ type logCache struct {
 
 func (c *logCache) put(ch *Chunk)            { c.shared.put(&c.own, ch) }
 func (c *logCache) get(lsn chunk.LSN) *Chunk { return c.shared.get(&c.own, lsn) }
-func (c *logCache) clear()                   { c.shared.cut(&c.own, 0) }
+func (c *logCache) clear()                   { c.shared.truncate(&c.own, 0) }
 
 // put retains and adds a log's newest chunk.
 func (c *cache) put(l *cachedLog, ch *Chunk) {
@@ -120,8 +120,8 @@ func (c *cache) get(l *cachedLog, lsn chunk.LSN) *Chunk {
 	return nil
 }
 
-// cut drops a log's chunks above an LSN.
-func (c *cache) cut(l *cachedLog, above chunk.LSN) {
+// truncate drops a log's chunks above an LSN.
+func (c *cache) truncate(l *cachedLog, above chunk.LSN) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	keep := 0

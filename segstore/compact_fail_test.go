@@ -81,19 +81,19 @@ func TestCompact_thenTruncate(t *testing.T) {
 	build := func() (*tracker, []chunk.LSN) {
 		k := newTracker(t)
 		k.mixed()
-		var cuts []chunk.LSN
+		var truncations []chunk.LSN
 		for range 3 {
 			k.ride(1, 40)
-			cuts = append(cuts, k.log.Tail().LSN)
+			truncations = append(truncations, k.log.Tail().LSN)
 			k.deltas(2)
 			k.roll(false)
-			cuts = append(cuts, k.log.Tail().LSN)
+			truncations = append(truncations, k.log.Tail().LSN)
 		}
 		must(t, k.log.syncNow())
-		return k, cuts
+		return k, truncations
 	}
-	_, cuts := build()
-	for _, n := range cuts {
+	_, truncations := build()
+	for _, n := range truncations {
 		plain, _ := build()
 		_, err := plain.log.Truncate(n)
 		must(t, err)

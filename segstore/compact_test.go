@@ -141,7 +141,7 @@ func (f *fixture) wantPortrait(want portrait) {
 }
 
 // uncached forgets the chunks in memory, so that reading goes to the files.
-func (f *fixture) uncached() { f.store.cache.cut(&f.log.cache.own, 0) }
+func (f *fixture) uncached() { f.store.cache.truncate(&f.log.cache.own, 0) }
 
 // rescan holds every summary against its file (I24).
 func (f *fixture) rescan() {

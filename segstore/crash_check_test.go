@@ -110,7 +110,7 @@ func (w *world) matches(h *history, out *outcome) error {
 	if out.tail.LSN < h.must || out.tail.LSN > h.tail().LSN {
 		return fmt.Errorf("I25: tail %s, but %d was reported durable and %s appended", out.tail, h.must, h.tail())
 	}
-	was := h.cut(out.tail.LSN)
+	was := h.truncate(out.tail.LSN)
 	if was.tail() != out.tail || was.next() != out.next || was.digest() != out.digest {
 		return fmt.Errorf("I11: log ends at %s, offset %d, digest %s, want %s, %d, %s",
 			out.tail, out.next, out.digest, was.tail(), was.next(), was.digest())
@@ -317,7 +317,7 @@ func eachChunk(b []byte, show func(h *chunk.Header, head []byte, at int) error) 
 
 // goOn appends and syncs behind what a recovery left, as the next leader does.
 func (w *world) goOn(out *outcome) error {
-	h := w.ghost.histories[out.histories].cut(out.tail.LSN)
+	h := w.ghost.histories[out.histories].truncate(out.tail.LSN)
 	var made []replacement
 	for _, s := range w.log.Segments() {
 		if r := w.ghost.replacement(s.Name()); r != nil {

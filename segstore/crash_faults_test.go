@@ -129,7 +129,7 @@ func (w *world) present() (history, error) {
 		if start < h.from.LSN || tail.LSN > h.tail().LSN {
 			continue
 		}
-		if h = h.cut(tail.LSN); h.tail() == tail && h.digest() == w.log.Digest() {
+		if h = h.truncate(tail.LSN); h.tail() == tail && h.digest() == w.log.Digest() {
 			return h, nil
 		}
 	}

@@ -63,8 +63,8 @@ func (h *history) at(lsn chunk.LSN) *link {
 	return nil
 }
 
-// cut returns the history up to an LSN.
-func (h *history) cut(n chunk.LSN) history {
+// truncate returns the history up to an LSN.
+func (h *history) truncate(n chunk.LSN) history {
 	keep := int(n) + 1 - int(h.from.LSN)
 	return history{from: h.from, links: h.links[:keep:keep], must: min(h.must, n)}
 }

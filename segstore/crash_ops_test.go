@@ -315,7 +315,7 @@ func (w *world) lengthenManifest(epochs int) error {
 		long.Lines = append(long.Lines, manifest.EpochLine{Epoch: i + 1, LSN: chunk.LSN(i + 1)})
 	}
 	for _, r := range []manifest.Record{
-		{Kind: manifest.KindSealed, Summary: long}, {Kind: manifest.KindCut}, {Kind: manifest.KindCutDone},
+		{Kind: manifest.KindSealed, Summary: long}, {Kind: manifest.KindTruncate}, {Kind: manifest.KindTruncateDone},
 	} {
 		b = manifest.AppendRecord(b, crashIncarnation, &r)
 	}

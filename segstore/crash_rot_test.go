@@ -149,7 +149,7 @@ func lastSegment(disk vfs.FS) (file string, err error) {
 // readDamaged reads all that a log with a flipped bit gives out. met tells that
 // the damage was met, and was named.
 func (w *world) readDamaged(out *outcome, hit chunk.LSN) (met bool, err error) {
-	was := w.ghost.histories[out.histories].cut(out.tail.LSN)
+	was := w.ghost.histories[out.histories].truncate(out.tail.LSN)
 	r := w.log.AttachLSN(out.start.LSN)
 	defer r.Close()
 	for {
@@ -191,7 +191,7 @@ func (w *world) checkAside(out *outcome) error {
 		if d := w.log.Durable(); d.LSN > out.tail.LSN || d != w.log.Tail() {
 			return fmt.Errorf("I27: reports %s as durable, its tail is %s", d, w.log.Tail())
 		}
-		w.ghost.histories = []history{whole.cut(w.log.Tail().LSN)}
+		w.ghost.histories = []history{whole.truncate(w.log.Tail().LSN)}
 		if err := w.append(w.barrier()); err == nil {
 			return errors.New("I27: takes a chunk behind damage")
 		}

@@ -72,8 +72,8 @@ func (w *crashWalk) note() {
 	w.histories = append(w.histories, history{w.log.progress.tail, w.log.progress.next, w.log.writer.digest, string(b)})
 }
 
-// cut truncates the log. Once it has returned, nothing above n may come back.
-func (w *crashWalk) cut(n chunk.LSN) {
+// truncate truncates the log. Once it has returned, nothing above n may come back.
+func (w *crashWalk) truncate(n chunk.LSN) {
 	w.t.Helper()
 	_, err := w.log.Truncate(n)
 	w.must(err)
@@ -271,7 +271,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	publish(3)
 	w.must(w.log.syncNow())
 	w.must(awaited(w.log.SaveProgress)) // so that no later sync of the file is needed
-	w.cut(committed + 1)
+	w.truncate(committed + 1)
 	w.epoch = 3
 	w.chunk(w.control(chunk.Delta, chunk.FlagEpochStart, nil))
 	w.rollTo(true)
@@ -279,7 +279,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.rollTo(true)
 	publish(1)
 	w.must(w.log.syncNow())
-	w.cut(committed + 2)
+	w.truncate(committed + 2)
 	publish(2)
 	w.syncAll()
 

@@ -386,7 +386,7 @@ func (w *world) commit() {
 
 // truncate cuts the log behind n.
 func (w *world) truncate(n chunk.LSN) error {
-	w.ghost.rewrite(w.ghost.now().cut(n))
+	w.ghost.rewrite(w.ghost.now().truncate(n))
 	w.ghost.markMin = min(w.ghost.markMin, n)
 	found, err := w.log.Truncate(n)
 	if err != nil {
@@ -452,7 +452,7 @@ func (w *world) restart() error {
 	mark := w.log.Durable().LSN
 	if w.log.Err() != nil && mark < w.ghost.now().tail().LSN {
 		// The last sync has failed: what it was for is given up.
-		w.ghost.histories = []history{w.ghost.now().cut(mark)}
+		w.ghost.histories = []history{w.ghost.now().truncate(mark)}
 		w.ghost.markMin, w.ghost.commitMin = min(w.ghost.markMin, mark), min(w.ghost.commitMin, mark)
 		return w.comeBack()
 	}

@@ -291,7 +291,7 @@ func TestDamage_unsealedFileLostBehindItsFirstSync(t *testing.T) {
 }
 
 // A cut takes the mark of what it cuts back, however close the first sync was.
-func TestDamage_cutRightBehindTheFirstSync(t *testing.T) {
+func TestDamage_truncationRightBehindTheFirstSync(t *testing.T) {
 	for range 50 {
 		f := memFixture(t)
 		f.publish(3, 20)

@@ -13,7 +13,7 @@ import (
 
 // A failed sync ends the run: no later success is believed, and the next one
 // starts at the last sync that succeeded, the known commit with it.
-func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
+func TestFailedSync_truncatesToTheLastSuccess(t *testing.T) {
 	for name, how := range map[string]vfstest.SyncFailure{
 		"bytes stay dirty": vfstest.BytesStayDirty, "called clean": vfstest.BytesLostAtCrash, "dropped": vfstest.BytesDropped,
 	} {
@@ -43,7 +43,7 @@ func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
 			f.must(f.log.Close())
 			f.openLog()
 			f.wantAll(0, 6)
-			if f.log.Commit() != 4 || f.log.Err() != nil || !f.found.CutDone {
+			if f.log.Commit() != 4 || f.log.Err() != nil || !f.found.TruncationDone {
 				t.Errorf("commit %d, found %+v, %v", f.log.Commit(), f.found, f.log.Err())
 			}
 			f.elect()

@@ -12,18 +12,18 @@ import (
 
 // fileCheck is a file that is being read through.
 type fileCheck struct {
-	progress *progress
-	segments *segmentList
-	segment  *segment
-	handle   *handle
-	sealed   *manifest.Summary // nil for the unsealed one, of which synced bytes are read
-	cuts     uint64
-	walk     *segfile.Walker
-	sum      manifest.Summary
-	next     chunk.LSN // the chunk that is due, and its first record
-	offset   chunk.Offset
-	done     bool
-	err      error
+	progress    *progress
+	segments    *segmentList
+	segment     *segment
+	handle      *handle
+	sealed      *manifest.Summary // nil for the unsealed one, of which synced bytes are read
+	truncations uint64
+	walk        *segfile.Walker
+	sum         manifest.Summary
+	next        chunk.LSN // the chunk that is due, and its first record
+	offset      chunk.Offset
+	done        bool
+	err         error
 }
 
 // openFileCheck starts to verify a file. A file that has lost its name counts as damaged,
@@ -48,7 +48,7 @@ func (g *Integrity) openFileCheck(s *segment) (*fileCheck, error) {
 func (g *Integrity) newFileCheck(s *segment, h *handle) *fileCheck {
 	f := &fileCheck{
 		progress: g.progress, segments: g.segments, segment: s, handle: h,
-		sealed: s.summary.Load(), cuts: g.segments.cuts.Load(), next: s.name.FirstLSN, offset: s.base,
+		sealed: s.summary.Load(), truncations: g.segments.truncations.Load(), next: s.name.FirstLSN, offset: s.base,
 	}
 	limit := s.synced.Load()
 	if f.sealed != nil {
@@ -66,7 +66,7 @@ func (f *fileCheck) release() {
 
 // overtaken reports whether the log has dropped or cut the file meanwhile, or has closed.
 func (f *fileCheck) overtaken() bool {
-	return f.segment.gone.Load() || f.cuts != f.segments.cuts.Load() || f.progress.closed()
+	return f.segment.gone.Load() || f.truncations != f.segments.truncations.Load() || f.progress.closed()
 }
 
 // step reads one chunk, or at the end the footer, and returns the bytes it took.

@@ -32,7 +32,7 @@ func TestSkip_linesSurvive(t *testing.T) {
 	loseManifest := func(f *fixture) {
 		f.stopped(func() { f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName))) })
 	}
-	cut := func(f *fixture) {
+	truncation := func(f *fixture) {
 		f.publish(1, 10)
 		f.must(f.log.syncNow())
 		f.restart() // The cut invalidates the checkpoint that this writes.
@@ -41,10 +41,10 @@ func TestSkip_linesSurvive(t *testing.T) {
 	}
 	powerOff := (*fixture).powerOff
 	for name, steps := range map[string][]func(*fixture){
-		"retention reaches the active segment": {retain, powerOff, cut, seal, powerOff},
+		"retention reaches the active segment": {retain, powerOff, truncation, seal, powerOff},
 		"MANIFEST is lost after the seal":      {seal, loseManifest, compact, loseManifest},
-		"MANIFEST is lost before the seal":     {loseManifest, cut, powerOff, seal, loseManifest},
-		"the segment is scanned and sealed":    {powerOff, seal, cut, loseManifest},
+		"MANIFEST is lost before the seal":     {loseManifest, truncation, powerOff, seal, loseManifest},
+		"the segment is scanned and sealed":    {powerOff, seal, truncation, loseManifest},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := memFixture(t)

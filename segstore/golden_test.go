@@ -170,8 +170,8 @@ func TestGolden_manifest(t *testing.T) {
 	records := []manifest.Record{
 		{Kind: manifest.KindSealed, Summary: sum},
 		{Kind: manifest.KindLine, Line: manifest.EpochLine{Epoch: 2, LSN: 3, Offset: 1}},
-		{Kind: manifest.KindCut, LSN: 4},
-		{Kind: manifest.KindCutDone, LSN: 4},
+		{Kind: manifest.KindTruncate, LSN: 4},
+		{Kind: manifest.KindTruncateDone, LSN: 4},
 		{Kind: manifest.KindUnit, LSN: 3},
 		{Kind: manifest.KindStart, Start: manifest.Start{LSN: 3, Offset: 1, Digest: sum.DigestAfter, Line: sum.Lines[0]}},
 	}

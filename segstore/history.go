@@ -174,7 +174,7 @@ func (r *Reader) seekHistory(spec Spec, start, next chunk.Offset) (entered bool,
 		if err != nil || ok && first.Timestamp < spec.Timestamp {
 			return false, err
 		}
-		r.pending = &pendingStart{spec: spec, cuts: r.cuts}
+		r.pending = &pendingStart{spec: spec, truncations: r.truncations}
 	default:
 		return false, nil
 	}
@@ -203,7 +203,7 @@ func (r *Reader) leaveHistory() (left bool) {
 		return false
 	}
 	if r.offset > start.Offset && r.pending == nil { // the History's last chunk is in the log too
-		r.pending = &pendingStart{spec: Spec{Kind: AtOffset, Offset: r.offset}, cuts: r.segments.cuts.Load()}
+		r.pending = &pendingStart{spec: Spec{Kind: AtOffset, Offset: r.offset}, truncations: r.segments.truncations.Load()}
 	}
 	r.cursor.Rest()
 	r.cursor = nil

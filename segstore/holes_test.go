@@ -156,7 +156,7 @@ func TestHoles_areNotMiscountedBehindRot(t *testing.T) {
 	}
 }
 
-func TestHoles_aCutTakesTheHoleWithItsChunk(t *testing.T) {
+func TestHoles_aTruncationTakesTheHoleWithItsChunk(t *testing.T) {
 	f := memFixture(t)
 	f.holes = true
 	f.publish(1, 10)

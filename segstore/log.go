@@ -230,7 +230,7 @@ func (l *Log) Close() error {
 // cache shows.
 func (l *Log) recordFailedSync(n chunk.LSN) error {
 	lowered := l.folder.syncer.Await(func(done func(error)) { l.progress.lowerMark(n, done) })
-	return errors.Join(lowered, l.segments.announceCutAnew(n))
+	return errors.Join(lowered, l.segments.announceTruncationAnew(n))
 }
 
 // shut ends the use of the log's files without a last sync.

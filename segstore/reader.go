@@ -61,9 +61,9 @@ type Reader struct {
 
 	// These locate the chunk lsn. They are valid while segment is set and cuts equals the
 	// log's.
-	segment  *segment
-	position int64
-	cuts     uint64
+	segment     *segment
+	position    int64
+	truncations uint64
 
 	block   *Chunk // bytes of segment from blockAt on
 	blockAt int64
@@ -139,7 +139,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	if r.pending != nil && r.progress.closed() {
 		return View{}, false, ErrClosed // a reopened log may never reach this Reader's LSN
 	}
-	r.rewindAfterCut()
+	r.rewindAfterTruncation()
 	for r.lsn <= commit {
 		if r.progress.closed() {
 			return View{}, false, ErrClosed
@@ -192,7 +192,7 @@ func (r *Reader) Unread(h *chunk.Header) {
 // retires all segments until it is done. That must not look like the end of the log, because
 // nothing wakes a subscriber afterwards.
 func (r *Reader) outdated(lay *layout) (outdated bool) {
-	r.segments.betweenCuts(func() { outdated = r.segments.layout.Load() != lay || r.progress.closed() })
+	r.segments.betweenTruncations(func() { outdated = r.segments.layout.Load() != lay || r.progress.closed() })
 	return outdated
 }
 
@@ -238,7 +238,7 @@ func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
 	// A cached chunk says nothing about the disk, so the verified range starts over.
 	r.segment, r.position = c.segment, c.position+int64(c.Header.Length())
-	r.cuts, r.verified = r.segments.cuts.Load(), checkedRun{}
+	r.truncations, r.verified = r.segments.truncations.Load(), checkedRun{}
 	r.passed(&c.Header)
 	if !r.wants(&c.Header) {
 		c.Release()
@@ -259,7 +259,7 @@ func (r *Reader) forgetPlace() {
 // fromFile looks at the next chunk in its file. ok is false if the Reader does
 // not want it or, with segment nil, if there is none now.
 func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
-	if r.segment == nil || r.segment.gone.Load() || r.cuts != r.segments.cuts.Load() {
+	if r.segment == nil || r.segment.gone.Load() || r.truncations != r.segments.truncations.Load() {
 		r.forgetPlace()
 		if err := r.mayLocate(); err != nil {
 			return View{}, false, err
@@ -422,7 +422,7 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 // meanwhile, and reports bad or unreadable bytes as damage.
 func (r *Reader) diagnose(err error) error {
 	s := r.segment
-	if s.gone.Load() || r.cuts != r.segments.cuts.Load() {
+	if s.gone.Load() || r.truncations != r.segments.truncations.Load() {
 		return errMoved
 	}
 	if errors.Is(err, fs.ErrNotExist) || segfile.IsBadChunk(err) || errors.Is(err, segfile.ErrRead) {

@@ -14,7 +14,7 @@ import (
 )
 
 // dropCache makes readers go to the files.
-func (f *fixture) dropCache() { f.store.cache.cut(&f.log.cache.own, 0) }
+func (f *fixture) dropCache() { f.store.cache.truncate(&f.log.cache.own, 0) }
 
 // Attaching by time gives the first chunk at or after it by a full scan,
 // wherever segments end and however many chunks share a millisecond.

@@ -25,10 +25,10 @@ type Recovery struct {
 	Aside journal.Aside
 	// TornBytes were cut from the end of the unsealed file.
 	TornBytes int64
-	// Sealed counts the seals that MANIFEST lacked. CutDone means that an interrupted cut
+	// Sealed counts the seals that MANIFEST lacked. TruncationDone means that an interrupted cut
 	// was finished.
-	Sealed  int
-	CutDone bool
+	Sealed         int
+	TruncationDone bool
 	// ManifestRebuilt: MANIFEST was missing or damaged and made again from the
 	// segments' footers.
 	ManifestRebuilt bool
@@ -75,8 +75,8 @@ type recovery struct {
 	sealed map[manifest.Name]*manifest.Summary
 	// mark is the journal's newest mark; the scan may raise it.
 	mark chunk.LSN
-	// finishedCut means that MANIFEST still has the records of a finished cut.
-	finishedCut bool
+	// finishedTruncation means that MANIFEST still has the records of a finished cut.
+	finishedTruncation bool
 	// lineMissing means that the scan found an epoch that began in a gap and has no line.
 	lineMissing bool
 }
@@ -126,7 +126,7 @@ func (r *recovery) run() error {
 	if err := r.tidy(); err != nil {
 		return err
 	}
-	if err := r.finishCut(); err != nil {
+	if err := r.finishTruncation(); err != nil {
 		return err
 	}
 	return r.openTail()
@@ -164,7 +164,7 @@ func (r *recovery) record(record *manifest.Record) error {
 	if err := r.segments.records.append(record); err != nil {
 		return err
 	}
-	r.finishedCut = r.finishedCut || record.Kind == manifest.KindCutDone
+	r.finishedTruncation = r.finishedTruncation || record.Kind == manifest.KindTruncateDone
 	return r.segments.state.Apply(record)
 }
 
@@ -195,7 +195,7 @@ func (r *recovery) finishSeals() error {
 		if err != nil || !ok {
 			return err
 		}
-		if r.segments.state.CutOpen && sum.LastLSN >= r.segments.state.Cut {
+		if r.segments.state.TruncationOpen && sum.LastLSN >= r.segments.state.TruncateAfter {
 			return nil // the cut is about to take it
 		}
 		if !r.footerProvesSync(&sum) {
@@ -267,7 +267,7 @@ func (r *recovery) tidy() error {
 		switch r.classify(name) {
 		case superfluous:
 			below = append(below, name)
-		case cutAway:
+		case truncatedAway:
 			above = append(above, name)
 		case unexplained:
 			if err := r.quarantine(segfile.SegmentFile(name)); err != nil {
@@ -305,11 +305,11 @@ func (r *recovery) tidy() error {
 type verdict uint8
 
 const (
-	unexplained verdict = iota
-	named               // a record says what it is
-	superfluous         // its content is elsewhere, or was given up
-	cutAway             // an open cut takes it
-	unsealed            // it continues the log
+	unexplained   verdict = iota
+	named                 // a record says what it is
+	superfluous           // its content is elsewhere, or was given up
+	truncatedAway         // an open cut takes it
+	unsealed              // it continues the log
 )
 
 // classify decides what a segment file is. It may be removed only if it was replaced, was
@@ -322,8 +322,8 @@ func (r *recovery) classify(name manifest.Name) verdict {
 		return named
 	case slices.Contains(state.Obsolete, name), name.FirstLSN < state.Start.LSN:
 		return superfluous
-	case state.CutOpen && name.FirstLSN > state.Cut:
-		return cutAway
+	case state.TruncationOpen && name.FirstLSN > state.TruncateAfter:
+		return truncatedAway
 	case name.FirstLSN == end:
 		if n, _ := r.newest(end); n == name {
 			return unsealed
@@ -351,7 +351,7 @@ func (r *recovery) openTail() error {
 	if err != nil {
 		return err
 	}
-	if err := r.endCut(); err != nil {
+	if err := r.endTruncation(); err != nil {
 		return err
 	}
 	if err := r.restoreLines(); err != nil {

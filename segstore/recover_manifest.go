@@ -42,7 +42,7 @@ func (r *recovery) manifest() error {
 		r.segments.records.nameInDoubt = true
 		return nil
 	}
-	r.finishedCut = slices.ContainsFunc(records, func(record manifest.Record) bool { return record.Kind == manifest.KindCutDone })
+	r.finishedTruncation = slices.ContainsFunc(records, func(record manifest.Record) bool { return record.Kind == manifest.KindTruncateDone })
 	return r.segments.records.resync(records)
 }
 
@@ -55,12 +55,12 @@ func (r *recovery) dropStaleRecords() error {
 	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
 		// A start does not sync a MANIFEST without records. So the old file must lose the lines too.
 		if len(r.segments.state.Segments) == 0 {
-			if err := r.cutAtTail(); err != nil {
+			if err := r.truncateAtTail(); err != nil {
 				return err
 			}
 		}
 		r.segments.state.Lines = r.segments.state.Lines[:min(n, len(r.segments.state.Lines))]
-	} else if !r.finishedCut {
+	} else if !r.finishedTruncation {
 		return nil
 	}
 	err := r.segments.records.rewrite(r.segments.state.Records())

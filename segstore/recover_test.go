@@ -43,7 +43,7 @@ func (f *fixture) places() (at []int64) {
 // A cut anywhere in the last three chunks is a torn tail as long as nothing says
 // that they were durable; once the mark covers them it is damage, and nothing is
 // cut.
-func TestRecovery_cutAtEveryByteOfTheLastThreeChunks(t *testing.T) {
+func TestRecovery_truncationAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 	build := func(clean bool) (f *fixture, places []int64) {
 		f = memFixture(t)
 		f.publish(7, 10)
@@ -61,17 +61,17 @@ func TestRecovery_cutAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 	torn, places := build(false)
 	damaged, _ := build(true)
 	end := places[len(places)-1]
-	for cut := places[len(places)-4]; cut < end; cut += int64(stride()) {
+	for truncation := places[len(places)-4]; truncation < end; truncation += int64(stride()) {
 		whole := 0
-		for places[whole+1] <= cut {
+		for places[whole+1] <= truncation {
 			whole++
 		}
 		f := torn.copy()
-		f.edit(segmentOf(1), func(b []byte) []byte { return b[:cut] })
+		f.edit(segmentOf(1), func(b []byte) []byte { return b[:truncation] })
 		f.open()
 		f.openLog()
-		if f.log.Err() != nil || int(f.log.Tail().LSN) != whole || f.found.TornBytes != cut-places[whole] {
-			t.Fatalf("cut to %d: tail %s, want %d; found %+v; %v", cut, f.log.Tail(), whole, f.found, f.log.Err())
+		if f.log.Err() != nil || int(f.log.Tail().LSN) != whole || f.found.TornBytes != truncation-places[whole] {
+			t.Fatalf("cut to %d: tail %s, want %d; found %+v; %v", truncation, f.log.Tail(), whole, f.found, f.log.Err())
 		}
 		f.wantAll(0, chunk.Offset(2*(whole-1)))
 		f.elect()
@@ -81,15 +81,15 @@ func TestRecovery_cutAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 		f.wantAll(0, chunk.Offset(2*whole))
 
 		f = damaged.copy()
-		f.edit(segmentOf(1), func(b []byte) []byte { return b[:cut] })
+		f.edit(segmentOf(1), func(b []byte) []byte { return b[:truncation] })
 		f.open()
 		f.openLog()
 		f.wantDamage(chunk.LSN(whole + 1))
-		if size := f.size(segmentOf(1)); size != cut {
-			t.Fatalf("cut to %d: the file now has %d bytes", cut, size)
+		if size := f.size(segmentOf(1)); size != truncation {
+			t.Fatalf("cut to %d: the file now has %d bytes", truncation, size)
 		}
 		if got := len(f.readUpTo(chunk.LSN(whole))); got != 2*(whole-1) {
-			t.Fatalf("cut to %d: %d records readable, want %d", cut, got, 2*(whole-1))
+			t.Fatalf("cut to %d: %d records readable, want %d", truncation, got, 2*(whole-1))
 		}
 	}
 }

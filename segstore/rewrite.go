@@ -16,12 +16,12 @@ import (
 // It is complete and synced before install writes the "replaced" record. A log has one at a
 // time, so that two jobs never write the same file.
 type rewriting struct {
-	folder   *folder
-	progress *progress
-	segments *segmentList
-	sources  []*segment
-	old      []manifest.Summary
-	cuts     uint64 // of the log when the work was planned
+	folder      *folder
+	progress    *progress
+	segments    *segmentList
+	sources     []*segment
+	old         []manifest.Summary
+	truncations uint64 // of the log when the work was planned
 
 	out   manifest.Summary
 	index segfile.Sparse
@@ -47,7 +47,7 @@ const (
 func (w *rewriting) start(list *segmentList, sources []*segment, old []manifest.Summary) {
 	w.folder, w.progress, w.segments = list.folder, list.progress, list
 	w.sources, w.old = sources, old
-	w.cuts = list.startRewriting(&w.over)
+	w.truncations = list.startRewriting(&w.over)
 	w.begin()
 }
 
@@ -179,7 +179,7 @@ func (w *rewriting) install() error {
 		w.abandon()
 		return err
 	}
-	if unwritten, err := w.segments.recordReplaced(w.old, &w.out, w.cuts); err != nil {
+	if unwritten, err := w.segments.recordReplaced(w.old, &w.out, w.truncations); err != nil {
 		if !unwritten {
 			w.done = false // a record may name the file: it must stay
 		}

@@ -29,13 +29,13 @@ type segmentList struct {
 
 	// layout is what readers see of the files. It is nil until the first recovery has ended.
 	layout atomic.Pointer[layout]
-	// cuts counts the recoveries, which include all cuts. Each one invalidates the file
+	// truncations counts the recoveries, which include all cuts. Each one invalidates the file
 	// positions that readers remember.
-	cuts atomic.Uint64
+	truncations atomic.Uint64
 	// pinnedBytes are those of replaced files that somebody still reads.
 	pinnedBytes atomic.Int64
-	// cutting is held while a cut rereads the files. Take it before progress.mu.
-	cutting sync.RWMutex
+	// truncating is held while a cut rereads the files. Take it before progress.mu.
+	truncating sync.RWMutex
 }
 
 // layout is an immutable snapshot of a log's segments.
@@ -67,18 +67,18 @@ func (ls *segmentList) publish(segments []*segment) {
 	ls.layout.Store(&layout{start: ls.state.Start, segments: segments})
 }
 
-// cut runs the recovery that carries out a cut. The tail, the layout and the files disagree
-// meanwhile, so betweenCuts waits.
-func (ls *segmentList) cut(recovery func()) {
-	ls.cutting.Lock()
-	defer ls.cutting.Unlock()
+// truncate runs the recovery that carries out a cut. The tail, the layout and the files disagree
+// meanwhile, so betweenTruncations waits.
+func (ls *segmentList) truncate(recovery func()) {
+	ls.truncating.Lock()
+	defer ls.truncating.Unlock()
 	recovery()
 }
 
-// betweenCuts waits for a running cut, and keeps the next one out while it calls look.
-func (ls *segmentList) betweenCuts(look func()) {
-	ls.cutting.RLock()
-	defer ls.cutting.RUnlock()
+// betweenTruncations waits for a running cut, and keeps the next one out while it calls look.
+func (ls *segmentList) betweenTruncations(look func()) {
+	ls.truncating.RLock()
+	defer ls.truncating.RUnlock()
 	look()
 }
 
@@ -104,7 +104,7 @@ func (ls *segmentList) epochs() []manifest.EpochLine {
 	return lines
 }
 
-// describe returns the descriptions and their segments. Call it from betweenCuts.
+// describe returns the descriptions and their segments. Call it from betweenTruncations.
 func (ls *segmentList) describe() ([]SegmentInfo, []*segment) {
 	segments := ls.all()
 	infos := make([]SegmentInfo, len(segments))
@@ -117,7 +117,7 @@ func (ls *segmentList) describe() ([]SegmentInfo, []*segment) {
 
 // infos describes all segments from the log start on.
 func (ls *segmentList) infos() (infos []SegmentInfo) {
-	ls.betweenCuts(func() { infos, _ = ls.describe() })
+	ls.betweenTruncations(func() { infos, _ = ls.describe() })
 	return infos
 }
 
@@ -147,10 +147,10 @@ func (ls *segmentList) announce(step string, r *manifest.Record) error {
 	return nil
 }
 
-// announceCutAnew announces a cut after n in a new MANIFEST. It is for a log that is closing
+// announceTruncationAnew announces a cut after n in a new MANIFEST. It is for a log that is closing
 // after a failed sync, which may have been that of the old MANIFEST.
-func (ls *segmentList) announceCutAnew(n chunk.LSN) error {
-	return ls.records.rewrite(append(ls.state.Records(), manifest.Record{Kind: manifest.KindCut, LSN: n}))
+func (ls *segmentList) announceTruncationAnew(n chunk.LSN) error {
+	return ls.records.rewrite(append(ls.state.Records(), manifest.Record{Kind: manifest.KindTruncate, LSN: n}))
 }
 
 // begin adds a new active segment. MANIFEST names a segment only once it is sealed.
@@ -192,22 +192,22 @@ func (ls *segmentList) rewriting() bool { return ls.rewritten != nil && !ls.rewr
 
 // startRewriting registers such a job until it sets over. It returns the count of cuts for
 // recordReplaced.
-func (ls *segmentList) startRewriting(over *atomic.Bool) (cuts uint64) {
+func (ls *segmentList) startRewriting(over *atomic.Bool) (truncations uint64) {
 	ls.rewritten = over
-	return ls.cuts.Load()
+	return ls.truncations.Load()
 }
 
 // recordReplaced writes the record that puts a finished file in the place of old segments. The
 // work began at that count of cuts. unwritten is as for tryRecord.
 //
 // Errors: ErrStale, I/O errors.
-func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summary, cuts uint64) (unwritten bool, err error) {
+func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summary, truncations uint64) (unwritten bool, err error) {
 	record := manifest.Record{Kind: manifest.KindReplaced, Summary: *by}
 	for i := range old {
 		record.Old = append(record.Old, old[i].Name())
 	}
 	// Every cut runs recovery, which has removed the new file.
-	if trial := ls.state; cuts != ls.cuts.Load() || trial.Apply(&record) != nil {
+	if trial := ls.state; truncations != ls.truncations.Load() || trial.Apply(&record) != nil {
 		return true, ErrStale
 	}
 	return ls.tryRecord(&record)
@@ -243,7 +243,7 @@ func (ls *segmentList) retireAll() {
 
 // reset forgets the files before recovery reads them again.
 func (ls *segmentList) reset() {
-	ls.cuts.Add(1)
+	ls.truncations.Add(1)
 	ls.retireAll()
 	ls.active, ls.removals = nil, nil
 }

@@ -326,9 +326,9 @@ func TestSharedLog_lossSetsAllReplicasAside(t *testing.T) {
 	}
 }
 
-// cutAndGrow cuts chunks that the shared log holds, and writes over their place with a chunk that
+// truncateAndGrow cuts chunks that the shared log holds, and writes over their place with a chunk that
 // passes that log. It returns where the cut's first void record lies.
-func (f *fixture) cutAndGrow() (voidAt int) {
+func (f *fixture) truncateAndGrow() (voidAt int) {
 	f.t.Helper()
 	voidAt = int(f.store.Stats().Shared.Bytes) + 50
 	_, err := f.log.Truncate(4)
@@ -350,7 +350,7 @@ func (f *fixture) flip(file string, at ...int) {
 }
 
 // Damage may hide the records that cancel the chunks which a cut has removed.
-func TestSharedLog_damageBringsNoCutChunkBack(t *testing.T) {
+func TestSharedLog_damageBringsNoTruncatedChunkBack(t *testing.T) {
 	const voidLength = 65
 	for name, c := range map[string]struct {
 		flipped []int
@@ -363,7 +363,7 @@ func TestSharedLog_damageBringsNoCutChunkBack(t *testing.T) {
 			f := sharedFixture(t)
 			f.reopenOn(vfs.NewInlineSyncer())
 			f.syncEach(2)
-			voidAt := f.cutAndGrow()
+			voidAt := f.truncateAndGrow()
 			if c.goesOn {
 				f.syncEach(1)
 			}
@@ -388,7 +388,7 @@ func TestSharedLog_secondCrashKeepsTheDoubt(t *testing.T) {
 	f := sharedFixture(t)
 	f.reopenOn(vfs.NewInlineSyncer())
 	f.syncEach(28)
-	f.cutAndGrow()
+	f.truncateAndGrow()
 	want := f.log.Digest()
 	f.losePower()
 	f.must(f.lose("data/journal/WAL.1"))

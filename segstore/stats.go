@@ -29,7 +29,7 @@ type SegmentFigures struct {
 func (l *Log) SegmentFigures() []SegmentFigures {
 	var infos []SegmentInfo
 	var segments []*segment
-	l.segments.betweenCuts(func() { infos, segments = l.segments.describe() })
+	l.segments.betweenTruncations(func() { infos, segments = l.segments.describe() })
 	list := make([]SegmentFigures, len(infos))
 	for i := range infos {
 		list[i].SegmentInfo, list[i].IndexBytes = infos[i], segments[i].indexSize()
@@ -79,7 +79,7 @@ func (l *Log) Stats() Stats {
 	var infos []SegmentInfo
 	var segments []*segment
 	var now status
-	l.segments.betweenCuts(func() {
+	l.segments.betweenTruncations(func() {
 		infos, segments = l.segments.describe()
 		now = l.progress.status()
 	})

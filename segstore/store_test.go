@@ -311,7 +311,7 @@ func TestCache_evictsTheOldest(t *testing.T) {
 	if has(&a, 10) || !has(&a, 11) || !has(&b, 1) || !has(&b, 2) {
 		t.Error("not the oldest one was evicted")
 	}
-	c.cut(&a, 11)
+	c.truncate(&a, 11)
 	if has(&a, 12) || has(&a, 13) || !has(&a, 11) {
 		t.Error("the cut kept the wrong ones")
 	}
@@ -326,8 +326,8 @@ func TestCache_evictsTheOldest(t *testing.T) {
 	if s := c.snapshot(); s.Bytes > s.BytesMax || s.Chunks != 5 || !has(&b, 22) || has(&a, 20) {
 		t.Errorf("%+v", s)
 	}
-	c.cut(&b, 0)
-	c.cut(&a, 0)
+	c.truncate(&b, 0)
+	c.truncate(&a, 0)
 	if s := c.snapshot(); s.Bytes != 0 || s.Chunks != 0 {
 		t.Errorf("%+v", s)
 	}

@@ -38,7 +38,7 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 		return Recovery{}, l.folder.wrap(fmt.Sprintf("cut to %d", n), err)
 	}
 	lines, keep := l.Epochs(), min(to, l.Durable().LSN)
-	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindCut, LSN: to}); err != nil {
+	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindTruncate, LSN: to}); err != nil {
 		return Recovery{}, err
 	}
 	r, err := l.reload(fmt.Sprintf("cut to %d", n), keep)
@@ -109,7 +109,7 @@ func (l *Log) DropDamaged() (Recovery, error) {
 		}
 	}
 	l.progress.lowerCommit(n)
-	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindCut, LSN: n}); err != nil {
+	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindTruncate, LSN: n}); err != nil {
 		return Recovery{}, err
 	}
 	return l.reload("drop the damaged end", n)
@@ -118,7 +118,7 @@ func (l *Log) DropDamaged() (Recovery, error) {
 // reload runs recovery again. If that fails, it sets the durable tail to keep. Otherwise
 // Close would see an empty durable tail and record a cut of the whole log.
 func (l *Log) reload(step string, keep chunk.LSN) (r Recovery, err error) {
-	l.segments.cut(func() { r, err = l.recover(false) })
+	l.segments.truncate(func() { r, err = l.recover(false) })
 	if err != nil {
 		l.progress.setDurable(keep)
 		return r, l.progress.poisonIf(l.folder.wrap(step, err), err)

@@ -188,7 +188,7 @@ func TestWaiting_recordsGoWithTheReplica(t *testing.T) {
 }
 
 // Chunks that were cut lie in the older file, and their voids in the newer one.
-func TestWaiting_bringsNoCutChunkBack(t *testing.T) {
+func TestWaiting_bringsNoTruncatedChunkBack(t *testing.T) {
 	for name, laps := range map[string]int{"WAL.0 is older": 0, "WAL.1 is older": 1} {
 		t.Run(name, func(t *testing.T) {
 			f := sharedFixture(t)

@@ -55,7 +55,7 @@ func TestMachine_holdsTheViewWhileItCatchesUp(t *testing.T) {
 }
 
 // A snapshot that is cut short anywhere is refused as a whole.
-func TestHostile_snapshotCutShort(t *testing.T) {
+func TestHostile_truncatedSnapshot(t *testing.T) {
 	next, _, _ := catalog.New().Do(catalog.Command{Body: &catalog.CreateVHost{Name: "v"}})
 	var sink discardSink
 	if err := (&snapshot{next, 77}).Persist(&sink); err != nil {

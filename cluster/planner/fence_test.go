@@ -100,8 +100,8 @@ func TestFenceWire_golden(t *testing.T) {
 	}
 }
 
-// TestFenceWire_everyCut: no prefix and no longer form is taken.
-func TestFenceWire_everyCut(t *testing.T) {
+// TestFenceWire_everyTruncation: no prefix and no longer form is taken.
+func TestFenceWire_everyTruncation(t *testing.T) {
 	for _, l := range layouts {
 		whole := l.encode(l.value)
 		for n := range whole {

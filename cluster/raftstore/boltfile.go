@@ -10,9 +10,9 @@ import (
 	"os"
 )
 
-// errStoreCut reports a truncated file. bbolt maps the file into memory, so reading a page
+// errStoreTruncated reports a truncated file. bbolt maps the file into memory, so reading a page
 // beyond its end would kill the process with a signal and no explanation.
-var errStoreCut = errors.New("the file is shorter than it says")
+var errStoreTruncated = errors.New("the file is shorter than it says")
 
 // checkStoreFile compares the length of a bbolt file with what its newest meta
 // page says. A file that is missing, empty or no bbolt file is for bbolt to judge.
@@ -40,7 +40,7 @@ func checkStoreFile(path string) error {
 		}
 	}
 	if want := int64(newest.pages) * int64(newest.pageSize); info.Size() < want {
-		return fmt.Errorf("%w: %d bytes, want %d", errStoreCut, info.Size(), want)
+		return fmt.Errorf("%w: %d bytes, want %d", errStoreTruncated, info.Size(), want)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // A store that was cut anywhere is refused by name, or opened as a whole; bbolt
 // alone would end the process by a signal.
-func TestStore_cut(t *testing.T) {
+func TestStore_truncation(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(dir, hclog.NewNullLogger(), func(error) {})
 	if err != nil {
@@ -39,7 +39,7 @@ func TestStore_cut(t *testing.T) {
 		s, err := Open(dir, hclog.NewNullLogger(), func(error) {})
 		if err != nil {
 			refused++
-			if size > 2*4096 && !errors.Is(err, errStoreCut) {
+			if size > 2*4096 && !errors.Is(err, errStoreTruncated) {
 				t.Errorf("%d of %d bytes: %v", size, len(good), err)
 			}
 			continue

@@ -27,8 +27,8 @@ func (n *Node) Segments() []string {
 	return out
 }
 
-// Cut takes n bytes from the end of a file (TAIL).
-func Cut(path string, n int64) error {
+// Truncate takes n bytes from the end of a file (TAIL).
+func Truncate(path string, n int64) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err

@@ -193,14 +193,14 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 	if seen := chunk.LSN(len(g.epochs)); tail < seen {
 		w.stats.Truncations++
 		w.log("cut", "%s s%d %d to %d", n.id, s.index, seen, tail)
-		w.reach(markCutTail)
+		w.reach(markTruncatedTail)
 		if p := g.run; !p.Aside() || w.faults.corruptible != n {
 			ck.checkKept(n, s, g, tail, g.durable)
 		}
 		g.loses(s, tail)
 		g.epochs = g.epochs[:tail]
 		if ck.checkFold(n, s, log); log.Tracking().Known() {
-			w.reach(markFoldAfterCut)
+			w.reach(markFoldAfterTruncation)
 		}
 	}
 	if seen := chunk.LSN(len(g.epochs)); start > seen+1 {

@@ -92,7 +92,7 @@ func (w *world) nodeCommand(cmd string, p *peer, a args) {
 	case "retain":
 		n, _ := strconv.Atoi(a.pos[1])
 		c, _ := p.r.Commit()
-		if got := p.d.cutStart(chunk.LSN(n), c, w.wr); got == chunk.LSN(n) {
+		if got := p.d.truncatedStart(chunk.LSN(n), c, w.wr); got == chunk.LSN(n) {
 			w.retire(p, got)
 			w.step(p, Input{Kind: InTick}, packet{})
 		} else {

@@ -6,11 +6,11 @@ import "github.com/millrace/millrace/segstore/chunk"
 type followPhase uint8
 
 const (
-	followIdle      followPhase = iota // no session
-	followPromising                    // hello has arrived, and the promise is being synced
-	followSearching                    // waiting for the answer to find
-	followCutting                      // a truncation or reset is under way
-	followStreaming                    // chunks may come
+	followIdle       followPhase = iota // no session
+	followPromising                     // hello has arrived, and the promise is being synced
+	followSearching                     // waiting for the answer to find
+	followTruncating                    // a truncation or reset is under way
+	followStreaming                     // chunks may come
 )
 
 func (p followPhase) String() string {
@@ -67,7 +67,7 @@ func (f *Follower) step(now Tick, in *Input, out []Output) []Output {
 	case InPersisted:
 		return f.promised(out)
 	case InTruncated, InReset:
-		return f.cutDone(out)
+		return f.truncationDone(out)
 	case InDurable:
 		return f.ack(out)
 	case InAppend, InQuery, InTransfer:

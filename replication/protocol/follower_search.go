@@ -16,10 +16,10 @@ func (f *Follower) found(m *Message, out []Output) []Output {
 	case n+1 < f.leaderStart.LSN:
 		return f.startOver(out)
 	case n < f.commit:
-		f.stopReason = ReasonCutCommitted // B6: keep the data, stop
+		f.stopReason = ReasonTruncateCommitted // B6: keep the data, stop
 		return out
 	case n < f.tail:
-		f.phase, f.busy = followCutting, true
+		f.phase, f.busy = followTruncating, true
 		return append(out, Output{Kind: OutTruncate, LSN: n})
 	}
 	return f.join(out)
@@ -31,14 +31,14 @@ func (f *Follower) startOver(out []Output) []Output {
 		f.stopReason = ReasonResetCommitted
 		return out
 	}
-	f.phase, f.busy, f.resetTo = followCutting, true, f.leaderStart
+	f.phase, f.busy, f.resetTo = followTruncating, true, f.leaderStart
 	return append(out, Output{Kind: OutReset, LSN: f.leaderStart.LSN, Start: f.leaderStart})
 }
 
-// cutDone continues after a truncation or reset. If that session has ended, a newer one may
+// truncationDone continues after a truncation or reset. If that session has ended, a newer one may
 // be waiting.
-func (f *Follower) cutDone(out []Output) []Output {
-	if f.phase == followCutting {
+func (f *Follower) truncationDone(out []Output) []Output {
+	if f.phase == followTruncating {
 		return f.join(out)
 	}
 	return f.promised(out)

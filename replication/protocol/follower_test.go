@@ -155,7 +155,7 @@ func TestFollower_gapAboveTheCommitStops(t *testing.T) {
 }
 
 // A sync that was requested before a truncation does not cover chunks written after it.
-func TestFollower_syncsBeforeACutSayNothing(t *testing.T) {
+func TestFollower_syncsBeforeATruncationSayNothing(t *testing.T) {
 	d := following(t)
 	d.step(hear(Message{Kind: MsgChunk, Chunk: user(2, 0)}))
 	d.step(hear(Message{Kind: MsgHello, Stream: 1, Session: 2}))
@@ -273,8 +273,8 @@ func TestFollower_resetsOnlyWhatNobodyKnowsCommitted(t *testing.T) {
 	}
 }
 
-// cutting is a follower whose truncation to 1 is under way.
-func cutting(t *testing.T) *stepper {
+// truncating is a follower whose truncation to 1 is under way.
+func truncating(t *testing.T) *stepper {
 	d := following(t)
 	d.step(hear(Message{Kind: MsgChunk, Chunk: user(2, 0)}))
 	d.step(hear(Message{Kind: MsgHello, Stream: 1, Session: 2}))
@@ -282,27 +282,27 @@ func cutting(t *testing.T) *stepper {
 	return d
 }
 
-// TestFollower_fenceWaitsForTheCut: a report must not speak of what is being
+// TestFollower_fenceWaitsForTheTruncation: a report must not speak of what is being
 // cut away.
-func TestFollower_fenceWaitsForTheCut(t *testing.T) {
-	d := cutting(t)
+func TestFollower_fenceWaitsForTheTruncation(t *testing.T) {
+	d := truncating(t)
 	id := d.want(Input{Kind: InFence, Epoch: 2}, "persist refuse>b")[0].ID
 	d.want(Input{Kind: InPersisted, ID: id}, "")
 	if out := d.want(Input{Kind: InTruncated, LSN: 1}, "report"); out[0].Report.Tail.LSN > 1 {
 		t.Fatalf("%+v", out[0].Report)
 	}
-	d = cutting(t)
+	d = truncating(t)
 	id = d.step(Input{Kind: InFence, Epoch: 2})[0].ID
 	d.want(Input{Kind: InTruncated, LSN: 1}, "")
 	d.want(Input{Kind: InPersisted, ID: id}, "report")
 }
 
-// TestFollower_nextSessionWaitsForTheCut, which may be of an older one.
-func TestFollower_nextSessionWaitsForTheCut(t *testing.T) {
-	d := cutting(t)
+// TestFollower_nextSessionWaitsForTheTruncation, which may be of an older one.
+func TestFollower_nextSessionWaitsForTheTruncation(t *testing.T) {
+	d := truncating(t)
 	d.want(hear(Message{Kind: MsgHello, Stream: 1, Session: 3}), "")
 	d.want(Input{Kind: InTruncated, LSN: 1}, "welcome>b find>b")
-	d = cutting(t)
+	d = truncating(t)
 	d.want(Input{Kind: InDisconnected, Peer: "b"}, "")
 	d.want(Input{Kind: InTruncated, LSN: 1}, "")
 	d.want(hear(Message{Kind: MsgHello, Stream: 1, Session: 4}), "welcome>b find>b")

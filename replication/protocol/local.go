@@ -201,8 +201,8 @@ func (l *local) moved(s LogStart, out []Output) []Output {
 	return l.advance(s.LSN-1, out)
 }
 
-// cut records a finished truncation.
-func (l *local) cut(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
+// truncate records a finished truncation.
+func (l *local) truncate(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 	l.table.truncate(n)
 	l.backlog.truncate(n)
 	l.tail, l.next, l.digest = n, next, d
@@ -218,7 +218,7 @@ func (l *local) cut(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 // restarted records a finished reset (C4).
 func (l *local) restarted(out []Output) []Output {
 	s := l.resetTo
-	l.cut(0, 0, 0)
+	l.truncate(0, 0, 0)
 	l.table.reset(s)
 	l.start, l.startWanted = s, s.LSN
 	l.tail, l.durable = s.LSN-1, s.LSN-1

@@ -177,12 +177,12 @@ const (
 
 	// Stops.
 
-	ReasonTwoLeaders      // two leaders in one epoch (I1)
-	ReasonCutCommitted    // a truncation would cut committed chunks (B6)
-	ReasonResetCommitted  // a reset would drop committed chunks (C4)
-	ReasonGapUncommitted  // a gap ends above the commit (C5)
-	ReasonTrackingUnknown // the winner's tracking is unknown (A6)
-	ReasonStorage         // a write or sync failed
+	ReasonTwoLeaders        // two leaders in one epoch (I1)
+	ReasonTruncateCommitted // a truncation would cut committed chunks (B6)
+	ReasonResetCommitted    // a reset would drop committed chunks (C4)
+	ReasonGapUncommitted    // a gap ends above the commit (C5)
+	ReasonTrackingUnknown   // the winner's tracking is unknown (A6)
+	ReasonStorage           // a write or sync failed
 )
 
 var reasonNames = [...]string{"", "a higher epoch is promised", "already leads", "not the leader",

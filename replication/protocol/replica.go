@@ -98,7 +98,7 @@ func (r *Replica) Step(now Tick, in Input, out []Output) []Output {
 	case InDurable:
 		out = r.synchronised(&in, out)
 	case InTruncated:
-		r.cut(in.LSN, in.Offset, in.Digest)
+		r.truncate(in.LSN, in.Offset, in.Digest)
 		out = r.report(out)
 	case InReset:
 		out = r.report(r.restarted(out))
@@ -215,7 +215,7 @@ func (r *Replica) Aside() bool { return r.journal.Aside }
 // Diverged reports whether the run has stopped because its leader lacks chunks that it knows to be
 // committed (B6, C4).
 func (r *Replica) Diverged() bool {
-	return r.follower.stopReason == ReasonCutCommitted || r.follower.stopReason == ReasonResetCommitted
+	return r.follower.stopReason == ReasonTruncateCommitted || r.follower.stopReason == ReasonResetCommitted
 }
 
 // Epochs are the log's epoch lines; the caller must not change them.

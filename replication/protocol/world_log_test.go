@@ -219,8 +219,8 @@ func (d *disk) proof() chunk.LSN {
 	return p
 }
 
-// cutStart is the highest segment start up to want that E3 allows.
-func (d *disk) cutStart(want, commit chunk.LSN, w worldRules) chunk.LSN {
+// truncatedStart is the highest segment start up to want that E3 allows.
+func (d *disk) truncatedStart(want, commit chunk.LSN, w worldRules) chunk.LSN {
 	best := d.start.LSN
 	if w.retDurable {
 		commit = min(commit, d.durable)

@@ -250,7 +250,7 @@ func (w *world) do(p *peer, o *Output) {
 		later(Input{Kind: InReset})
 	case OutLogStart:
 		c, _ := p.r.Commit()
-		if n := p.d.cutStart(o.LSN, c, w.wr); n > p.d.start.LSN {
+		if n := p.d.truncatedStart(o.LSN, c, w.wr); n > p.d.start.LSN {
 			w.retire(p, n)
 		}
 	case OutHold:

@@ -112,9 +112,9 @@ func TestVerify_noByteIsOutside(t *testing.T) {
 	}
 }
 
-// TestVerify_anyCut: a chunk cut anywhere is short, and never reads past the
+// TestVerify_anyTruncation: a chunk cut anywhere is short, and never reads past the
 // cut.
-func TestVerify_anyCut(t *testing.T) {
+func TestVerify_anyTruncation(t *testing.T) {
 	for _, g := range goldens {
 		raw := golden(t, g.name)
 		n, _, _ := Peek(raw)

@@ -23,7 +23,7 @@ type history struct {
 func TestState_randomHistories(t *testing.T) {
 	for seed := range uint64(1000) {
 		h := &history{t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), state: NewState(testIncarnation)}
-		steps := []func(){h.elect, h.elect, h.gap, h.gap, h.seal, h.seal, h.seal, h.unit, h.merge, h.retain, h.cut, h.reset}
+		steps := []func(){h.elect, h.elect, h.gap, h.gap, h.seal, h.seal, h.seal, h.unit, h.merge, h.retain, h.truncate, h.reset}
 		h.elect()
 		for range 60 {
 			steps[h.random.IntN(len(steps))]()
@@ -115,7 +115,7 @@ func (h *history) retain() {
 	h.lines = slices.DeleteFunc(h.lines, func(l EpochLine) bool { return l.LSN < line.LSN })
 }
 
-func (h *history) cut() {
+func (h *history) truncate() {
 	h.tail -= chunk.LSN(h.random.IntN(int(h.tail + 2 - h.state.Start.LSN)))
 	for _, s := range h.state.Segments {
 		if s.LastLSN >= h.tail {
@@ -125,8 +125,8 @@ func (h *history) cut() {
 	}
 	above := func(l EpochLine) bool { return l.LSN > h.tail }
 	h.lines, h.active = slices.DeleteFunc(h.lines, above), slices.DeleteFunc(h.active, above)
-	h.apply(Record{Kind: KindCut, LSN: h.tail})
-	h.apply(Record{Kind: KindCutDone, LSN: h.tail})
+	h.apply(Record{Kind: KindTruncate, LSN: h.tail})
+	h.apply(Record{Kind: KindTruncateDone, LSN: h.tail})
 }
 
 // reset may go to an epoch below the log's own, whose chunks were never committed.

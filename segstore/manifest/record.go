@@ -22,10 +22,10 @@ const (
 	KindStart Kind = 4
 	// KindLine: an epoch's line that no sealed summary holds.
 	KindLine Kind = 5
-	// KindCut: everything above LSN goes (C3); open until KindCutDone.
-	KindCut Kind = 6
-	// KindCutDone: the files agree with the last KindCut.
-	KindCutDone Kind = 7
+	// KindTruncate: everything above LSN goes (C3); open until KindTruncateDone.
+	KindTruncate Kind = 6
+	// KindTruncateDone: the files agree with the last KindTruncate.
+	KindTruncateDone Kind = 7
 	// KindUnit: the segment that comes next, which begins at LSN, begins a unit of
 	// retention, though the chunk that would say so is missing (C5).
 	KindUnit Kind = 8
@@ -59,16 +59,16 @@ type Record struct {
 	Old     []Name    // KindReplaced, ascending
 	Start   Start     // KindStart
 	Line    EpochLine // KindLine
-	LSN     chunk.LSN // KindCut, KindCutDone, KindUnit
+	LSN     chunk.LSN // KindTruncate, KindTruncateDone, KindUnit
 }
 
 const (
-	beginMagic   = 0xD34D4D01 // D3 'M' 'M', version 1
-	beginLength  = 4 + 12
-	startLength  = 4 + 24 + lineLength
-	cutLength    = 4 + 8
-	nameLength   = 12
-	replacedHead = 4 + 4
+	beginMagic       = 0xD34D4D01 // D3 'M' 'M', version 1
+	beginLength      = 4 + 12
+	startLength      = 4 + 24 + lineLength
+	truncationLength = 4 + 8
+	nameLength       = 12
+	replacedHead     = 4 + 4
 )
 
 // AppendRecord appends a record in its frame. The body starts with the kind and
@@ -100,7 +100,7 @@ func appendBody(b []byte, inc chunk.Incarnation, r *Record) []byte {
 		b = appendLine(b, r.Start.Line)
 	case KindLine:
 		b = appendLine(b, r.Line)
-	case KindCut, KindCutDone, KindUnit:
+	case KindTruncate, KindTruncateDone, KindUnit:
 		b = be.AppendUint64(b, uint64(r.LSN))
 	default:
 		panic(fmt.Sprintf("manifest: encode %s", r.Kind))
@@ -134,8 +134,8 @@ func bodyLength(b []byte) int {
 		return startLength
 	case KindLine:
 		return 4 + lineLength
-	case KindCut, KindCutDone, KindUnit:
-		return cutLength
+	case KindTruncate, KindTruncateDone, KindUnit:
+		return truncationLength
 	}
 	return -1
 }
@@ -175,7 +175,7 @@ func readBody(inc chunk.Incarnation, b []byte) (Record, error) {
 		}
 	case KindLine:
 		r.Line = readLine(b[4:])
-	case KindCut, KindCutDone, KindUnit:
+	case KindTruncate, KindTruncateDone, KindUnit:
 		r.LSN = chunk.LSN(be.Uint64(b[4:]))
 	}
 	if err == nil && (r.Kind == KindSealed || r.Kind == KindReplaced) && r.Summary.Incarnation != inc {

@@ -25,8 +25,8 @@ func sampleRecords() []Record {
 		sealedRecord(a), sealedRecord(b), sealedRecord(c),
 		{Kind: KindReplaced, Old: []Name{a.Name(), b.Name()}, Summary: merged},
 		{Kind: KindStart, Start: startAt(&c, b.Lines[0])},
-		{Kind: KindCut, LSN: c.LastLSN},
-		{Kind: KindCutDone, LSN: c.LastLSN},
+		{Kind: KindTruncate, LSN: c.LastLSN},
+		{Kind: KindTruncateDone, LSN: c.LastLSN},
 		{Kind: KindLine, Line: EpochLine{Epoch: 9, LSN: c.LastLSN + 1, Offset: c.NextOffset}},
 		{Kind: KindUnit, LSN: c.FirstLSN},
 	}

@@ -20,9 +20,9 @@ type State struct {
 	Lines []EpochLine
 	// Obsolete names the files that a replaced record took out.
 	Obsolete []Name
-	// Cut is the LSN of a cut that was begun and not finished, if CutOpen.
-	Cut     chunk.LSN
-	CutOpen bool
+	// TruncateAfter is the LSN of a cut that was begun and not finished, if TruncationOpen.
+	TruncateAfter  chunk.LSN
+	TruncationOpen bool
 	// UnitStart is the first LSN of the unsealed segment if a KindUnit record says that it
 	// begins a unit. Otherwise it is 0.
 	UnitStart chunk.LSN
@@ -56,14 +56,14 @@ func (s *State) Apply(r *Record) error {
 		return s.setStart(r.Start)
 	case KindLine:
 		return s.addLine(r.Line)
-	case KindCut:
-		s.cut(r.LSN)
+	case KindTruncate:
+		s.truncate(r.LSN)
 		return nil
-	case KindCutDone:
-		if !s.CutOpen || s.Cut != r.LSN {
+	case KindTruncateDone:
+		if !s.TruncationOpen || s.TruncateAfter != r.LSN {
 			return fmt.Errorf("%w: cut to %d done without its beginning", ErrContradiction, r.LSN)
 		}
-		s.Cut, s.CutOpen = 0, false
+		s.TruncateAfter, s.TruncationOpen = 0, false
 		return nil
 	case KindUnit:
 		lsn, _, _, _ := s.End()
@@ -189,10 +189,10 @@ func (s *State) addLine(l EpochLine) error {
 	return nil
 }
 
-// cut voids the summaries with last LSN ≥ n and the lines above n. The one that
+// truncate voids the summaries with last LSN ≥ n and the lines above n. The one that
 // ends in n goes too: the log must not end in a sealed segment, so it is opened
 // again.
-func (s *State) cut(n chunk.LSN) {
+func (s *State) truncate(n chunk.LSN) {
 	if s.UnitStart > n {
 		s.UnitStart = 0
 	}
@@ -203,7 +203,7 @@ func (s *State) cut(n chunk.LSN) {
 	}
 	s.Segments = slices.DeleteFunc(slices.Clone(s.Segments), func(seg Summary) bool { return seg.LastLSN >= n })
 	s.Lines = slices.DeleteFunc(slices.Clone(s.Lines), func(l EpochLine) bool { return l.LSN > n })
-	s.Cut, s.CutOpen = n, true
+	s.TruncateAfter, s.TruncationOpen = n, true
 }
 
 // Records returns the fewest records that give this state. It omits the obsolete names, so
@@ -211,8 +211,8 @@ func (s *State) cut(n chunk.LSN) {
 func (s *State) Records() []Record {
 	var out []Record
 	// The cut comes first. At the end, it would void records that came after it.
-	if s.CutOpen {
-		out = append(out, Record{Kind: KindCut, LSN: s.Cut})
+	if s.TruncationOpen {
+		out = append(out, Record{Kind: KindTruncate, LSN: s.TruncateAfter})
 	}
 	if s.Start != (Start{LSN: 1}) {
 		out = append(out, Record{Kind: KindStart, Start: s.Start})

@@ -123,7 +123,7 @@ func TestState_reset(t *testing.T) {
 	}
 }
 
-func TestState_cutVoidsAndReopens(t *testing.T) {
+func TestState_truncationVoidsAndReopens(t *testing.T) {
 	l := newLog()
 	a, b := l.sealed(2), l.sealed(2)
 	l.elect(&b)
@@ -141,15 +141,15 @@ func TestState_cutVoidsAndReopens(t *testing.T) {
 		{"everything", 0, nil, 0},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			s := fold(t, append(records[:3:3], Record{Kind: KindCut, LSN: x.to})...)
-			if !reflect.DeepEqual(names(&s), x.segments) || len(s.Lines) != x.lines || !s.CutOpen || s.Cut != x.to {
-				t.Errorf("segments %v, lines %v, cut %d open %v", names(&s), s.Lines, s.Cut, s.CutOpen)
+			s := fold(t, append(records[:3:3], Record{Kind: KindTruncate, LSN: x.to})...)
+			if !reflect.DeepEqual(names(&s), x.segments) || len(s.Lines) != x.lines || !s.TruncationOpen || s.TruncateAfter != x.to {
+				t.Errorf("segments %v, lines %v, cut %d open %v", names(&s), s.Lines, s.TruncateAfter, s.TruncationOpen)
 			}
-			if err := s.Apply(&Record{Kind: KindCutDone, LSN: x.to + 1}); !errors.Is(err, ErrContradiction) {
+			if err := s.Apply(&Record{Kind: KindTruncateDone, LSN: x.to + 1}); !errors.Is(err, ErrContradiction) {
 				t.Errorf("another cut's end: %v", err)
 			}
-			if err := s.Apply(&Record{Kind: KindCutDone, LSN: x.to}); err != nil || s.CutOpen {
-				t.Errorf("done: %v, open %v", err, s.CutOpen)
+			if err := s.Apply(&Record{Kind: KindTruncateDone, LSN: x.to}); err != nil || s.TruncationOpen {
+				t.Errorf("done: %v, open %v", err, s.TruncationOpen)
 			}
 		})
 	}
@@ -173,7 +173,7 @@ func sameState(a, b *State) bool {
 	for i := range a.Lines {
 		lines = lines && a.Lines[i] == b.Lines[i]
 	}
-	return lines && a.Start == b.Start && a.Cut == b.Cut && a.CutOpen == b.CutOpen &&
+	return lines && a.Start == b.Start && a.TruncateAfter == b.TruncateAfter && a.TruncationOpen == b.TruncationOpen &&
 		len(a.Segments) == len(b.Segments) && (len(a.Segments) == 0 || reflect.DeepEqual(a.Segments, b.Segments))
 }
 
@@ -195,10 +195,10 @@ func TestState_unitStart(t *testing.T) {
 		"noted":           {[]Record{begin, unit}, b.FirstLSN},
 		"twice":           {[]Record{begin, unit, unit}, b.FirstLSN},
 		"sealed":          {[]Record{begin, unit, sealedRecord(b)}, 0},
-		"cut inside":      {[]Record{begin, unit, {Kind: KindCut, LSN: b.FirstLSN}}, b.FirstLSN},
-		"cut away":        {[]Record{begin, unit, {Kind: KindCut, LSN: a.LastLSN}}, 0},
-		"opened again":    {[]Record{begin, unit, sealedRecord(b), {Kind: KindCut, LSN: b.LastLSN}}, b.FirstLSN},
-		"sealed, cut out": {[]Record{begin, unit, sealedRecord(b), {Kind: KindCut, LSN: a.FirstLSN}}, 0},
+		"cut inside":      {[]Record{begin, unit, {Kind: KindTruncate, LSN: b.FirstLSN}}, b.FirstLSN},
+		"cut away":        {[]Record{begin, unit, {Kind: KindTruncate, LSN: a.LastLSN}}, 0},
+		"opened again":    {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: b.LastLSN}}, b.FirstLSN},
+		"sealed, cut out": {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: a.FirstLSN}}, 0},
 		"the log's start": {[]Record{begin, unit, {Kind: KindStart, Start: startAt(&b, a.Lines[0])}}, b.FirstLSN},
 		"below the start": {[]Record{begin, unit, {Kind: KindStart, Start: Start{LSN: b.FirstLSN + 9, Line: a.Lines[0]}}}, 0},
 	} {
@@ -241,10 +241,10 @@ func kinds(records []Record) (all []Kind) {
 }
 
 // A damaged log keeps its cut open, and a leader may then reset it.
-func TestState_rewriteKeepsAResetAboveAnOpenCut(t *testing.T) {
+func TestState_rewriteKeepsAResetAboveAnOpenTruncation(t *testing.T) {
 	start := Start{LSN: 1000, Line: EpochLine{Epoch: 6, LSN: 900}}
-	s := fold(t, Record{Kind: KindCut, LSN: 10}, Record{Kind: KindStart, Start: start})
-	if again := fold(t, s.Records()...); !slices.Equal(again.Lines, []EpochLine{start.Line}) || !again.CutOpen {
-		t.Errorf("lines %v, cut open %t", again.Lines, again.CutOpen)
+	s := fold(t, Record{Kind: KindTruncate, LSN: 10}, Record{Kind: KindStart, Start: start})
+	if again := fold(t, s.Records()...); !slices.Equal(again.Lines, []EpochLine{start.Line}) || !again.TruncationOpen {
+		t.Errorf("lines %v, cut open %t", again.Lines, again.TruncationOpen)
 	}
 }

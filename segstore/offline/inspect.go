@@ -43,9 +43,9 @@ type Inspection struct {
 	Incarnation chunk.Incarnation
 	Start       manifest.Start
 	Lines       []manifest.EpochLine
-	// CutOpen: a cut to Cut was begun; the next start of the node finishes it.
-	CutOpen bool
-	Cut     chunk.LSN
+	// TruncationOpen: a cut to TruncateAfter was begun; the next start of the node finishes it.
+	TruncationOpen bool
+	TruncateAfter  chunk.LSN
 	// Segments are those that MANIFEST names and the unsealed one, ascending.
 	Segments []InspectedSegment
 	// Unnamed are files that belong to no segment of the log.
@@ -79,7 +79,7 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 	if problem != nil {
 		in.Problems = append(in.Problems, problem)
 	}
-	in.Start, in.Lines, in.CutOpen, in.Cut = state.Start, state.Lines, state.CutOpen, state.Cut
+	in.Start, in.Lines, in.TruncationOpen, in.TruncateAfter = state.Start, state.Lines, state.TruncationOpen, state.TruncateAfter
 	sizes := map[string]int64{}
 	for _, e := range listed {
 		if e.IsRegular() {

@@ -68,12 +68,12 @@ const tailMessages = 6
 // harmTails publishes to one stream for each cut, kills the node and damages the files. If
 // marked is set, it first waits until durable marks cover all chunks. Otherwise some damage
 // must lie above its mark.
-func harmTails(t *testing.T, marked bool, cuts map[string]func(end []int64) int64, do func(file string, at int64) error) (n *harness.Node, other *damagedStream, all []*tail) {
+func harmTails(t *testing.T, marked bool, truncations map[string]func(end []int64) int64, do func(file string, at int64) error) (n *harness.Node, other *damagedStream, all []*tail) {
 	t.Helper()
 	n = harness.Start(t)
 	other = newDamagedStream(t, n, "other")
 	other.publish(1, 100)
-	for name := range cuts {
+	for name := range truncations {
 		all = append(all, &tail{damagedStream: newDamagedStream(t, n, "tail "+name), name: name})
 	}
 	for _, r := range all {
@@ -88,7 +88,7 @@ func harmTails(t *testing.T, marked bool, cuts map[string]func(end []int64) int6
 	other.checkpoint()
 	torn := 0
 	for _, r := range all {
-		r.harm(cuts[r.name], do)
+		r.harm(truncations[r.name], do)
 		if r.torn {
 			torn++
 		}
@@ -157,9 +157,9 @@ func wantTails(n *harness.Node, other *damagedStream, all []*tail) {
 // The unsealed file of a killed node is truncated at several places. Above the durable mark,
 // the stream keeps exactly the chunks before the cut and continues. Below the mark, the node
 // reports damage and removes nothing.
-func TestDamage_tailCut(t *testing.T) {
+func TestDamage_tailTruncation(t *testing.T) {
 	t.Parallel()
-	cuts := map[string]func(end []int64) int64{ // where the file then ends
+	truncations := map[string]func(end []int64) int64{ // where the file then ends
 		"data":         func(end []int64) int64 { return end[len(end)-1] - 5 },
 		"head":         func(end []int64) int64 { return end[len(end)-2] + 60 },
 		"header":       func(end []int64) int64 { return end[len(end)-2] + 20 },
@@ -170,7 +170,7 @@ func TestDamage_tailCut(t *testing.T) {
 	for _, marked := range []bool{false, true} {
 		t.Run(map[bool]string{false: "above the mark", true: "below the mark"}[marked], func(t *testing.T) {
 			t.Parallel()
-			wantTails(harmTails(t, marked, cuts, os.Truncate))
+			wantTails(harmTails(t, marked, truncations, os.Truncate))
 		})
 	}
 }
@@ -180,11 +180,11 @@ func TestDamage_tailCut(t *testing.T) {
 func TestDamage_sharedLogRestores(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	cut, gone := newDamagedStream(t, n, "cut"), newDamagedStream(t, n, "gone")
-	cut.publish(3, 100)
+	truncation, gone := newDamagedStream(t, n, "cut"), newDamagedStream(t, n, "gone")
+	truncation.publish(3, 100)
 	gone.publish(3, 100)
 	n.Kill()
-	harness.Must(t, harness.Cut(cut.files(".seg")[0], 5))
+	harness.Must(t, harness.Truncate(truncation.files(".seg")[0], 5))
 	harness.Must(t, os.RemoveAll(gone.dir()))
 	program, err := harness.Binary()
 	harness.Must(t, err)
@@ -193,7 +193,7 @@ func TestDamage_sharedLogRestores(t *testing.T) {
 		t.Errorf("segment verify does not name the shared log:\n%s", said)
 	}
 	n.Restart()
-	cut.wantAll()
+	truncation.wantAll()
 	gone.wantAll()
 }
 
@@ -254,7 +254,7 @@ func TestDamage_indexes(t *testing.T) {
 		t.Fatalf("%d indexes", len(index))
 	}
 	harness.Must(t, os.Remove(index[0]))
-	harness.Must(t, harness.Cut(index[1], 5))
+	harness.Must(t, harness.Truncate(index[1], 5))
 	harness.Must(t, os.Truncate(index[2], 0))
 	harness.Must(t, harness.Flip(index[3], 8*20))
 	harness.Must(t, os.WriteFile(filepath.Join(r.dir(), "00000000000000000002.0.idx"), []byte("stray"), 0o600))

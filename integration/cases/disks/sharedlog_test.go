@@ -84,7 +84,7 @@ func TestSharedLog_streamWaitsForSpace(t *testing.T) {
 	orders := losePower(t, n, false, 20, "orders")[0]
 	f := &fullDisk{t: t, node: n, disk: disk}
 	f.fill()
-	harness.Must(t, harness.Cut(f.ballast(), 100<<10))
+	harness.Must(t, harness.Truncate(f.ballast(), 100<<10))
 	n.Restart()
 	stopped := rig.AwaitProblem(t, n, "replica_stopped")
 	if !strings.Contains(stopped.Text, "orders") || !strings.Contains(stopped.Text, "bytes of free space") {

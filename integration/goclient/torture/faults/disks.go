@@ -202,7 +202,7 @@ func damageEnd(f *fault) repair {
 	how := pick(f.random, []string{"cut off", "zeroed", "appended"})
 	switch how {
 	case "cut off":
-		f.must(harness.Cut(last.path, bytes))
+		f.must(harness.Truncate(last.path, bytes))
 	case "zeroed":
 		f.must(harness.Zero(last.path, bytes))
 	default:

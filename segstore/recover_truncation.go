@@ -10,20 +10,20 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// finishCut completes a cut that MANIFEST records as begun (C3). tidy has removed the files
-// above it. If a bad chunk hides the place of the cut, endCut completes it after the scan.
-func (r *recovery) finishCut() error {
-	if !r.segments.state.CutOpen {
+// finishTruncation completes a cut that MANIFEST records as begun (C3). tidy has removed the files
+// above it. If a bad chunk hides the place of the cut, endTruncation completes it after the scan.
+func (r *recovery) finishTruncation() error {
+	if !r.segments.state.TruncationOpen {
 		return nil
 	}
-	n := r.segments.state.Cut
+	n := r.segments.state.TruncateAfter
 	r.mark = min(r.mark, n)
 	if err := r.folder.syncer.Await(func(done func(error)) { r.progress.lowerMark(n, done) }); err != nil {
 		return err
 	}
 	end, _, _, _ := r.segments.state.End()
 	if name, ok := r.newest(end); ok {
-		found, err := r.cutFile(name, n)
+		found, err := r.truncateFile(name, n)
 		if err != nil || !found {
 			return err
 		}
@@ -31,24 +31,24 @@ func (r *recovery) finishCut() error {
 	if err := r.folder.fs.SyncDir(r.folder.dir); err != nil {
 		return err
 	}
-	r.CutDone = true
-	return r.record(&manifest.Record{Kind: manifest.KindCutDone, LSN: n})
+	r.TruncationDone = true
+	return r.record(&manifest.Record{Kind: manifest.KindTruncateDone, LSN: n})
 }
 
-// endCut closes a cut that is still open, at the tail that the scan has reached. Otherwise
+// endTruncation closes a cut that is still open, at the tail that the scan has reached. Otherwise
 // the next start would cut off everything appended until then. A damaged log accepts no
 // appends, so its cut stays open.
-func (r *recovery) endCut() error {
-	if !r.segments.state.CutOpen || r.progress.damage != nil {
+func (r *recovery) endTruncation() error {
+	if !r.segments.state.TruncationOpen || r.progress.damage != nil {
 		return nil
 	}
-	r.CutDone = true
-	return r.cutAtTail()
+	r.TruncationDone = true
+	return r.truncateAtTail()
 }
 
-// cutAtTail records a finished cut that takes no chunk.
-func (r *recovery) cutAtTail() error {
-	for _, kind := range []manifest.Kind{manifest.KindCut, manifest.KindCutDone} {
+// truncateAtTail records a finished cut that takes no chunk.
+func (r *recovery) truncateAtTail() error {
+	for _, kind := range []manifest.Kind{manifest.KindTruncate, manifest.KindTruncateDone} {
 		if err := r.record(&manifest.Record{Kind: kind, LSN: r.progress.tail.LSN}); err != nil {
 			return err
 		}
@@ -56,9 +56,9 @@ func (r *recovery) cutAtTail() error {
 	return nil
 }
 
-// cutFile cuts a file after the chunk n, which drops its footer too. found is
+// truncateFile cuts a file after the chunk n, which drops its footer too. found is
 // false if a bad chunk comes before.
-func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err error) {
+func (r *recovery) truncateFile(name manifest.Name, n chunk.LSN) (found bool, err error) {
 	from, err := r.dropCaches(name, n)
 	if err != nil {
 		return false, err
@@ -144,13 +144,13 @@ func (r *recovery) reopen() (bool, error) {
 		// and a damaged one must keep its summary.
 		return false, nil
 	}
-	if err := r.record(&manifest.Record{Kind: manifest.KindCut, LSN: last.LastLSN}); err != nil {
+	if err := r.record(&manifest.Record{Kind: manifest.KindTruncate, LSN: last.LastLSN}); err != nil {
 		return false, err
 	}
-	was := r.CutDone
-	if err := r.finishCut(); err != nil {
+	was := r.TruncationDone
+	if err := r.finishTruncation(); err != nil {
 		return false, err
 	}
-	r.CutDone, r.Reopened = was, true
+	r.TruncationDone, r.Reopened = was, true
 	return true, nil
 }
