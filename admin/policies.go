@@ -198,7 +198,7 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 	out, shortened := PolicyEffect{DryRun: q.DryRun, Streams: []StreamEffect{}}, map[int]*catalog.Stream{}
 	for _, c := range changes {
 		effect := StreamEffect{Name: c.Stream.Name, Before: limitsInForce(c.Before), After: limitsInForce(c.Stream)}
-		if effect.Shortened = c.Stream.Retention().Cuts(c.Before.Retention()) != ""; effect.Shortened {
+		if effect.Shortened = c.Stream.Retention().LoweredLimits(c.Before.Retention()) != ""; effect.Shortened {
 			shortened[len(out.Streams)] = c.Stream
 		}
 		if effect.Shortened || effect.Before != effect.After {

@@ -363,7 +363,7 @@ func TestAMQP_hostileClients(t *testing.T) {
 			p.consume("full", "c", 1000, "x-stream-offset", "first")
 			check()
 			time.Sleep(2 * broker.Defaults().BlockedSocketTimeout)
-			if cut := h.broker.Stats().CutConsumers; cut != 1 {
+			if cut := h.broker.Stats().DisconnectedConsumers; cut != 1 {
 				t.Errorf("%d connections are cut", cut)
 			}
 		},

@@ -143,7 +143,7 @@ func (c *Client) Waiter() *wait.Waiter { return &c.waiter }
 // WriteFailed ends a connection whose output has failed. Any goroutine may call it.
 func (c *Client) WriteFailed(err error) {
 	if errors.Is(err, socket.ErrBlocked) {
-		c.broker.stats.cutConsumers.Add(1)
+		c.broker.stats.disconnectedConsumers.Add(1)
 	}
 	c.logEnd(err)
 	c.Kill()

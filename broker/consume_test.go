@@ -417,7 +417,7 @@ func TestDeliver_aConsumerThatDoesNotReadIsCut(t *testing.T) {
 	for id := range 256 {
 		lazy.send(&wire.Subscribe{Correlation: 1, SubscriptionID: uint8(id), Stream: "s", Offset: first, Credit: 65535})
 	}
-	eventually(t, "the lazy consumer is cut", func() bool { return h.broker.Stats().CutConsumers == 1 })
+	eventually(t, "the lazy consumer is cut", func() bool { return h.broker.Stats().DisconnectedConsumers == 1 })
 	eventually(t, "its connection is gone", func() bool { return h.broker.Stats().Connections == 1 })
 	p.ask(&wire.Metadata{Correlation: p.next()}) // others go on
 }

@@ -42,8 +42,8 @@ func TestFrames_limit(t *testing.T) {
 				size := binary.BigEndian.AppendUint32(nil, uint32(row.limit+1))
 				synctest.Wait()
 				p.write(size[:1]) // the broker takes a buffer for it
-				if synctest.Wait(); memory.Cuts() > 0 || memory.Held() > 4<<20 {
-					t.Errorf("%d connections were cut, and %d bytes are still held", memory.Cuts(), memory.Held())
+				if synctest.Wait(); memory.Disconnects() > 0 || memory.Held() > 4<<20 {
+					t.Errorf("%d connections were cut, and %d bytes are still held", memory.Disconnects(), memory.Held())
 				}
 				p.write(size[1:])
 				p.wantClose(wire.CodeFrameTooLarge)

@@ -46,8 +46,8 @@ func liveHeap() int64 {
 
 func wantWithin(t *testing.T, memory *admission.Budget) {
 	t.Helper()
-	if synctest.Wait(); memory.Cuts() > 0 || memory.Held() > memory.Max() {
-		t.Fatalf("%d connections were closed, and the others hold %d bytes of %d", memory.Cuts(), memory.Held(), memory.Max())
+	if synctest.Wait(); memory.Disconnects() > 0 || memory.Held() > memory.Max() {
+		t.Fatalf("%d connections were closed, and the others hold %d bytes of %d", memory.Disconnects(), memory.Held(), memory.Max())
 	}
 }
 
@@ -175,7 +175,7 @@ func TestMemory_largeFramesTakeTurns(t *testing.T) {
 			confirms.Go(func() { q.wantAcks(1) })
 		}
 		synctest.Wait()
-		cuts, held := memory.Cuts(), memory.Held()
+		cuts, held := memory.Disconnects(), memory.Held()
 		close(goOn)
 		confirms.Wait()
 		if cuts > 0 || held > smallBudget {

@@ -12,19 +12,19 @@ import (
 
 // counters are the live values behind Stats.
 type counters struct {
-	accepted, opened, refused      atomic.Uint64 // connections
-	failedLogins                   atomic.Uint64
-	published, confirmed, errored  atomic.Uint64 // records; errored: entries
-	delivered, deliveredChunks     atomic.Uint64
-	filterSent, filterSkipped      atomic.Uint64 // chunks
-	sentBytes, receivedBytes       atomic.Uint64
-	cutConsumers, overtaken        atomic.Uint64
-	unanswered                     atomic.Uint64
-	returned, dropped              atomic.Uint64 // messages without a route
-	publishers, consumers, blocked atomic.Int64  // now
-	answers                        [codesCounted]atomic.Uint64
-	confirmTimes                   histogram
-	byStream                       streamDeliveries
+	accepted, opened, refused        atomic.Uint64 // connections
+	failedLogins                     atomic.Uint64
+	published, confirmed, errored    atomic.Uint64 // records; errored: entries
+	delivered, deliveredChunks       atomic.Uint64
+	filterSent, filterSkipped        atomic.Uint64 // chunks
+	sentBytes, receivedBytes         atomic.Uint64
+	disconnectedConsumers, overtaken atomic.Uint64
+	unanswered                       atomic.Uint64
+	returned, dropped                atomic.Uint64 // messages without a route
+	publishers, consumers, blocked   atomic.Int64  // now
+	answers                          [codesCounted]atomic.Uint64
+	confirmTimes                     histogram
+	byStream                         streamDeliveries
 }
 
 const codesCounted = int(wire.CodeSaslCannotChangeUsername) + 1
@@ -54,13 +54,13 @@ type Stats struct {
 	Consumers   int // now
 	Blocked     int // now: connections that are not read from
 
-	Accepted     uint64 // connections
-	Opened       uint64 // of them, those that got through Open
-	Refused      uint64 // connections, by a limit
-	FailedLogins uint64
-	CutConsumers uint64 // connections that did not read
-	Unanswered   uint64 // connections whose single active consumer did not answer in time
-	Overtaken    uint64 // times that retention deleted what a subscription had not read
+	Accepted              uint64 // connections
+	Opened                uint64 // of them, those that got through Open
+	Refused               uint64 // connections, by a limit
+	FailedLogins          uint64
+	DisconnectedConsumers uint64 // connections that did not read
+	Unanswered            uint64 // connections whose single active consumer did not answer in time
+	Overtaken             uint64 // times that retention deleted what a subscription had not read
 
 	Published       uint64 // records
 	Confirmed       uint64 // entries
@@ -107,7 +107,7 @@ func (b *Broker) Stats() Stats {
 	s := Stats{
 		Publishers: int(c.publishers.Load()), Consumers: int(c.consumers.Load()), Blocked: int(c.blocked.Load()),
 		Accepted: c.accepted.Load(), Opened: c.opened.Load(), Refused: c.refused.Load(), FailedLogins: c.failedLogins.Load(),
-		CutConsumers: c.cutConsumers.Load(), Unanswered: c.unanswered.Load(), Overtaken: c.overtaken.Load(),
+		DisconnectedConsumers: c.disconnectedConsumers.Load(), Unanswered: c.unanswered.Load(), Overtaken: c.overtaken.Load(),
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Errored: c.errored.Load(),
 		Delivered: c.delivered.Load(), DeliveredChunks: c.deliveredChunks.Load(),
 		SentBytes: c.sentBytes.Load(), ReceivedBytes: c.receivedBytes.Load(),

@@ -209,9 +209,9 @@ func TestTLS_wrongPort(t *testing.T) {
 	}
 }
 
-// TestTLS_unfinishedHandshakeIsCut: neither silence nor a drip keeps a socket
+// TestTLS_unfinishedHandshakeIsDisconnected: neither silence nor a drip keeps a socket
 // beyond the time for TLS, which is no part of what others wait for.
-func TestTLS_unfinishedHandshakeIsCut(t *testing.T) {
+func TestTLS_unfinishedHandshakeIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serveTLS(t, func(c *broker.Config) { c.TLSHandshakeTimeout = 200 * time.Millisecond }, tls.NoClientCert)
 		for _, begun := range []string{"", "\x16\x03\x01", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"} {
@@ -267,9 +267,9 @@ func TestTLS_probesAreSilent(t *testing.T) {
 	}
 }
 
-// TestTLS_aConsumerThatDoesNotReadIsCut: what waits under TLS is bounded in bytes
+// TestTLS_aConsumerThatDoesNotReadIsDisconnected: what waits under TLS is bounded in bytes
 // and time, and closing does not wait for the client.
-func TestTLS_aConsumerThatDoesNotReadIsCut(t *testing.T) {
+func TestTLS_aConsumerThatDoesNotReadIsDisconnected(t *testing.T) {
 	h := serveTLS(t, func(c *broker.Config) { c.BlockedSocketTimeout = 200 * time.Millisecond }, tls.NoClientCert)
 	p := h.secure(t)
 	p.advance(5, "guest", "guest", &wire.Tune{FrameMax: 1 << 20})
@@ -282,7 +282,7 @@ func TestTLS_aConsumerThatDoesNotReadIsCut(t *testing.T) {
 	}
 	p.subscribe(0, "s", first, 65_000)
 	eventually(t, "the connection is cut", func() bool { return len(h.broker.Connections()) == 0 })
-	if cut := h.broker.Stats().CutConsumers; cut != 1 {
+	if cut := h.broker.Stats().DisconnectedConsumers; cut != 1 {
 		t.Errorf("%d consumers were cut", cut)
 	}
 }

@@ -190,10 +190,10 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 		a.add(Noted, KindMessages, placeOf(s), "the source no longer has it")
 		return
 	}
-	if point := s.Retention().Cuts(source.Retention()); point != "" {
+	if point := s.Retention().LoweredLimits(source.Retention()); point != "" {
 		a.add(Refuses, KindRetention, placeOf(s), "it keeps less than its source: %s", point)
 	}
-	if point := source.Retention().Cuts(s.Retention()); point != "" {
+	if point := source.Retention().LoweredLimits(s.Retention()); point != "" {
 		a.add(Noted, KindRetention, placeOf(s), "it keeps more than its source, which has %s", point)
 	}
 }

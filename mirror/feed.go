@@ -137,7 +137,7 @@ func (a adoption) run(ctx context.Context) Mirror {
 
 // noteFor returns what users should know about a mirror of the stream.
 func (o *offered) noteFor(mirror *catalog.Stream) string {
-	if point := mirror.Retention().Cuts(o.Retention()); point != "" {
+	if point := mirror.Retention().LoweredLimits(o.Retention()); point != "" {
 		return "it keeps less than its source: " + point
 	}
 	return o.note
@@ -288,7 +288,7 @@ func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bo
 		return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Limits: &change})
 	}
 	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach, a.noteHome}
-	if !created && after.Retention().Cuts(mirror.Retention()) != "" {
+	if !created && after.Retention().LoweredLimits(mirror.Retention()) != "" {
 		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.noteHome, a.awaitLevel, limit}
 	}
 	for _, step := range steps {

@@ -140,7 +140,7 @@ func (c *codec) str(field string, v *string) {
 	case n < 0:
 		c.fail(field, ErrNegativeLength)
 	default:
-		c.cut(field, int(n), v)
+		c.split(field, int(n), v)
 	}
 }
 
@@ -155,8 +155,8 @@ func (c *codec) nullableString(field string, v *string) {
 	c.str(field, v)
 }
 
-// cut makes a string of the next n bytes.
-func (c *codec) cut(field string, n int, v *string) {
+// split makes a string of the next n bytes.
+func (c *codec) split(field string, n int, v *string) {
 	start := c.pos
 	b := c.take(field, n)
 	switch {

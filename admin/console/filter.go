@@ -57,7 +57,7 @@ func parseConditions(text string) (list []condition, err error) {
 		return nil, fmt.Errorf("a filter has at most %d bytes", filterBytesMax)
 	}
 	for text = strings.TrimSpace(text); text != ""; {
-		c, rest, ok := cutCondition(text)
+		c, rest, ok := splitCondition(text)
 		if !ok {
 			return nil, fmt.Errorf(`%q is no condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
 		}
@@ -66,7 +66,7 @@ func parseConditions(text string) (list []condition, err error) {
 	return list, nil
 }
 
-func cutCondition(text string) (c condition, rest string, ok bool) {
+func splitCondition(text string) (c condition, rest string, ok bool) {
 	for more := true; more; {
 		word := namePattern.FindString(text)
 		name, ok := unquote(word)

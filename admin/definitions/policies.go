@@ -220,10 +220,10 @@ func (p *Plan) shortfalls(f *File) {
 			continue
 		}
 		for s := range p.state.StreamsOf(vhost) {
-			if cut := shortfall(s, skipped, list); cut != "" && !named[s] {
+			if lowered := shortfall(s, skipped, list); lowered != "" && !named[s] {
 				named[s] = true
 				p.note(Entry{Kind: "retention", VHost: vhost, Name: s.Name}, Skipped, fmt.Sprintf(
-					"the stream has %s, because %s %q is skipped and may have governed it", cut, skipped.Kind(), skipped.Name))
+					"the stream has %s, because %s %q is skipped and may have governed it", lowered, skipped.Kind(), skipped.Name))
 			}
 		}
 	}
@@ -240,7 +240,7 @@ func shortfall(s *catalog.Stream, joining *catalog.Policy, list catalog.Policies
 	slices.SortFunc(rivals, catalog.Precedence)
 	with := *s
 	rivals.Govern(&with)
-	return s.Retention().Cuts(with.Retention())
+	return s.Retention().LoweredLimits(with.Retention())
 }
 
 func isRetention(key string) bool { return key == "max-age" || key == "max-length-bytes" }

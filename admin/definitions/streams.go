@@ -82,12 +82,12 @@ func (p *Plan) retention(s *plannedStream, existed bool) {
 	e := p.entry("retention setting", s.entry.VHost, s.entry.Name)
 	stream, _ := p.state.Stream(e.VHost, e.Name)
 	command := &catalog.SetRetention{VHost: e.VHost, Name: e.Name, Incarnation: stream.Incarnation, Change: s.changed}
-	if cut := stream.With(s.changed).Retention().Cuts(stream.Retention()); existed && cut != "" {
+	if lowered := stream.With(s.changed).Retention().LoweredLimits(stream.Retention()); existed && lowered != "" {
 		if !p.options.ShortenRetention {
-			p.note(e, Skipped, "the stream exists, and "+cut+" could delete its messages"+allowShortening)
+			p.note(e, Skipped, "the stream exists, and "+lowered+" could delete its messages"+allowShortening)
 			return
 		}
-		e.Reason = "the stream exists and gets " + cut + "; messages beyond that are deleted"
+		e.Reason = "the stream exists and gets " + lowered + "; messages beyond that are deleted"
 	}
 	_, result, changes := p.state.Do(catalog.Command{Body: command})
 	p.change(e, outcomeOf(existed, result.Err() == nil && len(changes) == 0), command)

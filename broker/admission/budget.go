@@ -22,10 +22,10 @@ import (
 
 // Budget is the memory that all connections of a node may hold together.
 type Budget struct {
-	max   int64
-	began time.Time
-	held  atomic.Int64
-	cuts  atomic.Uint64
+	max         int64
+	began       time.Time
+	held        atomic.Int64
+	disconnects atomic.Uint64
 
 	requests, answers, lists *room
 	// relieving is true while a caller chooses connections to close. Other callers don't wait for
@@ -74,8 +74,8 @@ func (b *Budget) Waiting() int64 {
 	return b.requests.waiters.Load() + b.answers.waiters.Load() + b.lists.waiters.Load()
 }
 
-// Cuts counts the connections that were closed to free memory.
-func (b *Budget) Cuts() uint64 { return b.cuts.Load() }
+// Disconnects counts the connections that were closed to free memory.
+func (b *Budget) Disconnects() uint64 { return b.disconnects.Load() }
 
 // Add counts bytes that wait for the node rather than a client, such as messages that are not on
 // disk yet. A negative value releases them.
@@ -102,8 +102,8 @@ func (b *Budget) relieve() {
 		b.again.Store(now + int64(chooseEvery))
 	}
 	for _, victim := range victims {
-		b.cuts.Add(1)
-		go victim.cut() // the caller may hold a lock that cut needs
+		b.disconnects.Add(1)
+		go victim.disconnect() // the caller may hold a lock that cut needs
 	}
 }
 
@@ -114,8 +114,8 @@ func (b *Budget) close(accounts []*Account) {
 	for _, a := range accounts {
 		if !a.dropped {
 			a.dropped = true
-			b.cuts.Add(1)
-			go a.cut()
+			b.disconnects.Add(1)
+			go a.disconnect()
 		}
 	}
 }

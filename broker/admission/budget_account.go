@@ -23,9 +23,9 @@ const (
 // Account is one connection's part of a budget. Each Use belongs to one goroutine at
 // a time. A nil Account counts nothing.
 type Account struct {
-	budget *Budget
-	cut    func()
-	held   [uses]atomic.Int64
+	budget     *Budget
+	disconnect func()
+	held       [uses]atomic.Int64
 	// since is when the client last made progress, in nanoseconds since Budget.began.
 	since   [uses]atomic.Int64
 	tenant  atomic.Pointer[string] // nil before the login
@@ -41,8 +41,8 @@ const (
 
 // Open returns the account of a new connection. cut closes the connection; it may be
 // called after Close.
-func (b *Budget) Open(cut func()) *Account {
-	a := &Account{budget: b, cut: cut}
+func (b *Budget) Open(disconnect func()) *Account {
+	a := &Account{budget: b, disconnect: disconnect}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.accounts[a] = struct{}{}

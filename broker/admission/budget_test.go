@@ -61,8 +61,8 @@ func TestBudget_closesThoseWhoKeepItWaiting(t *testing.T) {
 		for _, a := range []*Account{half, unread, busy, idle} {
 			a.Close()
 		}
-		if b.Held() != 0 || b.Cuts() != 1 {
-			t.Errorf("%d bytes are held at the end; %d were closed", b.Held(), b.Cuts())
+		if b.Held() != 0 || b.Disconnects() != 1 {
+			t.Errorf("%d bytes are held at the end; %d were closed", b.Held(), b.Disconnects())
 		}
 	})
 }

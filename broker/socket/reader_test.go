@@ -72,7 +72,7 @@ func TestWriter_lendsRunsWithoutAllocating(t *testing.T) {
 	}
 }
 
-func TestFrameReader_cutsWhatComesInAnyPieces(t *testing.T) {
+func TestFrameReader_splitsWhatComesInAnyPieces(t *testing.T) {
 	// Each piece costs a system call, so small pieces get fewer frames.
 	for piece, frames := range map[int]int{1: 8, 7: 30, 100: 300, 4096: 300, 4 << 20: 300} {
 		var count []byte

@@ -125,12 +125,12 @@ func (w *Writer) Full() bool { return len(w.vectors) >= vectorsMax }
 
 // Refer adds data after the current content of Buf. The data must not change until Flush returns.
 func (w *Writer) Refer(data []byte) {
-	w.cutBuf()
+	w.splitBuf()
 	w.vectors = append(w.vectors, data)
 	w.size += len(data)
 }
 
-func (w *Writer) cutBuf() {
+func (w *Writer) splitBuf() {
 	if len(w.Buf) > w.begun {
 		w.vectors = append(w.vectors, w.Buf[w.begun:])
 		w.size += len(w.Buf) - w.begun
@@ -140,7 +140,7 @@ func (w *Writer) cutBuf() {
 
 // Flush writes all output and empties Buf.
 func (w *Writer) Flush() error {
-	w.cutBuf()
+	w.splitBuf()
 	defer w.reset()
 	if w.size == 0 {
 		return nil

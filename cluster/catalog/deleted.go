@@ -298,7 +298,7 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		return refuse(ErrBadArgument, "an undelete needs a stream, and only a single stream can get a new name")
 	}
 	var list []Deleted
-	var cuts []string
+	var loweredLimits []string
 	for _, x := range c.Streams {
 		d, r := e.findDeleted(x)
 		if r == nil && c.LiftMaxAge {
@@ -312,12 +312,12 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		}
 		list = append(list, d)
 		back, _ := e.streams.get(x.Stream)
-		if cut := back.Retention().Cuts(d.Stream.Retention()); cut != "" && !c.Shorten {
-			cuts = append(cuts, fmt.Sprintf("%q would get %s", back.Name, cut))
+		if lowered := back.Retention().LoweredLimits(d.Stream.Retention()); lowered != "" && !c.Shorten {
+			loweredLimits = append(loweredLimits, fmt.Sprintf("%q would get %s", back.Name, lowered))
 		}
 	}
-	if len(cuts) > 0 {
-		return refuseCuts(cuts)
+	if len(loweredLimits) > 0 {
+		return refuseLoweredLimits(loweredLimits)
 	}
 	for _, d := range list {
 		if c.As != "" && c.As != d.Stream.Name {

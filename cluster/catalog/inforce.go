@@ -93,19 +93,19 @@ func (r Retention) Sources() map[string]Source {
 	return sources
 }
 
-// Cuts describes the limits that are new or lower than before, with their sources. It returns ""
+// LoweredLimits describes the limits that are new or lower than before, with their sources. It returns ""
 // if the stream keeps all that it kept.
-func (r Retention) Cuts(before Retention) string {
-	var cuts []string
+func (r Retention) LoweredLimits(before Retention) string {
+	var loweredLimits []string
 	if lowerAge(r.MaxAge, before.MaxAge) {
-		cuts = append(cuts, fmt.Sprintf("%s %s %s (was %s)", keyMaxAge, r.MaxAge, r.AgeFrom, cmp.Or(before.MaxAge, "none")))
+		loweredLimits = append(loweredLimits, fmt.Sprintf("%s %s %s (was %s)", keyMaxAge, r.MaxAge, r.AgeFrom, cmp.Or(before.MaxAge, "none")))
 	}
 	if lower(r.MaxLengthBytes, before.MaxLengthBytes) {
 		was := "none"
 		if before.MaxLengthBytes > 0 {
 			was = strconv.FormatInt(before.MaxLengthBytes, 10)
 		}
-		cuts = append(cuts, fmt.Sprintf("%s %d %s (was %s)", keyMaxLengthBytes, r.MaxLengthBytes, r.BytesFrom, was))
+		loweredLimits = append(loweredLimits, fmt.Sprintf("%s %d %s (was %s)", keyMaxLengthBytes, r.MaxLengthBytes, r.BytesFrom, was))
 	}
-	return strings.Join(cuts, " and ")
+	return strings.Join(loweredLimits, " and ")
 }

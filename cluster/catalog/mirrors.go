@@ -329,8 +329,8 @@ func (c *RenameStream) apply(e *edit) []Outcome {
 	e.dropStream(s)
 	r := e.revive(&Deleted{Stream: s}, c.To)
 	if renamed, _ := e.streams.get(c.Stream); r == nil {
-		if cut := renamed.Retention().Cuts(s.Retention()); cut != "" {
-			r = refuse(ErrShortens, "%q would get %s", c.To, cut)
+		if lowered := renamed.Retention().LoweredLimits(s.Retention()); lowered != "" {
+			r = refuse(ErrShortens, "%q would get %s", c.To, lowered)
 		}
 	}
 	if r != nil {

@@ -258,19 +258,19 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 		return one(r)
 	}
 	var changed []*Stream
-	var cuts []string
+	var loweredLimits []string
 	for before := range c.concerned(&e.State, vhost.Policies) {
 		after := *before
 		if vhost.Policies.Govern(&after); after.Policy == before.Policy && after.OperatorPolicy == before.OperatorPolicy {
 			continue
 		}
 		changed = append(changed, &after)
-		if cut := after.Retention().Cuts(before.Retention()); cut != "" && !c.Shorten {
-			cuts = append(cuts, fmt.Sprintf("%q would get %s", after.Name, cut))
+		if lowered := after.Retention().LoweredLimits(before.Retention()); lowered != "" && !c.Shorten {
+			loweredLimits = append(loweredLimits, fmt.Sprintf("%q would get %s", after.Name, lowered))
 		}
 	}
-	if len(cuts) > 0 {
-		return one(refuseCuts(cuts))
+	if len(loweredLimits) > 0 {
+		return one(refuseLoweredLimits(loweredLimits))
 	}
 	e.vhosts = e.vhosts.put(c.VHost, &vhost)
 	for _, s := range changed {
@@ -279,11 +279,11 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-func refuseCuts(cuts []string) *Refusal {
-	if more := len(cuts) - namedStreamsMax; more > 0 {
-		cuts = append(cuts[:namedStreamsMax], fmt.Sprintf("and %d more", more))
+func refuseLoweredLimits(loweredLimits []string) *Refusal {
+	if more := len(loweredLimits) - namedStreamsMax; more > 0 {
+		loweredLimits = append(loweredLimits[:namedStreamsMax], fmt.Sprintf("and %d more", more))
 	}
-	return refuse(ErrShortens, "%s", strings.Join(cuts, "; "))
+	return refuse(ErrShortens, "%s", strings.Join(loweredLimits, "; "))
 }
 
 // in returns the policies after the change.

@@ -131,7 +131,7 @@ func TestPolicies_waitForAllMembers(t *testing.T) {
 	w.wantAge("s", `1D by policy "p"`)
 }
 
-func TestUndelete_namesThePolicyThatCuts(t *testing.T) {
+func TestUndelete_namesThePolicyThatLowersALimit(t *testing.T) {
 	w := policyWorld(t, Version)
 	w.ok(setPolicies(false, policy("week", "^s$", 0, `{"max-age":"7D"}`)))
 	s := w.get("s")
@@ -180,7 +180,7 @@ func FuzzPolicy(f *testing.F) {
 		w := policyWorld(t, Version)
 		before := w.get("s").Retention()
 		w.do(setPolicies(false, policy("p", pattern, 0, definition)))
-		if _, err := Restore(w.state.Encode()); err != nil || w.get("s").Retention().Cuts(before) != "" {
+		if _, err := Restore(w.state.Encode()); err != nil || w.get("s").Retention().LoweredLimits(before) != "" {
 			t.Errorf("the stream is %+v, and the snapshot gives %v", w.get("s"), err)
 		}
 	})

@@ -20,7 +20,7 @@ type throttledLog struct {
 func newThrottledLog(to hclog.Logger) *log.Logger { return log.New(&throttledLog{log: to}, "", 0) }
 
 func (h *throttledLog) Write(b []byte) (int, error) {
-	line, level := cutLevel(string(b))
+	line, level := splitLevel(string(b))
 	if level < h.log.GetLevel() { // a hidden line must not suppress a visible one
 		return len(b), nil
 	}
@@ -30,9 +30,9 @@ func (h *throttledLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// cutLevel takes the level from the front of a line and lowers it. Most of memberlist's
+// splitLevel takes the level from the front of a line and lowers it. Most of memberlist's
 // errors are about packets from strangers, which are no fault of this node.
-func cutLevel(line string) (string, hclog.Level) {
+func splitLevel(line string) (string, hclog.Level) {
 	line = strings.TrimSpace(line)
 	for mark, level := range map[string]hclog.Level{"[ERR]": hclog.Warn, "[WARN]": hclog.Info, "[INFO]": hclog.Debug, "[DEBUG]": hclog.Trace} {
 		if rest, ok := strings.CutPrefix(line, mark); ok {

@@ -47,7 +47,7 @@ func Duration(text string) (d time.Duration, ok bool) {
 	for alone := true; rest != ""; alone = false {
 		var n number
 		var unit string
-		if n, rest, ok = cutNumber(rest); !ok {
+		if n, rest, ok = splitNumber(rest); !ok {
 			return 0, false
 		}
 		next := strings.IndexAny(rest, "0123456789")
@@ -81,7 +81,7 @@ var units = []struct {
 
 // Size reads a number of bytes: 1048576, 500MB, 1.5 GiB, 20g.
 func Size(text string) (n int64, ok bool) {
-	number, unit, ok := cutNumber(strings.TrimSpace(text))
+	number, unit, ok := splitNumber(strings.TrimSpace(text))
 	if !ok {
 		return 0, false
 	}
@@ -118,7 +118,7 @@ func Whole(text string) (n int64, ok bool) {
 		return n, err == nil
 	}
 	text, negative := strings.CutPrefix(text, "-")
-	number, rest, ok := cutNumber(text)
+	number, rest, ok := splitNumber(text)
 	if !ok || rest != "" {
 		return 0, false
 	}
@@ -159,8 +159,8 @@ var numberAhead = regexp.MustCompile(`^\+?([0-9]{1,3}(?:,[0-9]{3})+|[0-9]+(?:_[0
 
 var withoutSeparators = strings.NewReplacer(",", "", "_", "")
 
-// cutNumber splits text into its leading number and the rest.
-func cutNumber(text string) (n number, rest string, ok bool) {
+// splitNumber splits text into its leading number and the rest.
+func splitNumber(text string) (n number, rest string, ok bool) {
 	m := numberAhead.FindStringSubmatch(text)
 	if !strings.ContainsAny(m[0], "0123456789") {
 		return n, text, false
@@ -183,9 +183,9 @@ func (n number) times(unit uint64) (int64, bool) {
 
 // ParseOffset reads a whole number, also with the commas that tables print.
 func ParseOffset(text string) (offset uint64, ok bool) {
-	if n, rest, ok := cutNumber(text); ok && rest == "" && !strings.ContainsAny(text, "+.") {
+	if n, rest, ok := splitNumber(text); ok && rest == "" && !strings.ContainsAny(text, "+.") {
 		return n.whole, true
 	}
-	offset, err := strconv.ParseUint(text, 10, 64) // cutNumber refuses the highest one
+	offset, err := strconv.ParseUint(text, 10, 64) // splitNumber refuses the highest one
 	return offset, err == nil
 }

@@ -432,7 +432,7 @@ func TestMux_protocolNames(t *testing.T) {
 }
 
 // Sending slowly does not extend the handshake timeout.
-func TestMux_dripIsCut(t *testing.T) {
+func TestMux_dripIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		b := w.host(t, "b", withSecret(1), func(c *MuxConfig, _ *Config) { c.HandshakeTimeout = 300 * time.Millisecond })

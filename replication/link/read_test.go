@@ -117,7 +117,7 @@ func TestRead_badFrames(t *testing.T) {
 
 // A peer that stalls within a frame is cut off, although its other connections send
 // heartbeats.
-func TestRead_frameThatDripsIsCut(t *testing.T) {
+func TestRead_frameThatDripsIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		b := w.host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) { c.HeartbeatTimeout = 300 * time.Millisecond })

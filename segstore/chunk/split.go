@@ -11,16 +11,16 @@ func (c *Content) CutToFit() (part, rest Content) {
 	if len(c.Data) <= DataLengthTarget {
 		return *c, c.after(c)
 	}
-	return c.cut(func(end int, _ bool) bool { return end <= DataLengthTarget })
+	return c.split(func(end int, _ bool) bool { return end <= DataLengthTarget })
 }
 
 // CutUnshared returns the longest leading part that is one sub-batch or has none, and the rest.
 func (c *Content) CutUnshared() (part, rest Content) {
-	return c.cut(func(_ int, subBatch bool) bool { return !subBatch && c.Data[0]&subBatchBit == 0 })
+	return c.split(func(_ int, subBatch bool) bool { return !subBatch && c.Data[0]&subBatchBit == 0 })
 }
 
-// cut takes the first entry, and those that join it. joins gets an entry's end in the data.
-func (c *Content) cut(joins func(end int, subBatch bool) bool) (part, rest Content) {
+// split takes the first entry, and those that join it. joins gets an entry's end in the data.
+func (c *Content) split(joins func(end int, subBatch bool) bool) (part, rest Content) {
 	part = *c
 	part.Entries = 0
 	for entries := c.entries(); entries.Next(); part.Entries++ {

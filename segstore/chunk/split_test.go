@@ -24,12 +24,12 @@ func contentOf(kinds string) Content {
 }
 
 // parts cuts a content up, checks that the parts continue each other, and lists their records.
-func parts(t testing.TB, whole Content, cut func(*Content) (Content, Content)) (records []uint32) {
+func parts(t testing.TB, whole Content, split func(*Content) (Content, Content)) (records []uint32) {
 	var data []byte
 	next := whole.Start()
 	for rest := whole; len(rest.Data) > 0; {
 		var part Content
-		part, rest = cut(&rest)
+		part, rest = split(&rest)
 		if err := part.Check(); err != nil || part.Start() != next || part.Timestamp != whole.Timestamp || !bytes.Equal(part.Filter, whole.Filter) {
 			t.Fatalf("the part at %d should start at %d: %v", part.Start(), next, err)
 		}
@@ -41,7 +41,7 @@ func parts(t testing.TB, whole Content, cut func(*Content) (Content, Content)) (
 	return records
 }
 
-func TestContent_cuts(t *testing.T) {
+func TestContent_splits(t *testing.T) {
 	for _, row := range []struct {
 		kinds             string
 		shared            bool
@@ -87,8 +87,8 @@ func TestStrip_keepsTheHole(t *testing.T) {
 	}
 }
 
-// FuzzCut: the parts of any valid content are valid and unshared, and cutting an invalid one ends.
-func FuzzCut(f *testing.F) {
+// FuzzSplit: the parts of any valid content are valid and unshared, and cutting an invalid one ends.
+func FuzzSplit(f *testing.F) {
 	for _, kinds := range []string{"p", "ss", "ppsp"} {
 		c := contentOf(kinds)
 		f.Add(c.Data, c.Entries, c.Records)

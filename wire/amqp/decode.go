@@ -49,7 +49,7 @@ func (d *decoder) typeCode(b []byte, depth int) (code byte, rest []byte) {
 
 // content reads a value whose type is known.
 func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byte) {
-	content, rest, ok := amqp10.CutContent(code, b)
+	content, rest, ok := amqp10.SplitContent(code, b)
 	d.values++
 	switch {
 	case !d.require(ok && d.values <= ValuesMax):
@@ -66,7 +66,7 @@ func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byt
 
 // items reads the content of a list, map or array. The items of an array share one type code.
 func (d *decoder) items(code byte, b []byte, depth int) []any {
-	count, b, ok := amqp10.CutLength(code, b)
+	count, b, ok := amqp10.SplitLength(code, b)
 	d.require(ok)
 	items := []any{}
 	var itemCode byte

@@ -66,9 +66,9 @@ func Decode(message []byte) Message {
 	}
 	d := decoder{failed: len(message) == 0}
 	for rest := message; len(rest) > 0 && !d.failed; {
-		section, encoded, ok := amqp10.CutDescriptor(rest)
+		section, encoded, ok := amqp10.SplitDescriptor(rest)
 		if ok && plain && (section == amqp10.SectionData || section == amqp10.SectionValue) {
-			_, rest, _ = amqp10.CutContent(encoded[0], encoded[1:]) // Body has read it
+			_, rest, _ = amqp10.SplitContent(encoded[0], encoded[1:]) // Body has read it
 			continue
 		}
 		var value any

@@ -13,12 +13,12 @@ const (
 // value. ok is false for any other input. The body may share message's memory.
 func Body(message []byte) (body []byte, ok bool) {
 	for len(message) > 0 {
-		section, value, ok := amqp10.CutDescriptor(message)
+		section, value, ok := amqp10.SplitDescriptor(message)
 		if !ok {
 			return nil, false
 		}
 		var part []byte
-		if part, message, ok = amqp10.CutContent(value[0], value[1:]); !ok {
+		if part, message, ok = amqp10.SplitContent(value[0], value[1:]); !ok {
 			return nil, false
 		}
 		switch code := value[0] &^ amqp10.Wide; {
@@ -40,7 +40,7 @@ func Body(message []byte) (body []byte, ok bool) {
 func DecodeProperties(message []byte) (standard Properties, application map[string]any) {
 	d := decoder{exact: true}
 	for len(message) > 0 && !d.failed {
-		section, encoded, ok := amqp10.CutDescriptor(message)
+		section, encoded, ok := amqp10.SplitDescriptor(message)
 		if !ok || section > SectionApplicationProperties { // the body follows the properties
 			break
 		}

@@ -72,7 +72,7 @@ type Table []byte
 func (t Table) All() iter.Seq2[[]byte, Value] {
 	return func(yield func([]byte, Value) bool) {
 		for rest := []byte(t); len(rest) > 0; {
-			name, value, after, ok := cutField(rest)
+			name, value, after, ok := splitField(rest)
 			if !ok || !yield(name, value) {
 				return
 			}
@@ -105,25 +105,25 @@ func (v Value) valid(depth int) bool {
 	for rest := v.Data; ok && len(rest) > 0; {
 		var item Value
 		if v.Type == Nested {
-			_, item, rest, ok = cutField(rest)
+			_, item, rest, ok = splitField(rest)
 		} else {
-			item, rest, ok = cutValue(rest)
+			item, rest, ok = splitValue(rest)
 		}
 		ok = ok && item.valid(depth+1)
 	}
 	return ok
 }
 
-func cutField(b []byte) (name []byte, value Value, rest []byte, ok bool) {
+func splitField(b []byte) (name []byte, value Value, rest []byte, ok bool) {
 	end := 1 + int(b[0])
 	if len(b) < end {
 		return nil, Value{}, nil, false
 	}
-	value, rest, ok = cutValue(b[end:])
+	value, rest, ok = splitValue(b[end:])
 	return b[1:end:end], value, rest, ok
 }
 
-func cutValue(b []byte) (value Value, rest []byte, ok bool) {
+func splitValue(b []byte) (value Value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return Value{}, nil, false
 	}
@@ -196,7 +196,7 @@ func (v Value) Table() Table {
 func (v Value) Items() iter.Seq[Value] {
 	return func(yield func(Value) bool) {
 		for rest := v.Data; v.Type == Array && len(rest) > 0; {
-			item, after, ok := cutValue(rest)
+			item, after, ok := splitValue(rest)
 			if !ok || !yield(item) {
 				return
 			}

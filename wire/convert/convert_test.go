@@ -227,7 +227,7 @@ func FuzzAppend(f *testing.F) {
 		}
 		message := Append([]byte("before"), key, key, &p, body)[len("before"):]
 		var s sections
-		if !s.cut(message) {
+		if !s.split(message) {
 			t.Fatalf("%x is not AMQP 1.0", message)
 		}
 		for _, v := range []value{s.header, s.annotations, s.properties, s.application} {

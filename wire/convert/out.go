@@ -36,7 +36,7 @@ type Delivery struct {
 func (d *Delivery) Read(message []byte, stream string, offset uint64) {
 	var s sections
 	d.reset(len(message), stream, offset)
-	if !s.cut(message) || !d.convert(&s) {
+	if !s.split(message) || !d.convert(&s) {
 		tooLarge := len(d.headers) > headersBytesMax
 		d.reset(0, stream, offset)
 		d.Body = message
@@ -51,17 +51,17 @@ func (d *Delivery) Read(message []byte, stream string, offset uint64) {
 // Otherwise the Body is a part of the message.
 func CopiesBody(message []byte) bool {
 	var s sections
-	return s.cut(message) && hasData(s.moreData)
+	return s.split(message) && hasData(s.moreData)
 }
 
 // hasData reports whether there is a data section among sections that cut has checked.
 func hasData(rest []byte) bool {
 	for len(rest) > 0 {
-		section, encoded, _ := amqp10.CutDescriptor(rest)
+		section, encoded, _ := amqp10.SplitDescriptor(rest)
 		if section == amqp10.SectionData {
 			return true
 		}
-		_, rest, _ = cutValue(encoded)
+		_, rest, _ = splitValue(encoded)
 	}
 	return false
 }
@@ -253,8 +253,8 @@ func (d *Delivery) readBody(s *sections) {
 	joined := append(d.texts, s.data...)
 	for rest := s.moreData; len(rest) > 0; {
 		var v value
-		section, encoded, _ := amqp10.CutDescriptor(rest) // cut has checked them
-		if v, rest, _ = cutValue(encoded); section == amqp10.SectionData {
+		section, encoded, _ := amqp10.SplitDescriptor(rest) // cut has checked them
+		if v, rest, _ = splitValue(encoded); section == amqp10.SectionData {
 			joined = append(joined, v.content...)
 		}
 	}

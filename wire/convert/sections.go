@@ -8,17 +8,17 @@ type value struct {
 	content []byte // without the code and the length
 }
 
-// cutValue reads a value, and skips the descriptors before it.
-func cutValue(b []byte) (v value, rest []byte, ok bool) {
-	if v.code, b, ok = cutCode(b); ok {
-		v.content, rest, ok = amqp10.CutContent(v.code, b)
+// splitValue reads a value, and skips the descriptors before it.
+func splitValue(b []byte) (v value, rest []byte, ok bool) {
+	if v.code, b, ok = splitCode(b); ok {
+		v.content, rest, ok = amqp10.SplitContent(v.code, b)
 	}
 	return v, rest, ok
 }
 
-func cutCode(b []byte) (code byte, rest []byte, ok bool) {
+func splitCode(b []byte) (code byte, rest []byte, ok bool) {
 	for len(b) > 1 && b[0] == amqp10.Described {
-		if _, b, ok = amqp10.CutContent(b[1], b[2:]); !ok {
+		if _, b, ok = amqp10.SplitContent(b[1], b[2:]); !ok {
 			return 0, nil, false
 		}
 	}
@@ -67,9 +67,9 @@ func (v value) items() (it items) {
 		return it
 	}
 	var ok bool
-	it.left, it.rest, ok = amqp10.CutLength(v.code, v.content)
+	it.left, it.rest, ok = amqp10.SplitLength(v.code, v.content)
 	if it.array = v.is(amqp10.Array); ok && it.array && it.left > 0 {
-		it.code, it.rest, ok = cutCode(it.rest)
+		it.code, it.rest, ok = splitCode(it.rest)
 	}
 	it.failed = !ok
 	return it
@@ -85,9 +85,9 @@ func (it *items) next() (v value) {
 	var ok bool
 	if it.left--; it.array {
 		v.code = it.code
-		v.content, it.rest, ok = amqp10.CutContent(it.code, it.rest)
+		v.content, it.rest, ok = amqp10.SplitContent(it.code, it.rest)
 	} else {
-		v, it.rest, ok = cutValue(it.rest)
+		v, it.rest, ok = splitValue(it.rest)
 	}
 	if it.failed = !ok; it.failed {
 		return value{}
@@ -103,14 +103,14 @@ type sections struct {
 	encodedBody                                  []byte // all sections from the first one with a value or a sequence on
 }
 
-// cut reports whether a message is a series of sections, each of the right type.
-func (s *sections) cut(message []byte) bool {
+// split reports whether a message is a series of sections, each of the right type.
+func (s *sections) split(message []byte) bool {
 	for len(message) > 0 {
-		section, encoded, ok := amqp10.CutDescriptor(message)
+		section, encoded, ok := amqp10.SplitDescriptor(message)
 		if !ok {
 			return false
 		}
-		v, rest, ok := cutValue(encoded)
+		v, rest, ok := splitValue(encoded)
 		isList := v.is(amqp10.List) || v.code == amqp10.EmptyList || v.code == amqp10.Null
 		isMap := v.is(amqp10.Map) || v.code == amqp10.Null
 		switch section {

@@ -90,7 +90,7 @@ var usualScopeClaims = []string{"scope", "authorization.permissions.scopes"}
 func newScopeReader(c Config) scopeReader {
 	r := scopeReader{slices.Concat(usualScopeClaims, c.ScopeClaims), c.prefix(), c.ResourceServerID, map[string][]string{}}
 	for _, line := range c.ScopeAliases {
-		alias, scopes := cutAlias(line)
+		alias, scopes := splitAlias(line)
 		r.aliases[alias] = append(r.aliases[alias], scopes...)
 	}
 	return r

@@ -64,7 +64,7 @@ func (c Config) Validate() error {
 		}
 	}
 	for _, line := range c.ScopeAliases {
-		alias, scopes := cutAlias(line)
+		alias, scopes := splitAlias(line)
 		if alias == "" || len(scopes) == 0 {
 			bad("scope_aliases", "%q must read ALIAS=SCOPE", line)
 		}
@@ -95,8 +95,8 @@ func algorithmOf(name string) string {
 	return ""
 }
 
-// cutAlias cuts at the last equals sign, because a directory's group names have some.
-func cutAlias(line string) (alias string, scopes []string) {
+// splitAlias cuts at the last equals sign, because a directory's group names have some.
+func splitAlias(line string) (alias string, scopes []string) {
 	at := strings.LastIndexByte(line, '=')
 	if at < 0 {
 		return "", nil

@@ -57,8 +57,8 @@ const (
 	Wide = 0x10
 )
 
-// CutDescriptor reads a section's descriptor. If ok is true, rest is not empty.
-func CutDescriptor(b []byte) (section byte, rest []byte, ok bool) {
+// SplitDescriptor reads a section's descriptor. If ok is true, rest is not empty.
+func SplitDescriptor(b []byte) (section byte, rest []byte, ok bool) {
 	switch {
 	case len(b) > 3 && b[0] == Described && b[1] == SmallUlong:
 		section, rest = b[2], b[3:]
@@ -68,13 +68,13 @@ func CutDescriptor(b []byte) (section byte, rest []byte, ok bool) {
 	return section, rest, section >= SectionHeader && section <= SectionFooter
 }
 
-// CutContent splits the bytes after a type code into the value's content and the rest. Appending
+// SplitContent splits the bytes after a type code into the value's content and the rest. Appending
 // to content does not change b.
-func CutContent(code byte, b []byte) (content, rest []byte, ok bool) {
+func SplitContent(code byte, b []byte) (content, rest []byte, ok bool) {
 	var size uint64
 	switch width := code >> 4; {
 	case width >= 0xa:
-		size, b, ok = CutLength(code, b)
+		size, b, ok = SplitLength(code, b)
 	case width >= 5: // 1, 2, 4, 8 or 16 bytes
 		size, ok = 1<<(width-5), true
 	default:
@@ -86,8 +86,8 @@ func CutContent(code byte, b []byte) (content, rest []byte, ok bool) {
 	return b[:size:size], b[size:], true
 }
 
-// CutLength reads a size or a count, which has one byte or four.
-func CutLength(code byte, b []byte) (n uint64, rest []byte, ok bool) {
+// SplitLength reads a size or a count, which has one byte or four.
+func SplitLength(code byte, b []byte) (n uint64, rest []byte, ok bool) {
 	width := 1
 	if code&Wide != 0 {
 		width = 4

@@ -134,7 +134,7 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 			return about(job.vhost, job.name, err)
 		}
 		g.policies[job.vhost].Govern(stream)
-		if point := stream.Retention().Cuts(had); point != "" {
+		if point := stream.Retention().LoweredLimits(had); point != "" {
 			points = append(points, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, point))
 			s.note("%s", points[len(points)-1])
 		}

@@ -14,8 +14,8 @@ import (
 
 // This file turns a line of the input into a routing key and a message.
 
-// cutKey returns a line's routing key, and the part of the line that is the message.
-func (o *publishOptions) cutKey(line []byte) (key string, rest []byte, err error) {
+// splitKey returns a line's routing key, and the part of the line that is the message.
+func (o *publishOptions) splitKey(line []byte) (key string, rest []byte, err error) {
 	switch {
 	case o.routingSeparator != "":
 		before, after, found := bytes.Cut(line, []byte(o.routingSeparator))

@@ -399,7 +399,7 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 		case n == 1 && !p.json && isRecord(text):
 			fmt.Fprintln(p.notes, "note: each line of JSON becomes a body; --json publishes the messages that the lines describe")
 		}
-		key, text, err := p.cutKey(text)
+		key, text, err := p.splitKey(text)
 		if err == nil {
 			message, err = p.encode(message[:0], text)
 		}
