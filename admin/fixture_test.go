@@ -260,7 +260,7 @@ func (h *fixture) server() *Server {
 	p := h.Parts
 	p.Network = h
 	p.Logins = logins.New(logins.Config{
-		WrongMax: 10, Patience: time.Minute,
+		WrongMax: 10, Timeout: time.Minute,
 		Stored: func(string) (string, bool) { return "secret", true },
 		Proves: func(stored string, password []byte) bool { return string(password) == stored },
 	})

@@ -45,7 +45,7 @@ func TestLogin_lateIsNotWrong(t *testing.T) {
 	s := newFixture(t).server()
 	synctest.Test(t, func(t *testing.T) {
 		s.Sessions.guard = logins.New(logins.Config{
-			WrongMax: 10, Patience: time.Second,
+			WrongMax: 10, Timeout: time.Second,
 			Stored: func(string) (string, bool) { return "secret", true },
 			Proves: func(string, []byte) bool { time.Sleep(time.Minute); return true },
 		})

@@ -68,7 +68,7 @@ func TestAMQP_handshake(t *testing.T) {
 		p.enter(&amqp091.ConnectionTuneOK{Heartbeat: 2}, "/")
 		want[*amqp091.ConnectionOpenOK](p)
 		began, beats := time.Now(), 0
-		for _, err := p.frameWithin(patience); err == nil; _, err = p.frameWithin(patience) {
+		for _, err := p.frameWithin(waitTimeout); err == nil; _, err = p.frameWithin(waitTimeout) {
 			beats++
 		}
 		if took := time.Since(began); beats < 2 || took != 5*time.Second {

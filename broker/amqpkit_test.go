@@ -106,7 +106,7 @@ func table(pairs ...any) (t amqp091.Table) {
 
 func (p *amqpPeer) write(b []byte) {
 	p.t.Helper()
-	p.SetWriteDeadline(time.Now().Add(patience))
+	p.SetWriteDeadline(time.Now().Add(waitTimeout))
 	if _, err := p.Write(b); err != nil {
 		p.t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func (p *amqpPeer) wantSilence() {
 
 func (p *amqpPeer) wantEnd() {
 	p.t.Helper()
-	if frame, err := p.frameWithin(patience); !errors.Is(err, io.EOF) {
+	if frame, err := p.frameWithin(waitTimeout); !errors.Is(err, io.EOF) {
 		p.t.Fatalf("got %+v (%v), want the end of the connection", frame, err)
 	}
 }

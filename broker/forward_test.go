@@ -249,7 +249,7 @@ func TestForward_newLeader(t *testing.T) {
 // and the command is tried again with newer metadata.
 func TestForward_waitsForTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
+		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = waitTimeout })
 		n.created(t, "s")
 		n.wire.cut()
 		p := n.open(t)
@@ -344,7 +344,7 @@ func TestForward_placesWaitForANode(t *testing.T) {
 		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "s"}), wire.CodeStreamNotAvailable)
 		p.wantCode(p.ask(&wire.ResolveOffsetSpec{Correlation: 1, Stream: "s", Offset: first}), wire.CodeStreamNotAvailable)
 		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "none"}), wire.CodeStreamDoesNotExist)
-		patient := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
+		patient := serveTwo(t, func(c *broker.Config) { c.MetadataWait = waitTimeout })
 		patient.created(t, "s")
 		p = patient.open(t)
 		patient.wire.cut()
@@ -505,7 +505,7 @@ func TestServePeer_badRequests(t *testing.T) {
 		select {
 		case status := <-answer:
 			return status
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatal("no answer")
 			return 0
 		}

@@ -41,8 +41,8 @@ const (
 	catchUpTimeout = 2 * time.Second
 )
 
-func newGroups(directory Directory, node string, patience time.Duration) *groups {
-	return &groups{directory: directory, node: node, staleAfter: patience / 2, created: time.Now(), leaving: map[memberKey]bool{}}
+func newGroups(directory Directory, node string, timeout time.Duration) *groups {
+	return &groups{directory: directory, node: node, staleAfter: timeout / 2, created: time.Now(), leaving: map[memberKey]bool{}}
 }
 
 func (g *groups) add(m *member) {

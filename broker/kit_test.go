@@ -22,14 +22,14 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// patience bounds what should happen at once.
-const patience = 10 * time.Second
+// waitTimeout bounds what should happen at once.
+const waitTimeout = 10 * time.Second
 
 // peerDeadline bounds all that a peer does from now on. In real time that is a whole test, which
 // may move many megabytes on a busy machine.
 func peerDeadline() time.Time {
 	if inVirtualTime() {
-		return time.Now().Add(patience)
+		return time.Now().Add(waitTimeout)
 	}
 	return time.Now().Add(2 * time.Minute)
 }
@@ -86,7 +86,7 @@ func startGuarded(
 	served := make(chan error, 1)
 	go func() { served <- b.Serve(listener) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := b.Close(ctx); err != nil {
 			t.Errorf("close: %v", err)
@@ -104,7 +104,7 @@ func guardOf(config broker.Config, directory broker.Directory, verifier *tokens.
 		config.LoopbackUsers = broker.Defaults().LoopbackUsers
 	}
 	return logins.New(logins.Config{
-		WrongMax: cmp.Or(config.FailedLogins, broker.Defaults().FailedLogins), LoopbackUsers: config.LoopbackUsers, Patience: patience,
+		WrongMax: cmp.Or(config.FailedLogins, broker.Defaults().FailedLogins), LoopbackUsers: config.LoopbackUsers, Timeout: waitTimeout,
 		Stored: func(user string) (string, bool) {
 			u, ok := directory.View().User(user)
 			if !ok {
@@ -457,13 +457,13 @@ func wantSettled(t testing.TB, what string, holds func() bool) {
 // eventually waits for a condition that depends on a timer of the broker, or on a real socket.
 func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for !holds() {
 		select {
 		case <-deadline:
-			t.Fatalf("not after %s: %s", patience, what)
+			t.Fatalf("not after %s: %s", waitTimeout, what)
 		case <-tick.C:
 		}
 	}

@@ -66,7 +66,7 @@ func TestEnd_ofTheClientsSideStillGetsItsAnswers(t *testing.T) {
 
 func TestDeclare_waitsForTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := serve(t, func(c *broker.Config) { c.MetadataWait = patience })
+		h := serve(t, func(c *broker.Config) { c.MetadataWait = waitTimeout })
 		p := h.open(t)
 		p.create("s")
 		h.depose(t, "s")

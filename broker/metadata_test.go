@@ -137,7 +137,7 @@ func TestMetadata_waitsForAnotherLeader(t *testing.T) {
 			h.electOther(t, "s", "n2")
 			return h, p
 		}
-		h, p := start(patience)
+		h, p := start(waitTimeout)
 		if got := leader(p, p.ask(metadata)); got != "two.example" {
 			t.Fatalf("the leader is at %s", got)
 		}

@@ -27,7 +27,7 @@ func newRealNode(t testing.TB, fs vfs.FS, dir string) *realNode {
 		Workers: 2, // so that a stream whose write hangs leaves one for the others, even on one core
 	})
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := n.node.Close(ctx); err != nil {
 			t.Errorf("close node: %v", err)

@@ -48,7 +48,7 @@ func TestTLS_renegotiationIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 			server, keys := &heard{Conn: conn}, &bytes.Buffer{}
 			secure := tls.Client(server, &tls.Config{
 				RootCAs: h.authority.pool(), ServerName: "localhost", MaxVersion: tls.VersionTLS12,
@@ -160,7 +160,7 @@ func (h *tlsServer) sealTLS(t *testing.T) *sealing {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { socket.Close() })
-	_ = socket.SetDeadline(time.Now().Add(patience))
+	_ = socket.SetDeadline(time.Now().Add(waitTimeout))
 	keys := &bytes.Buffer{}
 	c := &sealing{socket: socket, Conn: tls.Client(socket, &tls.Config{
 		RootCAs: h.authority.pool(), ServerName: "localhost", MinVersion: tls.VersionTLS13, KeyLogWriter: keys,

@@ -196,7 +196,7 @@ func TestTLS_wrongPort(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 			if _, err := conn.Write([]byte(r.hello)); err != nil {
 				t.Fatal(err)
 			}
@@ -220,7 +220,7 @@ func TestTLS_unfinishedHandshakeIsDisconnected(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 			done := make(chan error, 1)
 			go func() { _, err := io.Copy(io.Discard, conn); done <- err }()
 			drip := time.NewTicker(20 * time.Millisecond)

@@ -125,7 +125,7 @@ func (h *tlsServer) dialTLS(t testing.TB, shows *tls.Certificate, version uint16
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 	secure := tls.Client(conn, settings)
 	if err := secure.Handshake(); err != nil {
 		return nil, err

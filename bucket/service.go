@@ -34,8 +34,8 @@ import (
 const (
 	// uploadsPart is the share of bucket.memory that uploads may use. Readers of history get the rest.
 	uploadsPart = 4
-	// deletionPatience is how long a deletion waits for its streams to be saved. Clients give up after about 10 s.
-	deletionPatience = 3 * time.Second
+	// deletionTimeout is how long a deletion waits for its streams to be saved. Clients give up after about 10 s.
+	deletionTimeout = 3 * time.Second
 )
 
 // Open checks the settings. It makes no request, and returns nil without bucket.url.
@@ -127,7 +127,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 // SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails.
 // Only a final one is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
 func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cluster.Finality) error {
-	ctx, cancel := context.WithTimeout(ctx, deletionPatience)
+	ctx, cancel := context.WithTimeout(ctx, deletionTimeout)
 	defer cancel()
 	byLeader := map[string][]chunk.Incarnation{}
 	for _, stream := range streams {
@@ -195,7 +195,7 @@ func (s *Service) Health() *admin.BucketHealth {
 	h := &admin.BucketHealth{UnsavedStreams: len(report.Unsaved), Upkeep: admin.ErrorText(report.Upkeep), Saved: report.SavedBytes}
 	for _, u := range report.Unsaved {
 		h.UnsavedMS = max(h.UnsavedMS, u.For.Milliseconds())
-		if u.For <= report.Patience || b == nil || b.Halt != "" { // a halt has its own problem
+		if u.For <= report.UnsavedMax || b == nil || b.Halt != "" { // a halt has its own problem
 			continue
 		}
 		if stream, exists := view.Incarnation(u.Stream); exists && stream.Stored.Halt == "" {

@@ -78,7 +78,7 @@ func (s *Service) unsaved() []unsaved {
 	node, report := s.parts.Config.NodeName, s.saving.Report()
 	list := []unsaved{{Node: node}}
 	for _, u := range report.Unsaved {
-		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.Patience, admin.ErrorText(u.Err), nil})
+		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.UnsavedMax, admin.ErrorText(u.Err), nil})
 	}
 	s.parts.Replicas.Running.Replicas(func(r *replication.Replica) {
 		if r.ElectionState().Leads != 0 {

@@ -133,7 +133,7 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 	})
 }
 
-func (c *Client) patience(otherwise time.Duration) time.Duration {
+func (c *Client) timeout(otherwise time.Duration) time.Duration {
 	if c.options.Patience > 0 {
 		return c.options.Patience
 	}
@@ -148,7 +148,7 @@ func (c *Client) config() Config {
 
 // ask runs a rare request on a connection of its own, and repeats it during an outage. Each attempt
 // begins with another broker, because one that answers may be cut off from the rest.
-func (c *Client) ask(ctx context.Context, patience time.Duration, request func(*Conn) error) error {
+func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*Conn) error) error {
 	began := time.Now()
 	for attempt, wait := 0, pauseFirst; c.life.Err() == nil; attempt, wait = attempt+1, min(2*wait, pauseLongest) {
 		cfg := c.config()
@@ -162,8 +162,8 @@ func (c *Client) ask(ctx context.Context, patience time.Duration, request func(*
 		switch {
 		case err == nil || !mayPass(err):
 			return err
-		case time.Since(began) >= patience:
-			return fmt.Errorf("%w for %s: %w", ErrNoBroker, patience, err)
+		case time.Since(began) >= timeout:
+			return fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)
 		case !pause(ctx, wait):
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		}

@@ -35,7 +35,7 @@ func (c *Client) declare(ctx context.Context, name string, given map[string]stri
 		delete(arguments, "max-bytes")
 		arguments["max-length-bytes"] = limit
 	}
-	err := c.ask(ctx, c.patience(patienceDefault), func(conn *Conn) error {
+	err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
 		err := create(conn, arguments)
 		if !renamed || Code(err) != wire.CodePreconditionFailed || !exists(ctx, conn, name) {
 			return err

@@ -150,18 +150,18 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 }
 
 // awaitPublisher is NewReliablePublisher, repeated during an outage.
-func awaitPublisher(ctx context.Context, cfg Config, patience time.Duration, publisher PublisherConfig) (*ReliablePublisher, error) {
-	if patience <= 0 {
-		patience = patienceDefault
+func awaitPublisher(ctx context.Context, cfg Config, timeout time.Duration, publisher PublisherConfig) (*ReliablePublisher, error) {
+	if timeout <= 0 {
+		timeout = timeoutDefault
 	}
 	began := time.Now()
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
-		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: patience}, publisher)
+		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout}, publisher)
 		switch {
 		case err == nil || !mayPass(err):
 			return p, err
-		case time.Since(began) >= patience:
-			return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, patience, err)
+		case time.Since(began) >= timeout:
+			return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)
 		case !pause(ctx, wait):
 			return nil, ErrClosed
 		}

@@ -78,7 +78,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
 		}
 		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
 	}
-	r.consumer, err = NewReliableConsumer(ctx, r.client.config(), Recovery{Patience: r.client.patience(forever)}, cfg)
+	r.consumer, err = NewReliableConsumer(ctx, r.client.config(), Recovery{Patience: r.client.timeout(forever)}, cfg)
 	return err
 }
 
@@ -109,7 +109,7 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 		return wire.OffsetSpec{}
 	}
 	// A callback can't wait for an answer on its own connection.
-	if err := r.client.ask(ctx, r.client.patience(forever), func(conn *Conn) error {
+	if err := r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
 		stored, err := r.reconcile(ctx, conn, next)
 		if err == nil && max(next, stored) == 0 && r.pinned > 0 {
 			// If the first message fails, the next Consume must not pin a later start.

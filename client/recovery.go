@@ -18,7 +18,7 @@ type Recovery struct {
 }
 
 const (
-	patienceDefault = 30 * time.Second
+	timeoutDefault = 30 * time.Second
 	// heartbeatDefault is the heartbeat interval of reliable connections. They detect a dead machine
 	// after two and a half intervals.
 	heartbeatDefault = 3 * time.Second
@@ -37,11 +37,11 @@ const (
 
 // recovery keeps a publisher or consumer on a broker that serves its stream.
 type recovery struct {
-	seek     seeker
-	patience time.Duration
-	attach   func(context.Context, *session) error // declares or subscribes
-	stalled  func(context.Context, *Conn) bool     // polled every second; true: try another broker
-	onEnd    func(error)                           // called once, when recovery ends for good
+	seek    seeker
+	timeout time.Duration
+	attach  func(context.Context, *session) error // declares or subscribes
+	stalled func(context.Context, *Conn) bool     // polled every second; true: try another broker
+	onEnd   func(error)                           // called once, when recovery ends for good
 
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
@@ -78,8 +78,8 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	}
 	cfg = cfg.withDefaults()
 	r.seek.cfg = cfg
-	if r.patience = how.Patience; r.patience <= 0 {
-		r.patience = patienceDefault
+	if r.timeout = how.Patience; r.timeout <= 0 {
+		r.timeout = timeoutDefault
 	}
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
@@ -194,7 +194,7 @@ func (t *backoff) begin(moved bool) {
 // restore reconnects until Recovery.Patience runs out. It closes present unless the new session
 // uses it.
 func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *backoff) (*session, error) {
-	within, cancel := context.WithDeadline(ctx, t.since.Add(r.patience))
+	within, cancel := context.WithDeadline(ctx, t.since.Add(r.timeout))
 	defer cancel()
 	var refused time.Time
 	for {
@@ -227,7 +227,7 @@ func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *ba
 	if ctx.Err() != nil {
 		return nil, ErrClosed
 	}
-	return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, r.patience, last)
+	return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, r.timeout, last)
 }
 
 // finish notes why there will be no further session.

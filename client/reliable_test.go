@@ -173,7 +173,7 @@ func TestReliablePublisher_sendsAgainAsItWas(t *testing.T) {
 
 // Permanent errors end a publisher within the expected time.
 func TestReliablePublisher_ends(t *testing.T) {
-	const patience = 300 * time.Millisecond
+	const waitTimeout = 300 * time.Millisecond
 	rows := []struct {
 		name   string
 		change func(*fakeServer) // before the connection is dropped
@@ -198,7 +198,7 @@ func TestReliablePublisher_ends(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newFakeServer(t)
 				s.stream("s")
-				how := Recovery{Patience: patience}
+				how := Recovery{Patience: waitTimeout}
 				if r.code != 0 {
 					how.Patience = hangs
 				}

@@ -23,7 +23,7 @@ type routes struct {
 
 // lookUp asks a broker what a name stands for. A stream hides a super stream of the same name.
 func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error) {
-	err = c.ask(ctx, c.patience(patienceDefault), func(conn *Conn) error {
+	err = c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
 		r = &routes{name: name, streams: []string{name}}
 		found, err := conn.topology(ctx, name)
 		if Code(err) == wire.CodeStreamDoesNotExist {
@@ -80,7 +80,7 @@ func (c *Client) route(ctx context.Context, r *routes, key string) (streams []st
 }
 
 func (c *Client) lookUpKey(ctx context.Context, r *routes, key string) (streams []string, err error) {
-	if err := c.ask(ctx, c.patience(patienceDefault), func(conn *Conn) error {
+	if err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
 		streams, err = conn.Route(ctx, r.name, key)
 		return err
 	}); err != nil {

@@ -36,7 +36,7 @@ func TestReliableConsumer_slowHandler(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * patienceDefault)
+		time.Sleep(2 * timeoutDefault)
 		if calls.Load() != 1 || c.Outage() != nil {
 			t.Errorf("%d calls at once; outage: %v", calls.Load(), c.Outage())
 		}

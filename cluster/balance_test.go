@@ -89,7 +89,7 @@ func (y *yard) work() {
 
 func (y *yard) workUntil(what string, ok func(*catalog.State) bool) {
 	y.t.Helper()
-	for end := time.Now().Add(patience); !ok(y.view.Load()); y.work() {
+	for end := time.Now().Add(waitTimeout); !ok(y.view.Load()); y.work() {
 		if time.Now().After(end) {
 			y.t.Fatalf("never: %s", what)
 		}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// recordPatience is how long a caller waits for the record of a change that is already made.
-	recordPatience = 2 * time.Second
+	// recordRetryTimeout is how long a caller waits for the record of a change that is already made.
+	recordRetryTimeout = 2 * time.Second
 	// recordTimeout ends the attempts after that. It outlasts an election and a restart.
 	recordTimeout = time.Minute
 )
@@ -38,7 +38,7 @@ func (c *Cluster) Record(ctx context.Context, deed catalog.Deed) {
 	}()
 	select {
 	case <-ctx.Done():
-	case <-time.After(recordPatience):
+	case <-time.After(recordRetryTimeout):
 	}
 }
 

@@ -53,7 +53,7 @@ func TestCluster_failedStoreStopsTheNode(t *testing.T) {
 		}
 		select {
 		case <-c.Failed():
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatal("the node is not told to stop")
 		}
 		if err := c.Err(); !errors.Is(err, errDisk) || !strings.Contains(err.Error(), "store raft log") {

@@ -109,11 +109,11 @@ func (r *replicas) calls() (fences, installs int) {
 	return r.fences, r.installs
 }
 
-// patience bounds every wait of these tests; it is a bound for hangs only.
-const patience = 30 * time.Second
+// waitTimeout bounds every wait of these tests; it is a bound for hangs only.
+const waitTimeout = 30 * time.Second
 
 func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

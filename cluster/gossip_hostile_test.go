@@ -77,7 +77,7 @@ func (i *insider) stream(plain []byte) {
 	with := append(bytes.Clone(head), i.s.ID()...)
 	// Its end may come while it is still being sent.
 	_, _ = c.Write(append(append(i.label(), head...), i.seal(plain, with)...))
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, _ = io.Copy(io.Discard, c)
 }
 
@@ -91,7 +91,7 @@ func (i *insider) rawStream(b []byte) {
 	defer c.Close()
 	_, _ = c.Write(append(i.label(), b...))
 	_ = c.CloseWrite()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, _ = io.Copy(io.Discard, c)
 }
 
@@ -167,7 +167,7 @@ func TestGossip_streamsAreBounded(t *testing.T) {
 		_, _ = c.Write(append(i.label(), i.framed(1+i.key.NonceSize()+len(ping)+i.key.Overhead(), func(with []byte) []byte {
 			return i.seal(ping, with)
 		})...))
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if n, err := c.Read(make([]byte, 1)); n != 1 {
 			t.Errorf("a member's ping is not answered: %v", err)
 		}

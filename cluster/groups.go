@@ -46,7 +46,7 @@ type groups struct {
 	raft            *metaraft.Raft
 	disks           func() map[protocol.NodeID]disks.State
 	presence        *identity.Presence
-	patience        time.Duration
+	timeout         time.Duration
 	log             hclog.Logger
 	wake            metaraft.Signal // for run
 	presenceChanged metaraft.Signal // for watchNodes
@@ -122,7 +122,7 @@ func (g *groups) propose(ctx context.Context, batch []groupChange) bool {
 func (g *groups) watchNodes(ctx context.Context) {
 	since := map[protocol.NodeID]time.Time{}
 	for tick := time.Tick(groupsCheckEvery); ; {
-		for _, body := range catalog.GroupSteps(g.raft.View(), g.away(since), g.patience.Milliseconds()) {
+		for _, body := range catalog.GroupSteps(g.raft.View(), g.away(since), g.timeout.Milliseconds()) {
 			if err := g.raft.Do(ctx, body); err != nil && ctx.Err() == nil {
 				g.log.Warn("consumer groups could not be told of a node", "error", err)
 			}
@@ -142,7 +142,7 @@ func (g *groups) away(since map[protocol.NodeID]time.Time) catalog.Away {
 	away := g.presence.Away(since, time.Now())
 	for node, state := range g.disks() {
 		if gone, is := away[node]; is && gone != catalog.Unseen && state.Is(disks.Withdrawn) {
-			away[node] = max(gone, g.patience.Milliseconds())
+			away[node] = max(gone, g.timeout.Milliseconds())
 		}
 	}
 	return away

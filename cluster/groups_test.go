@@ -93,7 +93,7 @@ func TestGroups_nodeGoes(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		w := newTestbed(t)
-		w.groupPatience = 700 * time.Millisecond
+		w.groupTimeout = 700 * time.Millisecond
 		sites := w.gather("n1", "n2", "n3")
 		create(t, sites[0].Cluster, "s")
 		victim := leaderOf(t, sites) // the metadata gets another leader too

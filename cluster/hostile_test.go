@@ -105,7 +105,7 @@ func TestHostile_raftBytes(t *testing.T) {
 			"a snapshot of bytes": append([]byte{2}, bytes.Repeat([]byte{0xff}, 4096)...),
 			"HTTP":                []byte("GET / HTTP/1.1\r\n\r\n"),
 		} {
-			c, err := layer.Dial(leader.name, patience)
+			c, err := layer.Dial(leader.name, waitTimeout)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
@@ -137,7 +137,7 @@ func TestHostile_unknownEntryStopsAllAlike(t *testing.T) {
 		for _, s := range sites {
 			select {
 			case <-s.Failed():
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatalf("%s goes on", s.name)
 			}
 			if err := s.Err(); !errors.Is(err, catalog.ErrUnknownCommand) || !strings.Contains(err.Error(), "upgrade this node") {

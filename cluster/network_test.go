@@ -21,7 +21,7 @@ import (
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(patience) })
+		t.Cleanup(func() { time.Sleep(waitTimeout) })
 		test(t)
 	})
 }

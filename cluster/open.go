@@ -57,9 +57,9 @@ type Config struct {
 	Syncs func() uint64
 	// Waiting, if set, receives what Open is waiting for.
 	Waiting func(what string)
-	// GroupPatience is how long a node may be gone before its single active consumers are
+	// GroupTimeout is how long a node may be gone before its single active consumers are
 	// replaced. The default is 10 s.
-	GroupPatience time.Duration
+	GroupTimeout time.Duration
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
 	BalanceDelay time.Duration
 	// Balancing says when replicas are evened out.
@@ -185,7 +185,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.creator = newCreator(c.life, c.raft, c.coordinator, c.presence.Up, c.log)
 	c.groups = &groups{
-		raft: c.raft, presence: c.presence, disks: c.Disks, patience: cmp.Or(config.GroupPatience, 10*time.Second), log: c.log,
+		raft: c.raft, presence: c.presence, disks: c.Disks, timeout: cmp.Or(config.GroupTimeout, 10*time.Second), log: c.log,
 		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
 	}
 	c.proposer = &proposer{

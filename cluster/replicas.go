@@ -73,12 +73,12 @@ func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) err
 	return c.raft.LogUnrecorded(ctx, func(ctx context.Context) error { return c.members.Remove(ctx, nodes...) }, removals...)
 }
 
-// checkPatience is how long a command waits for copies to become good. It covers an election.
-const checkPatience = 4 * time.Second
+// checkTimeout is how long a command waits for copies to become good. It covers an election.
+const checkTimeout = 4 * time.Second
 
 // checkCopies refuses commands after which some stream would keep too few good copies (D5).
 func (c *Cluster) checkCopies(ctx context.Context, bodies ...catalog.Body) error {
-	for end := time.Now().Add(checkPatience); ; {
+	for end := time.Now().Add(checkTimeout); ; {
 		refused := c.refusals(ctx, bodies...)
 		switch {
 		case ctx.Err() != nil:

@@ -50,7 +50,7 @@ func TestSnapshots_killed(t *testing.T) {
 		if err := child.Start(); err != nil {
 			t.Fatal(err)
 		}
-		hung := time.AfterFunc(patience, func() { _ = child.Process.Kill() })
+		hung := time.AfterFunc(waitTimeout, func() { _ = child.Process.Kill() })
 		var said []string
 		started := false
 		for lines := bufio.NewScanner(out); lines.Scan(); {

@@ -33,8 +33,8 @@ type testbed struct {
 	t       *testing.T
 	network nettest.Network
 	secret  byte
-	// groupPatience is its nodes'; 0 is the default.
-	groupPatience time.Duration
+	// groupTimeout is its nodes'; 0 is the default.
+	groupTimeout time.Duration
 	// Without usage, its nodes report no sizes.
 	balancing planner.Balancing
 	usage     func(protocol.NodeID) (planner.Usage, error)
@@ -129,7 +129,7 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
 		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
-		GroupPatience: s.testbed.groupPatience, Balancing: s.testbed.balancing, Usage: usage,
+		GroupTimeout: s.testbed.groupTimeout, Balancing: s.testbed.balancing, Usage: usage,
 	})
 	if err != nil {
 		n.close()
@@ -306,7 +306,7 @@ func (w *testbed) gather(names ...protocol.NodeID) []*site {
 // until lets virtual time pass until ok. It asks only while all nodes are idle.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
 		if synctest.Wait(); ok() {
 			return
 		}

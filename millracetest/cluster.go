@@ -90,9 +90,9 @@ func (c *Cluster) Leader(t testing.TB, stream string) (leader *Node) {
 
 func await(t testing.TB, what string, is func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !is(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !is(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("millracetest: after %s it is still not true that %s", patience, what)
+			t.Fatalf("millracetest: after %s it is still not true that %s", waitTimeout, what)
 		}
 	}
 }

@@ -44,8 +44,8 @@ type Option = func(*config.Config)
 
 const (
 	host = "127.0.0.1"
-	// patience bounds a start, a stop and the wait for a leader. Only a broken node reaches it.
-	patience = time.Minute
+	// waitTimeout bounds a start, a stop and the wait for a leader. Only a broken node reaches it.
+	waitTimeout = time.Minute
 )
 
 // Start returns a node that serves clients until the test ends. A test that fails prints the node's log.
@@ -146,7 +146,7 @@ func (n *Node) Close() error { return errors.Join(n.stop(), os.RemoveAll(n.dir))
 func (n *Node) start() (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	log := hclog.New(&hclog.LoggerOptions{Output: &n.log, Level: hclog.LevelFromString(n.settings.LogLevel)})
 	if n.running, err = node.Start(ctx, n.settings, "millracetest", log); err != nil {
@@ -162,7 +162,7 @@ func (n *Node) stop() error {
 	if n.running = nil; running == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := errors.Join(running.Err(), running.Stop(ctx)); err != nil {
 		return fmt.Errorf("millracetest: stop node %s: %w", n.Name, err)

@@ -17,9 +17,9 @@ import (
 const (
 	// stillFor is how long a source must not change before its mirror is promoted.
 	stillFor = 2 * time.Second
-	// forcedPatience bounds each of the two waits of a forced promotion for its source: for the
+	// forcedTimeout bounds each of the two waits of a forced promotion for its source: for the
 	// definitions, and for the streams.
-	forcedPatience = 3 * time.Second
+	forcedTimeout = 3 * time.Second
 )
 
 // purpose says why mirrors are examined.
@@ -268,7 +268,7 @@ func (s *Service) askSource(ctx context.Context, a *audit, forced bool) (err err
 	s.mu.Unlock()
 	if forced {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, forcedPatience)
+		ctx, cancel = context.WithTimeout(ctx, forcedTimeout)
 		defer cancel()
 	}
 	if err = state.err; err == nil {

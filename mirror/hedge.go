@@ -14,7 +14,7 @@ const hedgeAfter = 2 * time.Second
 type race[T any] struct {
 	// tries may follow a failure or a silence, and spares only a silence.
 	tries, spares int
-	patience      time.Duration
+	timeout       time.Duration
 	// try calls alive whenever it makes progress.
 	try func(ctx context.Context, n int, alive func()) (T, error)
 }
@@ -28,9 +28,9 @@ func (r race[T]) run(ctx context.Context) (none T, failure error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan answer, r.tries+r.spares)
-	silence := time.NewTimer(r.patience)
+	silence := time.NewTimer(r.timeout)
 	defer silence.Stop()
-	alive := func() { silence.Reset(r.patience) }
+	alive := func() { silence.Reset(r.timeout) }
 	started, running := 0, 0
 	start := func() {
 		alive()

@@ -25,7 +25,7 @@ func TestRace(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			n, err := race[int]{tries: 2, spares: 1, patience: hedgeAfter, try: func(ctx context.Context, n int, alive func()) (int, error) {
+			n, err := race[int]{tries: 2, spares: 1, timeout: hedgeAfter, try: func(ctx context.Context, n int, alive func()) (int, error) {
 				switch script[n] {
 				case 'f':
 					return 0, errors.New("failed")

@@ -26,7 +26,7 @@ type inspection struct {
 
 // serveInspection lets all streams of a forced promotion share one wait for the source.
 func (s *Service) serveInspection(r *admin.Request) (any, error) {
-	hasty, cancel := context.WithTimeout(r.Context(), forcedPatience)
+	hasty, cancel := context.WithTimeout(r.Context(), forcedTimeout)
 	defer cancel()
 	return s.atLeader(func(w *worker, ctx context.Context, m standing) (standing, error) {
 		asking := ctx

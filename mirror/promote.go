@@ -193,8 +193,8 @@ func (s *Service) awaitWorker(ctx context.Context, view *catalog.State, stream c
 	return w, nil
 }
 
-func poll(ctx context.Context, patience time.Duration, done func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func poll(ctx context.Context, timeout time.Duration, done func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for tick := time.Tick(5 * time.Millisecond); !done(); <-tick {
 		if ctx.Err() != nil {

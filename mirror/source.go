@@ -34,8 +34,8 @@ func sourceFailed(err error) error { return fmt.Errorf("%w: %w", admin.ErrSource
 const (
 	// sourceTimeout bounds one request to a source.
 	sourceTimeout = 30 * time.Second
-	// listPatience is how long one node of the source may work on a list before the next is asked too.
-	listPatience = 8 * time.Second
+	// listTimeout is how long one node of the source may work on a list before the next is asked too.
+	listTimeout = 8 * time.Second
 	// requestsAtOnce bounds one node's HTTP connections for a feed, and the batches in its memory.
 	requestsAtOnce = 16
 )
@@ -159,14 +159,14 @@ func (s *source) get(ctx context.Context, path string) ([]byte, error) {
 }
 
 // fetch asks one node of the source after the other, until one answers.
-func (s *source) fetch(ctx context.Context, path string, patience time.Duration, spares int) ([]byte, error) {
+func (s *source) fetch(ctx context.Context, path string, timeout time.Duration, spares int) ([]byte, error) {
 	type answer struct {
 		body []byte
 		at   int
 		err  error // errNotFound
 	}
 	first := int(s.current.Load())
-	a, err := race[answer]{tries: len(s.HTTP), spares: spares, patience: patience, try: func(ctx context.Context, n int, alive func()) (answer, error) {
+	a, err := race[answer]{tries: len(s.HTTP), spares: spares, timeout: timeout, try: func(ctx context.Context, n int, alive func()) (answer, error) {
 		at := (first + n) % len(s.HTTP)
 		body, err := s.call(ctx, http.MethodGet, s.HTTP[at], path, nil, alive)
 		if err != nil && !errors.Is(err, errNotFound) {
@@ -222,7 +222,7 @@ func (s *source) getJSON(ctx context.Context, path string, into any) error {
 
 // getList is getJSON for an answer that costs the source much, and so must not be asked for in haste.
 func (s *source) getList(ctx context.Context, path string, into any) error {
-	body, err := s.fetch(ctx, path, listPatience, 0)
+	body, err := s.fetch(ctx, path, listTimeout, 0)
 	return decodeAnswer(body, err, into)
 }
 

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// switchPatience bounds how long a switch waits for demoted streams to become level and still, and an
+	// switchTimeout bounds how long a switch waits for demoted streams to become level and still, and an
 	// undo for their leaders. Publishers are refused on both sides meanwhile.
-	switchPatience = time.Minute
+	switchTimeout = time.Minute
 	// namesAtOnce lets the longest names of streams fit into one request to the source.
 	namesAtOnce = 32
 )
@@ -155,7 +155,7 @@ func (w *switcher) begin() error {
 // finish demotes and audits until nothing changes any more. If the audit refuses, it undoes the switch.
 func (w *switcher) finish() (*Promotion, error) {
 	promoted, sent := []Outcome{}, map[chunk.Incarnation]bool{}
-	for until := time.Now().Add(switchPatience); ; time.Sleep(retryMin) {
+	for until := time.Now().Add(switchTimeout); ; time.Sleep(retryMin) {
 		if err := w.demote(sent); err != nil {
 			return nil, err
 		}
@@ -252,7 +252,7 @@ func (w *switcher) undo() (opened []Outcome, err error) {
 		}
 	}
 	opened = []Outcome{}
-	for until := time.Now().Add(switchPatience); ; time.Sleep(retryMin) {
+	for until := time.Now().Add(switchTimeout); ; time.Sleep(retryMin) {
 		streams, err := w.demoted()
 		if err != nil {
 			return nil, err

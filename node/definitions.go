@@ -25,9 +25,9 @@ import (
 // catalog refuses a second create.
 
 const (
-	// foundersPatience bounds the wait for the other founders. A cluster that has shrunk never has
+	// foundersTimeout bounds the wait for the other founders. A cluster that has shrunk never has
 	// the expected number of nodes.
-	foundersPatience = 10 * time.Second
+	foundersTimeout  = 10 * time.Second
 	foundersEvery    = 20 * time.Millisecond
 	importAgainAfter = 5 * time.Second
 )
@@ -88,7 +88,7 @@ func (n *Node) importDefinitions(ctx context.Context) error {
 
 // awaitFounders keeps the first node of a new cluster from getting all leaders and the only replicas.
 func (n *Node) awaitFounders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, foundersPatience)
+	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
 	defer cancel()
 	for running := true; running; running = sleep(ctx, foundersEvery) {
 		up := 0

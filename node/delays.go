@@ -23,10 +23,10 @@ const methodBehind uint16 = groupDelays<<8 + 1
 // reportAgeMax is how long a report counts unless its sender repeats it. It outlasts one lost report.
 const reportAgeMax = 3 * replication.LookEvery
 
-// patienceLooks is the number of looks in a row at which a node or the metadata's leader must be
+// timeoutLooks is the number of looks in a row at which a node or the metadata's leader must be
 // missing before clients suffer for it. It outlasts an election, and with the link's timeout leaves
 // three seconds to tell them within ten.
-const patienceLooks = 5
+const timeoutLooks = 5
 
 // behindReport lists the delays of the streams that one node leads. Release 0.3 knows only Behind.
 type behindReport struct {
@@ -141,9 +141,9 @@ func (d *delays) lookAtLinks() broker.Obstacles {
 }
 
 func (d *delays) linksLocked() broker.Obstacles {
-	o := broker.Obstacles{Stale: d.outOfContact >= patienceLooks}
+	o := broker.Obstacles{Stale: d.outOfContact >= timeoutLooks}
 	for node, looks := range d.missing {
-		if looks >= patienceLooks && !d.up(node) {
+		if looks >= timeoutLooks && !d.up(node) {
 			o.Unreached = append(o.Unreached, string(node))
 		}
 	}
@@ -185,7 +185,7 @@ func (d *delays) stuckStreams() (count int, some []string) {
 	return 0, nil
 }
 
-// unreachedNodes returns the nodes that have been missing for patienceLooks, and still are.
+// unreachedNodes returns the nodes that have been missing for timeoutLooks, and still are.
 func (d *delays) unreachedNodes() []string {
 	nodes := d.unreached.Load()
 	if nodes == nil {

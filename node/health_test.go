@@ -15,7 +15,7 @@ import (
 func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	c := config.Dev()
 	c.DataDir, c.StreamAddr, c.HTTPAddr, c.ManagementAddr = t.TempDir(), "localhost:0", "localhost:0", ""
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	n, err := Start(ctx, c, "1.2.3", hclog.NewNullLogger())
 	if err != nil {
@@ -31,7 +31,7 @@ func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	host := n.storage.hosting
 	n.storage.hosting = nil // a health check that reaches for one of its locks panics
 	defer func() { n.storage.hosting = host }()
-	client := http.Client{Timeout: patience}
+	client := http.Client{Timeout: waitTimeout}
 	for _, path := range []string{"/healthz", "/readyz"} {
 		res, err := client.Get("http://" + n.Addresses().HTTP + path)
 		if err != nil {

@@ -166,7 +166,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Users:     users,
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
 		Fencer:    fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
-		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
+		Waiting: n.startup.wait, GroupTimeout: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
 		Balancing: n.balancing(), Usage: s.usage,
@@ -215,7 +215,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 // loginGuard returns the guard that the stream port and both HTTP ports share.
 func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
 	return logins.New(logins.Config{
-		WrongMax: settings.FailedLogins, LoopbackUsers: settings.LoopbackUsers, Patience: settings.HandshakeTimeout,
+		WrongMax: settings.FailedLogins, LoopbackUsers: settings.LoopbackUsers, Timeout: settings.HandshakeTimeout,
 		Stored: func(name string) (hash string, known bool) {
 			user, known := n.cluster.View().User(name)
 			if !known {

@@ -147,25 +147,25 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	const streams = 12
 	for i := range streams {
 		q := cluster.CreateStream{VHost: "/", Name: fmt.Sprintf("s%d", i), Creator: "guest", Arguments: catalog.Arguments{LeaderLocator: "balanced"}}
-		if err := w.nodes["n2"].cluster.CreateStream(w.context(patience), q); err != nil {
+		if err := w.nodes["n2"].cluster.CreateStream(w.context(waitTimeout), q); err != nil {
 			t.Fatal(err)
 		}
 	}
 	n2 := w.nodes["n2"].cluster
-	if err := n2.Members().Drain(w.context(patience), "n1", true); err != nil {
+	if err := n2.Members().Drain(w.context(waitTimeout), "n1", true); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "n1 leads nothing, nor the metadata", func() bool {
 		leader, ok := n2.Leader()
 		return led(n2.View(), "n1") && ok && leader != "n1"
 	})
-	if err := n2.Members().Drain(w.context(patience), "n1", false); err != nil {
+	if err := n2.Members().Drain(w.context(waitTimeout), "n1", false); err != nil {
 		t.Fatal(err)
 	}
 	four := w.config("n4")
 	four.Join = w.joins[:1]
 	w.start(four)
-	if err := n2.Members().Remove(w.context(patience), "n1"); err != nil {
+	if err := n2.Members().Remove(w.context(waitTimeout), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	until(t, "n1 is no member, and its replicas are on n4", func() bool {
@@ -181,7 +181,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	until(t, "n1 knows that it is no member", func() bool {
 		return removed.Health().Removed && removed.cluster.Members().Overview(w.context(time.Second)).Removed
 	})
-	if n2.Members().Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
+	if n2.Members().Overview(w.context(waitTimeout)).Removed || w.nodes["n2"].Health().Removed {
 		t.Error("n2, a member, takes itself for removed")
 	}
 	w.stop("n1")
@@ -222,7 +222,7 @@ func TestTogether_strangersCertificate(t *testing.T) {
 	two := other.config("n2")
 	two.Join = []string{one.NodeAddr}
 	two.HTTPAddr = nettest.FreeAddress(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	go func() { // the stranger would knock for ever
 		defer cancel()

@@ -27,14 +27,14 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// patience bounds waits; nothing is measured by it. It is shorter than pollEvery, so a test of
+// waitTimeout bounds waits; nothing is measured by it. It is shorter than pollEvery, so a test of
 // certificates passes only if the node notices the change of a file.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // until waits for a condition in real time.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for late, tick := time.After(patience), time.Tick(5*time.Millisecond); !ok(); {
+	for late, tick := time.After(waitTimeout), time.Tick(5*time.Millisecond); !ok(); {
 		select {
 		case <-tick:
 		case <-late:
@@ -116,7 +116,7 @@ func (c *linkedNodes) must(err error) {
 }
 
 func (c *linkedNodes) context() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -177,7 +177,7 @@ func (c *linkedNodes) publish(r *replication.Replica, n int) error {
 		select {
 		case e := <-done:
 			err = errors.Join(err, e)
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			c.t.Fatal("no confirm")
 		}
 	}

@@ -94,7 +94,7 @@ func notifications(socket net.PacketConn) <-chan string {
 // expect checks the next notifications. It skips the watchdog's unless they are wanted.
 func expect(t *testing.T, received <-chan string, wanted ...string) {
 	t.Helper()
-	for end := time.After(patience); len(wanted) > 0; {
+	for end := time.After(waitTimeout); len(wanted) > 0; {
 		select {
 		case got := <-received:
 			if strings.Contains(got, wanted[0]) {
@@ -205,7 +205,7 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 func (m *machine) refused(parts ...string) {
 	m.t.Helper()
 	m.start()
-	kill := time.AfterFunc(patience, func() { _ = m.node.Process.Kill() })
+	kill := time.AfterFunc(waitTimeout, func() { _ = m.node.Process.Kill() })
 	defer kill.Stop()
 	_ = m.node.Wait()
 	contains(m.t, read(m.t, m.root+unitPath), fmt.Sprintf("\nRestartPreventExitStatus=%d\n", m.node.ProcessState.ExitCode()))

@@ -119,7 +119,7 @@ func (m *machine) run(words ...string) string {
 
 // answers reports whether another machine gets status 200 for a path.
 func (m *machine) answers(port any, path string) bool {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: waitTimeout}
 	response, err := client.Get(fmt.Sprintf("http://%s:%v%s", m.ip, port, path))
 	if err != nil {
 		return false
@@ -153,7 +153,7 @@ func stop(machines ...*machine) {
 		check(m.t, m.node.Process.Signal(syscall.SIGTERM))
 	}
 	for _, m := range machines {
-		kill := time.AfterFunc(patience, func() { _ = m.node.Process.Kill() })
+		kill := time.AfterFunc(waitTimeout, func() { _ = m.node.Process.Kill() })
 		check(m.t, m.node.Wait())
 		kill.Stop()
 	}

@@ -105,12 +105,12 @@ func contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// patience bounds every wait.
-const patience = 90 * time.Second
+// waitTimeout bounds every wait.
+const waitTimeout = 90 * time.Second
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for tick, end := time.Tick(100*time.Millisecond), time.Now().Add(patience); !holds(); <-tick {
+	for tick, end := time.Tick(100*time.Millisecond), time.Now().Add(waitTimeout); !holds(); <-tick {
 		if time.Now().After(end) {
 			t.Fatalf("gave up waiting for %s", what)
 		}

@@ -138,8 +138,8 @@ func (r *retainer) boundLocally() error {
 	return err
 }
 
-// reportPatience bounds the search for a report, within the time in which another node expects that.
-const reportPatience = 3 * time.Second
+// reportTimeout bounds the search for a report, within the time in which another node expects that.
+const reportTimeout = 3 * time.Second
 
 // withHistory returns an answer that first puts the History's units before those of the log.
 func withHistory(h History, trimAt *retention.Mark, answer func(*RetentionReport, error)) func(*RetentionReport, error) {
@@ -149,7 +149,7 @@ func withHistory(h History, trimAt *retention.Mark, answer func(*RetentionReport
 			return
 		}
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), reportPatience)
+			ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 			defer cancel()
 			units, err := report.pastUnits(trimAt, searchOf(ctx, h))
 			if err != nil {

@@ -61,9 +61,9 @@ type MessagePage struct {
 func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) (page MessagePage, err error) {
 	stats := replica.Stats()
 	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
-	patience, cancel := context.WithTimeout(ctx, bucketTime)
+	timeout, cancel := context.WithTimeout(ctx, bucketTime)
 	defer cancel()
-	s.bucketDone = patience.Done()
+	s.bucketDone = timeout.Done()
 	if q.Backward {
 		page, err = s.readBackward(ctx, stats.First, min(q.From.Offset, stats.Next))
 	} else {

@@ -25,11 +25,11 @@ const (
 	// HeaderBytesMax bounds the memory that a request can take before its login. Normal
 	// headers have a few hundred bytes.
 	HeaderBytesMax = 64 << 10
-	headerPatience = 10 * time.Second
-	idlePatience   = 2 * time.Minute // between two requests, as long as browsers keep them
-	// clientPatience is how long a client may take to send a body, and to read
+	headerTimeout  = 10 * time.Second
+	idleTimeout    = 2 * time.Minute // between two requests, as long as browsers keep them
+	// clientTimeout is how long a client may take to send a body, and to read
 	// part of an answer. Only a definitions file makes a body larger than 64 KiB.
-	clientPatience = 30 * time.Second
+	clientTimeout = 30 * time.Second
 	// One address gets at most 1/addressPart of the connections, so it can't crowd out the
 	// others.
 	addressPart = 2
@@ -37,9 +37,9 @@ const (
 
 // HTTPGuard bounds what clients of the HTTP ports take.
 type HTTPGuard struct {
-	most     int
-	memory   *Budget
-	patience time.Duration
+	most    int
+	memory  *Budget
+	timeout time.Duration
 
 	mu          sync.Mutex // guards all below
 	connections map[*httpConnection]struct{}
@@ -49,7 +49,7 @@ type HTTPGuard struct {
 // NewHTTPGuard returns an HTTPGuard with a limit on simultaneous connections.
 func NewHTTPGuard(connections int, memory *Budget) *HTTPGuard {
 	return &HTTPGuard{
-		most: connections, memory: memory, patience: clientPatience,
+		most: connections, memory: memory, timeout: clientTimeout,
 		connections: map[*httpConnection]struct{}{}, addresses: map[netip.Addr]int{},
 	}
 }
@@ -58,7 +58,7 @@ func NewHTTPGuard(connections int, memory *Budget) *HTTPGuard {
 func (g *HTTPGuard) Server(handler http.Handler, errors *log.Logger) *http.Server {
 	return &http.Server{
 		Handler: g.watch(handler), ConnContext: remember, ErrorLog: errors,
-		MaxHeaderBytes: HeaderBytesMax, ReadHeaderTimeout: headerPatience, IdleTimeout: idlePatience,
+		MaxHeaderBytes: HeaderBytesMax, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
 	}
 }
 
@@ -89,7 +89,7 @@ func (l *httpListener) Accept() (net.Conn, error) {
 func (g *HTTPGuard) admit(conn net.Conn) *httpConnection {
 	c := &httpConnection{Conn: conn, guard: g, address: addressOf(conn)}
 	c.account = g.memory.Open(c.drop)
-	c.patience = NewPatience(conn, g.patience, c.account)
+	c.timeout = NewSendTimeout(conn, g.timeout, c.account)
 	c.waits.Store(time.Now().UnixNano())
 	g.mu.Lock()
 	victim := g.victimLocked(c.address)

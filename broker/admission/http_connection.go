@@ -22,9 +22,9 @@ type httpConnection struct {
 	received int        // bytes of the present request
 	closed   bool
 
-	writing  sync.Mutex // guards patience
-	patience *Patience
-	ended    sync.Once
+	writing sync.Mutex // guards patience
+	timeout *SendTimeout
+	ended   sync.Once
 }
 
 // before reports whether this connection should be closed before another. The one that has
@@ -62,13 +62,13 @@ func (c *httpConnection) Write(b []byte) (written int, err error) {
 	defer c.writing.Unlock()
 	was := c.waits.Swap(time.Now().UnixNano())
 	defer c.waits.Store(was)
-	for c.patience.Begin(); len(b) > 0; {
-		if err := c.SetWriteDeadline(c.patience.Deadline()); err != nil {
+	for c.timeout.Begin(); len(b) > 0; {
+		if err := c.SetWriteDeadline(c.timeout.Deadline()); err != nil {
 			return written, err
 		}
 		n, err := c.Conn.Write(b)
 		written, b = written+n, b[n:]
-		if err != nil && !c.patience.Left(n, err) {
+		if err != nil && !c.timeout.Left(n, err) {
 			return written, err
 		}
 	}

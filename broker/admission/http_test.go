@@ -19,7 +19,7 @@ const serverAddress = "127.0.0.1:7090"
 
 // serve starts a server that lets so many connections in and has a patience. It listens in
 // memory.
-func serve(t *testing.T, connections int, patience time.Duration, handler http.HandlerFunc) (network *nettest.Network) {
+func serve(t *testing.T, connections int, timeout time.Duration, handler http.HandlerFunc) (network *nettest.Network) {
 	t.Helper()
 	network = new(nettest.Network)
 	l, err := network.Listen(serverAddress)
@@ -27,7 +27,7 @@ func serve(t *testing.T, connections int, patience time.Duration, handler http.H
 		t.Fatal(err)
 	}
 	g := NewHTTPGuard(connections, NewBudget(64<<20))
-	g.patience = patience
+	g.timeout = timeout
 	server := g.Server(handler, log.New(io.Discard, "", 0))
 	ended := make(chan struct{})
 	go func() {
@@ -98,16 +98,16 @@ func TestHTTPGuard_letsNewConnectionsIn(t *testing.T) {
 
 // A client that does not send its body, or does not read, is cut; an answer that takes
 // longer than its patience is not.
-func TestHTTPGuard_patience(t *testing.T) {
+func TestHTTPGuard_timeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const patience = 300 * time.Millisecond
+		const waitTimeout = 300 * time.Millisecond
 		ended := make(chan error, 1)
-		network := serve(t, 8, patience, func(w http.ResponseWriter, req *http.Request) {
+		network := serve(t, 8, waitTimeout, func(w http.ResponseWriter, req *http.Request) {
 			_, err := io.Copy(io.Discard, req.Body)
 			switch req.URL.Path {
 			case "/slow":
 				select {
-				case <-time.After(3 * patience):
+				case <-time.After(3 * waitTimeout):
 				case <-req.Context().Done():
 					return
 				}
@@ -135,7 +135,7 @@ func TestHTTPGuard_patience(t *testing.T) {
 			}
 			select {
 			case err := <-ended:
-				if (err != nil) != c.fails || time.Since(begin) < patience {
+				if (err != nil) != c.fails || time.Since(begin) < waitTimeout {
 					t.Errorf("%s: after %v: %v", c.name, time.Since(begin), err)
 				}
 			case <-time.After(10 * time.Second):

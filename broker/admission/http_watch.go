@@ -19,7 +19,7 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 			c.waits.Store(0)
 		} else {
 			control := http.NewResponseController(w)
-			_ = control.SetReadDeadline(time.Now().Add(g.patience)) // an ended connection needs none
+			_ = control.SetReadDeadline(time.Now().Add(g.timeout)) // an ended connection needs none
 			req.Body = &httpBody{req.Body, func() {
 				_ = control.SetReadDeadline(time.Time{})
 				c.waits.Store(0)

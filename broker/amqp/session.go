@@ -131,19 +131,19 @@ func (s *session) flush() error {
 func (s *session) end(err error) error {
 	c := s.client
 	_ = s.flush() // it fails only if the connection is stopped, and then refuses the messages
-	patience, answerWait := c.Config().RequestTimeout, c.Config().CloseTimeout
+	timeout, answerWait := c.Config().RequestTimeout, c.Config().CloseTimeout
 	e, _ := errors.AsType[*exception](err)
 	if errors.Is(err, wait.ErrStopping) {
 		<-c.Waiter().Stopping
 		s.frames.Resume()
-		patience, answerWait = broker.FlushTimeout, broker.FlushTimeout
+		timeout, answerWait = broker.FlushTimeout, broker.FlushTimeout
 		if e = s.dismissal.Load(); e == nil {
 			e = raise(amqp091.ConnectionForced, "the node stops")
 		}
 	}
 	c.Unlist()
 	s.endConsumers(s.out.consumersOf(nil)...)
-	c.AwaitBatches(patience)
+	c.AwaitBatches(timeout)
 	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
 	if n := s.outlets.atRisk.Load(); n > 0 && errors.Is(err, errClosedByClient) {
 		e = raise(amqp091.InternalError, "%d of the messages that were published without confirms may be lost", n)
@@ -196,16 +196,16 @@ func (s *session) RecheckAccess() {
 // connection closes. Each first gets RequestTimeout, in which the node may recover, and in which the
 // connection's other streams go on.
 func (s *session) RecheckService() {
-	patience := s.client.Config().RequestTimeout
+	timeout := s.client.Config().RequestTimeout
 	for _, c := range s.out.consumersOf(nil) {
 		_, service := s.client.Service(c.stream.Incarnation)
-		if (service.CutOff || c.relay.Stuck()) && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, patience) {
+		if (service.CutOff || c.relay.Stuck()) && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, timeout) {
 			s.sendAway(c, "this node reaches no replica that follows a leader")
 		}
 	}
 	for _, o := range s.outlets.all() {
 		switch stream, service := s.client.Service(o.stream); {
-		case service.PublishersMove && time.Since(o.made) >= patience:
+		case service.PublishersMove && time.Since(o.made) >= timeout:
 			s.dismissFor(stream.Name, "this node reaches no leader that has a majority")
 		case service.Refuses && o.isUnanswered():
 			s.dismissFor(stream.Name, "its leader does not answer")

@@ -65,7 +65,7 @@ var errRecovered = fmt.Errorf("%w: it was recovered, and may have lost messages"
 // caller must release it.
 //
 // Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica if no node with a replica can relay.
-func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, patience time.Duration) (*Relay, error) {
+func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, timeout time.Duration) (*Relay, error) {
 	stream, ok := r.config.Catalog.View().Stream(vhost, name)
 	switch {
 	case !ok:
@@ -74,15 +74,15 @@ func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, patience time.Dur
 		return nil, ErrUnavailable
 	}
 	relay := r.relays.open(stream)
-	if err := relay.awaitSource(w, patience); err != nil {
+	if err := relay.awaitSource(w, timeout); err != nil {
 		relay.Release()
 		return nil, err
 	}
 	return relay, nil
 }
 
-func (r *Relay) awaitSource(w *wait.Waiter, patience time.Duration) error {
-	for until := time.Now().Add(patience); ; {
+func (r *Relay) awaitSource(w *wait.Waiter, timeout time.Duration) error {
+	for until := time.Now().Add(timeout); ; {
 		found := r.found.Next()
 		if r.source.Load() != nil {
 			return nil

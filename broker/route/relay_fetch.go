@@ -118,14 +118,14 @@ func (b *block) pause(cause error) {
 	if b.failing.IsZero() {
 		b.failing = now
 	}
-	patience := r.all.config.RequestTimeout
+	timeout := r.all.config.RequestTimeout
 	if b.historic {
-		patience = max(patience, historicMax)
+		timeout = max(timeout, historicMax)
 	}
 	r.all.after(retryPause, func() {
 		switch {
 		case b.state == dropped:
-		case time.Since(b.failing) >= patience, allOld(r.remoteCandidates(), r.search.failures):
+		case time.Since(b.failing) >= timeout, allOld(r.remoteCandidates(), r.search.failures):
 			b.err = fmt.Errorf("no replica supplies offset %d: %w", b.from, unreached(cause))
 			b.used = time.Now()
 			b.drop()

@@ -26,13 +26,13 @@ func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
 	}
 	left := int(length)
 	w.count(left)
-	w.patience.Begin()
+	w.sendTimeout.Begin()
 	for left > 0 {
 		if err := w.setDeadline(); err != nil {
 			return err
 		}
 		sent, err := sendSome(socket, file, &position, left)
-		if err != nil && !w.patience.Left(sent, err) {
+		if err != nil && !w.sendTimeout.Left(sent, err) {
 			return w.explain(err)
 		}
 		left -= sent

@@ -29,14 +29,14 @@ type Writer struct {
 	Buf   []byte
 	Wrote bool // set by every write; the caller clears it
 
-	conn     *Conn
-	account  *admission.Account
-	counter  *atomic.Uint64 // of sent bytes
-	timeout  time.Duration
-	patience *admission.Patience
-	claim    *admission.Claim
-	reserved bool // the claim holds memory
-	starved  bool // it waits for memory
+	conn        *Conn
+	account     *admission.Account
+	counter     *atomic.Uint64 // of sent bytes
+	timeout     time.Duration
+	sendTimeout *admission.SendTimeout
+	claim       *admission.Claim
+	reserved    bool // the claim holds memory
+	starved     bool // it waits for memory
 
 	begun   int // Buf[begun:] is not in vectors yet
 	vectors net.Buffers
@@ -50,7 +50,7 @@ type Writer struct {
 func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, counter *atomic.Uint64, wake chan struct{}) Writer {
 	return Writer{
 		conn: conn, account: account, counter: counter, timeout: timeout,
-		patience: admission.NewPatience(conn.raw, timeout, account), claim: account.ClaimForAnswers(wake),
+		sendTimeout: admission.NewSendTimeout(conn.raw, timeout, account), claim: account.ClaimForAnswers(wake),
 	}
 }
 
@@ -151,13 +151,13 @@ func (w *Writer) Flush() error {
 		return w.writeTLS(w.vectors...)
 	}
 	w.left = w.vectors
-	w.patience.Begin()
+	w.sendTimeout.Begin()
 	for len(w.left) > 0 {
 		if err := w.setDeadline(); err != nil {
 			return err
 		}
 		n, err := w.left.WriteTo(w.conn.Stream)
-		if err != nil && !w.patience.Left(int(n), err) {
+		if err != nil && !w.sendTimeout.Left(int(n), err) {
 			return w.explain(err)
 		}
 	}
@@ -204,13 +204,13 @@ func (w *Writer) writeAll(b []byte) error {
 
 // writeRaw writes to the socket itself, for as long as the client keeps reading.
 func (w *Writer) writeRaw(b []byte) error {
-	w.patience.Begin()
+	w.sendTimeout.Begin()
 	for len(b) > 0 {
 		if err := w.setDeadline(); err != nil {
 			return err
 		}
 		n, err := w.conn.raw.Write(b)
-		if err != nil && !w.patience.Left(n, err) {
+		if err != nil && !w.sendTimeout.Left(n, err) {
 			return w.explain(err)
 		}
 		b = b[n:]
@@ -223,7 +223,7 @@ func (w *Writer) count(bytes int) {
 	w.counter.Add(uint64(bytes))
 }
 
-func (w *Writer) setDeadline() error { return w.conn.raw.SetWriteDeadline(w.patience.Deadline()) }
+func (w *Writer) setDeadline() error { return w.conn.raw.SetWriteDeadline(w.sendTimeout.Deadline()) }
 
 // explain turns a write timeout into ErrBlocked.
 func (w *Writer) explain(err error) error {

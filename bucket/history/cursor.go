@@ -137,7 +137,7 @@ func (c *cursor) collect(q *segstore.Demand) error {
 	switch {
 	case !wanted:
 		r.wake = nil
-	case r.err != nil && time.Since(r.ended) < patience:
+	case r.err != nil && time.Since(r.ended) < waitTimeout:
 		return r.err
 	case r.part != nil:
 		c.part = r.part

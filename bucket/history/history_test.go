@@ -184,7 +184,7 @@ func TestRead_neverSkips(t *testing.T) {
 				c.harm(w)
 				began := time.Now()
 				at, err := w.expect(w.open(0), 0, 60, 0)
-				if at != c.gets || !errors.Is(err, segstore.ErrHistory) || !strings.Contains(err.Error(), c.says) || time.Since(began) > 2*patience {
+				if at != c.gets || !errors.Is(err, segstore.ErrHistory) || !strings.Contains(err.Error(), c.says) || time.Since(began) > 2*waitTimeout {
 					w.Errorf("the reader ends at chunk %d after %v: %v", at, time.Since(began), err)
 				}
 				lack, lasts := errors.AsType[*segstore.LackError](err)
@@ -301,7 +301,7 @@ func TestRead_manyWaitForAStoreThatHangs(t *testing.T) {
 		began := time.Now()
 		for i := 1; i < len(w.chunks); i++ {
 			readers.Go(func() {
-				if _, err := w.expect(w.open(w.chunks[i].Start()), i, i+1, 0); !errors.Is(err, errSilent) || time.Since(began) > patience+time.Second {
+				if _, err := w.expect(w.open(w.chunks[i].Start()), i, i+1, 0); !errors.Is(err, errSilent) || time.Since(began) > waitTimeout+time.Second {
 					t.Errorf("a reader ends after %v: %v", time.Since(began), err)
 				}
 			})

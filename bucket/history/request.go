@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// patience is how long a reader waits for a block. The relay of package route waits longer for its source.
-	patience = 20 * time.Second
+	// waitTimeout is how long a reader waits for a block. The relay of package route waits longer for its source.
+	waitTimeout = 20 * time.Second
 	// attemptsMin have failed before the node reports a store that may recover.
 	attemptsMin = 3
 	// The pause between two attempts doubles from pauseMin to pauseMax.
@@ -77,7 +77,7 @@ func (h *Stream) ask(w want, q *segstore.Demand, hint *part, bytes int64) *reque
 // persist tries until it has the block, or the catalog says that the offset is deleted, or it must give up.
 func (r *request) persist() (*block, error) {
 	service := r.stream.service
-	ctx, cancel := context.WithTimeoutCause(service.context, patience, errSilent)
+	ctx, cancel := context.WithTimeoutCause(service.context, waitTimeout, errSilent)
 	defer cancel()
 	var last error
 	asked := false // the catalog can't tell more than it has

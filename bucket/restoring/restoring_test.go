@@ -452,7 +452,7 @@ func TestScan_repeatsFailedRequests(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		store := &flaky{folder: write(t, "manifest 0 orders=1; part 0 4; part 4 8; cut 100 0 8 10")}
-		source := &Source{folder: store, patience: time.Second}
+		source := &Source{folder: store, timeout: time.Second}
 		if got := restored(t.Context(), source, Query{Bounds: everything}); got != "0-10 reader@9 idle=77 writer=10" {
 			t.Error(got)
 		}

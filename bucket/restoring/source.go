@@ -46,13 +46,13 @@ type Source struct {
 	HasStreams bool
 
 	folder objects.Store
-	// patience is how long a failed request is repeated.
-	patience time.Duration
+	// timeout is how long a failed request is repeated.
+	timeout time.Duration
 }
 
 // Find returns the folders at a URL, which may end in /CLUSTER or /CLUSTER/aside. It does not
 // repeat its first requests, so a wrong address fails at once.
-func Find(ctx context.Context, c objects.Config, patience time.Duration) ([]*Source, error) {
+func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Source, error) {
 	location, err := objects.ParseURL(c.URL)
 	if err != nil {
 		return nil, err
@@ -72,11 +72,11 @@ func Find(ctx context.Context, c objects.Config, patience time.Duration) ([]*Sou
 		return nil, err
 	}
 	if name := path.Base(location.Path); len(names) == 0 && layout.IsCluster(name) {
-		return []*Source{{URL: location.String(), Cluster: name, Aside: aside, Named: true, folder: client, patience: patience}}, nil
+		return []*Source{{URL: location.String(), Cluster: name, Aside: aside, Named: true, folder: client, timeout: timeout}}, nil
 	}
 	var sources []*Source
 	for _, name := range names {
-		s := &Source{URL: location.String() + "/" + name, Cluster: name, folder: objects.Within(client, name), patience: patience}
+		s := &Source{URL: location.String() + "/" + name, Cluster: name, folder: objects.Within(client, name), timeout: timeout}
 		if err := s.glance(ctx); err != nil {
 			return nil, err
 		}
@@ -161,7 +161,7 @@ func (s *Source) retry(ctx context.Context, request func() error) error {
 	for {
 		err := request()
 		if deadline.IsZero() {
-			deadline = time.Now().Add(s.patience)
+			deadline = time.Now().Add(s.timeout)
 		}
 		if err == nil || isLost(err) || ctx.Err() != nil {
 			return err

@@ -17,8 +17,8 @@ import (
 const (
 	// roundsMax streams are saved at once.
 	roundsMax = 8
-	// SavePatience is how long a trim or a lower limit waits for the messages that it deletes to be saved.
-	SavePatience = 10 * time.Second
+	// SaveTimeout is how long a trim or a lower limit waits for the messages that it deletes to be saved.
+	SaveTimeout = 10 * time.Second
 	// expiriesMax streams change in one command.
 	expiriesMax = 1000
 )
@@ -178,7 +178,7 @@ func (q *queue) scan(ctx context.Context) {
 	}
 	slices.SortStableFunc(q.due, func(a, b *job) int { return a.restorePointAt.Compare(b.restorePointAt) })
 	// A claim may take three intervals, and each stream before this one up to two uploads.
-	report.Patience = 5*q.config.Interval + time.Duration(2*float64(len(report.Unsaved))/q.config.UploadsPerSecond*float64(time.Second))
+	report.UnsavedMax = 5*q.config.Interval + time.Duration(2*float64(len(report.Unsaved))/q.config.UploadsPerSecond*float64(time.Second))
 	q.report.Store(report)
 	if len(expiries) > 0 && q.expiring.CompareAndSwap(false, true) {
 		q.group.Go(func() {
@@ -273,7 +273,7 @@ func (j *job) expires(now time.Time, barred error) bool {
 		j.doomed = now
 		j.hurry()
 	}
-	return now.Sub(j.doomed) >= SavePatience
+	return now.Sub(j.doomed) >= SaveTimeout
 }
 
 // hurry ends the pause after failed rounds, because the bucket may answer again.

@@ -104,7 +104,7 @@ func TestBudget(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			report := n.service.Report()
-			if late := slices.IndexFunc(report.Unsaved, func(u Unsaved) bool { return u.For > min(report.Patience, turn+w.settings.Interval) }); late >= 0 {
+			if late := slices.IndexFunc(report.Unsaved, func(u Unsaved) bool { return u.For > min(report.UnsavedMax, turn+w.settings.Interval) }); late >= 0 {
 				t.Errorf("%+v has not had its turn", report.Unsaved[late])
 			}
 		}
@@ -184,7 +184,7 @@ func TestOutage_limitsStillApply(t *testing.T) {
 		}
 		c.pass(10 * c.settings.Interval)
 		report := c.nodes[1].service.Report()
-		if m.offsetAt(m.start) > 40 || len(report.Unsaved) != 1 || report.Unsaved[0].For < report.Patience || report.Unsaved[0].Err == nil {
+		if m.offsetAt(m.start) > 40 || len(report.Unsaved) != 1 || report.Unsaved[0].For < report.UnsavedMax || report.Unsaved[0].Err == nil {
 			t.Errorf("the log starts at %d, and the node reports %+v", m.offsetAt(m.start), report)
 		}
 		c.locked(func() { m.keep = 8 })
@@ -276,7 +276,7 @@ func TestNewLimit_savesAfterFailedRounds(t *testing.T) {
 	slowScene(t, func(t *testing.T, c *site, m *model) {
 		c.failRounds()
 		c.lowerLimit(m)
-		c.pass(SavePatience + 3*time.Second)
+		c.pass(SaveTimeout + 3*time.Second)
 		c.wantLimited(true)
 	})
 }
@@ -289,7 +289,7 @@ func TestNewLimit_waitsForFirstClaim(t *testing.T) {
 				c.locked(func() { c.down = down })
 				c.start()
 				c.lowerLimit(m)
-				c.pass(firstClaimWaitMax + SavePatience + 3*time.Second)
+				c.pass(firstClaimWaitMax + SaveTimeout + 3*time.Second)
 				c.wantLimited(!down)
 			})
 		})
@@ -415,7 +415,7 @@ func TestSaveLast(t *testing.T) {
 		began := time.Now()
 		c.nodes[1].service.SaveLast(t.Context())
 		c.locked(func() {
-			if log := strings.Join(c.logged, "\n"); time.Since(began) != StopPatience || strings.Count(log, "may lack its last changes") != 1 {
+			if log := strings.Join(c.logged, "\n"); time.Since(began) != StopTimeout || strings.Count(log, "may lack its last changes") != 1 {
 				t.Errorf("after %v with a store that hangs:\n%s", time.Since(began), log)
 			}
 		})

@@ -188,15 +188,15 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// StopPatience is how long a stop waits for the bucket. Streams that the node still leads take no messages meanwhile.
-const StopPatience = 5 * time.Second
+// StopTimeout is how long a stop waits for the bucket. Streams that the node still leads take no messages meanwhile.
+const StopTimeout = 5 * time.Second
 
 // SaveLast saves the streams that this node leads, and the definitions if it holds the claim. Call it before Run ends.
 func (s *Service) SaveLast(ctx context.Context) {
 	if s.config.Store == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, StopPatience)
+	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
 	var led []chunk.Incarnation
 	for stream := range s.config.Metadata.View().Streams() {
@@ -240,8 +240,8 @@ type Report struct {
 	Unsaved []Unsaved
 	// SavedBytes counts the messages that the bucket holds of the streams that the node leads.
 	SavedBytes uint64
-	// Patience is the longest time for which a stream should be unsaved.
-	Patience time.Duration
+	// UnsavedMax is the longest time for which a stream should be unsaved.
+	UnsavedMax time.Duration
 	// Upkeep is the present failure of the claim, the manifests or the sweep, if any.
 	Upkeep error
 

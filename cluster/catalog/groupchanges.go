@@ -119,7 +119,7 @@ const Unseen = -1
 // returned. The members of an absent node are disconnected at once, and presumed down
 // after patience milliseconds. They stay presumed down even if a new observer counts a
 // shorter absence. The members of a removed node leave.
-func GroupSteps(s *State, away Away, patience int64) []Body {
+func GroupSteps(s *State, away Away, timeout int64) []Body {
 	var steps []Body
 	seen := map[protocol.NodeID]bool{}
 	left := map[MemberID]bool{}
@@ -138,7 +138,7 @@ func GroupSteps(s *State, away Away, patience int64) []Body {
 					continue
 				}
 				reach = Disconnected
-				if gone >= patience {
+				if gone >= timeout {
 					reach = PresumedDown
 				}
 			}

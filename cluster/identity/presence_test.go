@@ -12,7 +12,7 @@ import (
 
 // AwaitLink waits for a broken link, and in no other case.
 func TestPresence_await(t *testing.T) {
-	const patience = time.Minute
+	const waitTimeout = time.Minute
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPresence(func(protocol.NodeID, bool) {})
 		quit := make(chan struct{})
@@ -21,7 +21,7 @@ func TestPresence_await(t *testing.T) {
 			done := make(chan time.Duration, 2)
 			for range cap(done) {
 				go func() {
-					p.AwaitLink("n2", patience, quit)
+					p.AwaitLink("n2", waitTimeout, quit)
 					done <- time.Since(begin)
 				}()
 			}
@@ -43,8 +43,8 @@ func TestPresence_await(t *testing.T) {
 			{"never linked", func() { p.Expect("n2") }, nothing, 0},
 			{"linked", func() { p.SetLinked("n2", true) }, nothing, 0},
 			{"comes back", func() { p.SetLinked("n2", false) }, later(func() { p.SetLinked("n2", true) }), time.Second},
-			{"stays away", func() { p.SetLinked("n2", false) }, nothing, patience},
-			{"another comes", nothing, later(func() { p.SetLinked("n3", true) }), patience},
+			{"stays away", func() { p.SetLinked("n2", false) }, nothing, waitTimeout},
+			{"another comes", nothing, later(func() { p.SetLinked("n3", true) }), waitTimeout},
 			{"is removed", nothing, later(func() { p.Forget("n2") }), time.Second},
 			{"raft stops", func() { p.SetLinked("n2", true); p.SetLinked("n2", false) }, later(func() { close(quit) }), time.Second},
 		} {

@@ -130,7 +130,7 @@ func silent(nodes []protocol.NodeID, records map[protocol.NodeID]record) []proto
 }
 
 // collectRecords asks every linked node and every known address once. When enough returns true, the
-// rest get answerPatience, because one of them may know a newer generation. The only error is an ErrTwin.
+// rest get answerTimeout, because one of them may know a newer generation. The only error is an ErrTwin.
 func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]record, enough func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -171,7 +171,7 @@ func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]
 			records[a.from] = a.record
 		}
 		if late == nil && enough() {
-			late = time.After(answerPatience)
+			late = time.After(answerTimeout)
 		}
 	}
 	return nil

@@ -26,8 +26,8 @@ const (
 	// generationEvery is the shortest time between two generations of a running node. Beyond five
 	// members each adds a second, so that a node writes the file about once a second at most.
 	generationEvery = 5 * time.Second
-	// answerPatience is how long a start or a stop waits for nodes that it can do without.
-	answerPatience = 300 * time.Millisecond
+	// answerTimeout is how long a start or a stop waits for nodes that it can do without.
+	answerTimeout = 300 * time.Millisecond
 )
 
 // announcement is the request of MethodWho. Earlier releases send none, and ignore it.
@@ -113,11 +113,11 @@ func (l *Local) logUnsaved(err error) {
 
 // announce tells the linked nodes this directory's generation. Their answers may show that it is
 // outdated, if they were away at the start.
-func (l *Local) announce(ctx context.Context, patience time.Duration) {
+func (l *Local) announce(ctx context.Context, timeout time.Duration) {
 	if !l.gap.known() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	own := l.peers.generation()
 	var asking sync.WaitGroup
@@ -176,7 +176,7 @@ func (l *Local) EndGeneration() {
 	}
 	if l.peers.entered.Load() && l.Raft.Err() == nil {
 		l.advance(0)
-		l.announce(context.Background(), answerPatience)
+		l.announce(context.Background(), answerTimeout)
 	}
 	l.logUnsaved(l.Generations.Save(l.Raft.CheckDir))
 }

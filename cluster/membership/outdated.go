@@ -27,8 +27,8 @@ import (
 const (
 	// AcceptFile is the name of the file by which an operator lets an outdated node start without the missing ones.
 	AcceptFile = "accept-old-copy"
-	// turnPatience is how long the nodes with an open raft get to elect a leader, before the next outdated one joins them.
-	turnPatience = 3 * time.Second
+	// turnTimeout is how long the nodes with an open raft get to elect a leader, before the next outdated one joins them.
+	turnTimeout = 3 * time.Second
 )
 
 // turnOf returns an outdated node's place among those that open their rafts unmarked, from 1. It
@@ -83,7 +83,7 @@ func (l *Local) awaitMark(ctx context.Context) error {
 		}
 		if turn := turnOf(l.Node, others, records); turn == 0 {
 			waiting = time.Now()
-		} else if time.Since(waiting) >= time.Duration(turn)*turnPatience {
+		} else if time.Since(waiting) >= time.Duration(turn)*turnTimeout {
 			l.Log.Warn("too few nodes have a current data directory: the cluster continues from the newest copies")
 			return nil
 		}

@@ -24,16 +24,16 @@ func (p Presence) String() string { return [...]string{"up", "gone"}[p] }
 
 // The coordinator's waits, in ticks (milliseconds).
 const (
-	// fencePatience is how long an election with a majority of reports waits
+	// fenceTimeout is how long an election with a majority of reports waits
 	// for the voters that are up and have not reported: one may hold more.
-	fencePatience protocol.Tick = 100
-	// placePatience is how long a stream's first election waits for the preferred node. It
+	fenceTimeout protocol.Tick = 100
+	// placeTimeout is how long a stream's first election waits for the preferred node. It
 	// delays only the creator. With a shorter wait, a node with a slow disk would lead
 	// none of a burst of new streams.
-	placePatience protocol.Tick = 1_000
-	// movePatience is how long an election waits for the target of a move. Publishers wait
+	placeTimeout protocol.Tick = 1_000
+	// moveTargetTimeout is how long an election waits for the target of a move. Publishers wait
 	// meanwhile. With a shorter wait, one slow sync would undo a whole batch of moves.
-	movePatience protocol.Tick = 1_000
+	moveTargetTimeout protocol.Tick = 1_000
 	// The pause before a retry starts at retryFirst and doubles up to retryMost.
 	retryFirst protocol.Tick = 50
 	retryMost  protocol.Tick = 2_000

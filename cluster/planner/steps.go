@@ -203,11 +203,11 @@ func (d *decider) elect(s *catalog.Stream) {
 func (p *election) deadline(s *catalog.Stream) protocol.Tick {
 	switch {
 	case s.Epoch == 1 && slices.Contains(p.asked, s.Preferred):
-		return p.since + placePatience
+		return p.since + placeTimeout
 	case slices.Contains(p.asked, p.before.heir(s)):
-		return max(p.began+movePatience, p.since+fencePatience)
+		return max(p.began+moveTargetTimeout, p.since+fenceTimeout)
 	}
-	return p.since + fencePatience
+	return p.since + fenceTimeout
 }
 
 // fence asks the voters that are up and owe a report.

@@ -87,11 +87,11 @@ func (n *Node) ReadCopy(stream string, first, next uint64) Copy {
 }
 
 // ReadCopyWithin is ReadCopy with a bound on how long it may take.
-func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.Duration) Copy {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func (n *Node) ReadCopyWithin(stream string, first, next uint64, timeout time.Duration) Copy {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	// A node returns to its own replica once it hears that this has caught up.
-	for until := time.Now().Add(patience / 2); ; time.Sleep(100 * time.Millisecond) {
+	for until := time.Now().Add(timeout / 2); ; time.Sleep(100 * time.Millisecond) {
 		if c := n.readCopy(ctx, stream, first, next); !errors.Is(c.Problem, ErrRelayed) || time.Now().After(until) {
 			return c
 		}

@@ -44,8 +44,8 @@ type Said struct {
 }
 
 const (
-	roguePatience = 10 * time.Second
-	answerBytes   = 42 // of challenge and welcome
+	rogueTimeout = 10 * time.Second
+	answerBytes  = 42 // of challenge and welcome
 )
 
 // alpn maps each purpose to its ALPN protocol name.
@@ -53,11 +53,11 @@ var alpn = map[byte]string{'R': "millrace-raft/1", 'L': "millrace-link/1", 'J': 
 
 // Dial goes through the whole handshake.
 func (r Rogue) Dial(addr string) (net.Conn, *Said, error) {
-	conn, err := net.DialTimeout("tcp", addr, roguePatience)
+	conn, err := net.DialTimeout("tcp", addr, rogueTimeout)
 	if err != nil {
 		return nil, nil, err
 	}
-	_ = conn.SetDeadline(time.Now().Add(roguePatience))
+	_ = conn.SetDeadline(time.Now().Add(rogueTimeout))
 	over, said, err := r.handshake(conn)
 	if err != nil {
 		_ = conn.Close()

@@ -112,11 +112,11 @@ func (x *Terminal) Type(keys string) {
 func (x *Terminal) Signal(s os.Signal) { _ = x.command.Process.Signal(s) }
 
 // Exit waits for the command and returns its exit code. ok is false on timeout.
-func (x *Terminal) Exit(patience time.Duration) (code int, ok bool) {
+func (x *Terminal) Exit(timeout time.Duration) (code int, ok bool) {
 	select {
 	case <-x.ended:
 		return x.command.ProcessState.ExitCode(), true
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return 0, false
 	}
 }

@@ -50,10 +50,10 @@ const (
 	trafficBurst = 10
 	trafficBytes = 100
 	// stalled is how long a publisher waits for a confirm before it looks for
-	// the leader anew; dialPatience bounds one attempt to reach it.
-	stalled      = 700 * time.Millisecond
-	dialPatience = 700 * time.Millisecond
-	redial       = 20 * time.Millisecond
+	// the leader anew; dialTimeout bounds one attempt to reach it.
+	stalled     = 700 * time.Millisecond
+	dialTimeout = 700 * time.Millisecond
+	redial      = 20 * time.Millisecond
 )
 
 // TrafficReference is the consumer whose offset is stored.
@@ -174,8 +174,8 @@ func (f *Traffic) AwaitConfirms(ctx context.Context) error {
 // reach connects to the stream's leader, or to any node if anywhere is set.
 func (f *Traffic) reach(ctx context.Context) *client.Conn {
 	for at := rand.N(len(f.addrs)); ctx.Err() == nil; at++ {
-		attempt, cancel := context.WithTimeout(ctx, dialPatience)
-		config := client.Config{Addr: f.addrs[at%len(f.addrs)], Name: "traffic", Timeout: dialPatience}
+		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
+		config := client.Config{Addr: f.addrs[at%len(f.addrs)], Name: "traffic", Timeout: dialTimeout}
 		var conn *client.Conn
 		var err error
 		if f.anywhere {
@@ -237,7 +237,7 @@ func (p *trafficPublisher) publish(ctx context.Context, conn *client.Conn) {
 	p.mu.Lock()
 	p.refused = false
 	p.mu.Unlock()
-	declare, cancel := context.WithTimeout(ctx, dialPatience)
+	declare, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	pub, err := conn.DeclarePublisher(declare, client.PublisherConfig{
 		Stream: p.stream, Reference: fmt.Sprintf("publisher-%d", p.producer), FrameMessages: trafficBurst,

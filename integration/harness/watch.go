@@ -41,9 +41,9 @@ func Watch(n *Node, stream string, ledger *Ledger) *Watcher {
 
 // read reads over one connection, as long as it lasts.
 func (w *Watcher) read(ctx context.Context, addr string) {
-	attempt, cancel := context.WithTimeout(ctx, dialPatience)
+	attempt, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := client.Dial(attempt, client.Config{Addr: addr, Name: "watcher", Timeout: dialPatience})
+	conn, err := client.Dial(attempt, client.Config{Addr: addr, Name: "watcher", Timeout: dialTimeout})
 	if err != nil {
 		return
 	}

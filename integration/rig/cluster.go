@@ -90,10 +90,10 @@ func (c *LoadedCluster) Dial(n *harness.Node) *client.Conn {
 }
 
 // DialWithin connects to a node that may be unable to serve.
-func (c *LoadedCluster) DialWithin(n *harness.Node, patience time.Duration) (*client.Conn, error) {
-	ctx, cancel := context.WithTimeout(c.T.Context(), patience)
+func (c *LoadedCluster) DialWithin(n *harness.Node, timeout time.Duration) (*client.Conn, error) {
+	ctx, cancel := context.WithTimeout(c.T.Context(), timeout)
 	defer cancel()
-	return client.Dial(ctx, client.Config{Addr: n.Stream, Name: "cluster test", Timeout: patience})
+	return client.Dial(ctx, client.Config{Addr: n.Stream, Name: "cluster test", Timeout: timeout})
 }
 
 // Start begins the traffic, and returns once it flows.

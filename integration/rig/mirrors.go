@@ -18,8 +18,8 @@ import (
 // SourcePassword is the password of the user "mover", with which tests' feeds log in.
 const SourcePassword = "a secret of the source"
 
-// mirrorPatience bounds every wait for a mirror.
-const mirrorPatience = time.Minute
+// mirrorTimeout bounds every wait for a mirror.
+const mirrorTimeout = time.Minute
 
 // Site is a node on which a test manages mirrors.
 type Site struct {
@@ -32,7 +32,7 @@ func (s Site) Expect(code int, part, line string, args ...string) string {
 	s.T.Helper()
 	passwords := []string{"MILLRACE_FROM_PASSWORD=" + SourcePassword, "MILLRACE_NEW_PASSWORD=" + SourcePassword}
 	c := s.StartCommand(s.T, nil, slices.Concat(passwords, strings.Fields(line), args)...)
-	c.Wait(10 * mirrorPatience) // a promotion may wait for a large copy
+	c.Wait(10 * mirrorTimeout) // a promotion may wait for a large copy
 	outcome := c.Finish()
 	if strings.Contains(outcome.Text(), SourcePassword) {
 		s.T.Fatalf("the command prints the password: %v", outcome)
@@ -49,7 +49,7 @@ func (s Site) Run(line string, args ...string) string {
 // Await waits until a mirror has a state, or any if that is empty, and a next offset of at least next.
 func (s Site) Await(stream string, state mirror.State, next uint64) (m mirror.Mirror) {
 	s.T.Helper()
-	Retry(s.T, mirrorPatience, func() error {
+	Retry(s.T, mirrorTimeout, func() error {
 		var report mirror.Report
 		if err := s.Call("GET", mirror.Path, nil, &report); err != nil {
 			return err
@@ -77,11 +77,11 @@ type Message struct {
 // Messages reads a stream of any broker from an offset up to next.
 func Messages(t *testing.T, conn *client.Conn, stream string, from, next uint64) (list []Message) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), mirrorPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), mirrorTimeout)
 	defer cancel()
 	arrived := make(chan []Message)
 	var consumer *client.Consumer
-	Retry(t, mirrorPatience, func() (err error) {
+	Retry(t, mirrorTimeout, func() (err error) {
 		consumer, err = conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(from), Deliver: func(d *client.Delivery) {
 			var some []Message
 			for r := range d.Records() {
@@ -125,7 +125,7 @@ func SameMessages(t *testing.T, got, want []Message) {
 // Tracking describes the stored offset and the sequence of each reference, as clients get them.
 func Tracking(t *testing.T, conn *client.Conn, stream string, references ...string) (text string) {
 	t.Helper()
-	Retry(t, mirrorPatience, func() error {
+	Retry(t, mirrorTimeout, func() error {
 		text = ""
 		for _, reference := range references {
 			offset, err := conn.QueryOffset(t.Context(), reference, stream)

@@ -58,7 +58,7 @@ const (
 	askClocksEvery      = second
 	askClocksEveryFirst = 20 * millisecond
 	clockFresh          = 30 * second
-	clocksPatience      = 2 * second
+	clocksTimeout       = 2 * second
 )
 
 // reading is what another node said of its clock and time, and when.

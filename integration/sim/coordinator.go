@@ -131,8 +131,8 @@ func (r *metaReign) propose(commands []planner.Command) {
 	})
 }
 
-// patience is how long an answer is waited for.
-const patience = 600 * millisecond
+// waitTimeout is how long an answer is waited for.
+const waitTimeout = 600 * millisecond
 
 // ask carries a question to a node and one answer back, through delays and losses.
 // If no answer comes in time, take gets an error. A question does not outlive the
@@ -153,7 +153,7 @@ func (r *metaReign) ask(n *node, question func(answer func(planner.FenceAnswer))
 		reply(r.m.delay(), planner.FenceAnswer{Err: errors.New("no link")})
 		return
 	}
-	reply(patience, planner.FenceAnswer{Err: errors.New("late")})
+	reply(waitTimeout, planner.FenceAnswer{Err: errors.New("late")})
 	if r.m.lost() {
 		w.reach(markFenceLost)
 		return
@@ -287,14 +287,14 @@ func (n *node) reached(node protocol.NodeID) bool {
 }
 
 const (
-	gonePatience  = 300 * millisecond // cluster's
-	firstPatience = 2 * second
+	goneTimeout  = 300 * millisecond // cluster's
+	firstTimeout = 2 * second
 )
 
 // unlinked has a node see, after a while, that another one is gone.
-func (n *node) unlinked(l *link, peer *node, patience int64) {
+func (n *node) unlinked(l *link, peer *node, timeout int64) {
 	life, number := n.life, l.number
-	n.w.after(patience+n.w.between(0, 200*millisecond), func() {
+	n.w.after(timeout+n.w.between(0, 200*millisecond), func() {
 		if n.lives(life) && !l.up && l.number == number {
 			n.see(peer.id, planner.Gone)
 		}

@@ -148,7 +148,7 @@ func (fl *faults) strandOne() {
 			if l := w.raft.leader; l != nil && l.server != nil {
 				l.see(n.id, planner.Up)
 				if !w.reaches(l, n) && l != n {
-					l.unlinked(w.link(l, n), n, gonePatience) // the hint is wrong if n never returns
+					l.unlinked(w.link(l, n), n, goneTimeout) // the hint is wrong if n never returns
 				}
 			}
 			fl.doubt(w.node(c.Leader.Node), w.between(50*millisecond, 500*millisecond))

@@ -66,7 +66,7 @@ func (m *metadata) carry(n *node, command []byte, on func() bool, then func(cata
 			w.after(m.delay(), do)
 		}
 	}
-	again(patience)
+	again(waitTimeout)
 	way(func() {
 		if !w.raft.leads(leader) {
 			way(func() { again(retryPause) })
@@ -155,7 +155,7 @@ func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 		}
 		m.seen(n, index, func() bool { return n.lives(life) }, func() {
 			n.joined = true
-			n.awaitClocks(life, w.now+clocksPatience, n.host.follow)
+			n.awaitClocks(life, w.now+clocksTimeout, n.host.follow)
 		})
 	}
 	if member && old.Disk == put.Disk {

@@ -162,7 +162,7 @@ func (l *link) reset() {
 	for i := range l.ends {
 		n, peer := l.ends[i], l.ends[1-i]
 		if n.up {
-			n.unlinked(l, peer, gonePatience)
+			n.unlinked(l, peer, goneTimeout)
 		}
 		if life := n.life; was && n.up {
 			d := w.between(0, 20*millisecond)

@@ -185,7 +185,7 @@ func (n *node) start() {
 	for _, l := range w.links {
 		for i := range l.ends {
 			if l.ends[i] == n && !l.up {
-				n.unlinked(l, l.ends[1-i], firstPatience)
+				n.unlinked(l, l.ends[1-i], firstTimeout)
 			}
 		}
 	}

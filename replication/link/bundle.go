@@ -67,13 +67,13 @@ func (b *bundle) fail(err error) {
 // live waits for all connections and runs them until the bundle breaks. It returns false if
 // the bundle never came up.
 func (b *bundle) live() bool {
-	patience := time.NewTimer(b.peer.links.mux.config.HandshakeTimeout)
-	defer patience.Stop()
+	timeout := time.NewTimer(b.peer.links.mux.config.HandshakeTimeout)
+	defer timeout.Stop()
 	select {
 	case <-b.full:
 	case <-b.broken:
 		return false
-	case <-patience.C:
+	case <-timeout.C:
 		b.fail(ErrTimeout)
 		return false
 	case <-b.peer.links.ctx.Done():

@@ -258,7 +258,7 @@ func TestForm_betweenTwoNodes(t *testing.T) {
 func over(t *testing.T, h *host, purpose Purpose) (*tls.Conn, []byte) {
 	t.Helper()
 	c := tls.Client(h.raw(), boundConfig(nil, []string{protocolNames[purpose]}))
-	_ = c.SetDeadline(time.Now().Add(patience))
+	_ = c.SetDeadline(time.Now().Add(waitTimeout))
 	if err := c.Handshake(); err != nil {
 		t.Fatal(err)
 	}

@@ -83,8 +83,8 @@ func (m *Mux) dial(ctx context.Context, h hello, made func()) (*peerConn, error)
 	return m.dialAt(ctx, addr, h, made)
 }
 
-// addressPatience is the least time that each of a host's addresses gets.
-const addressPatience = 2 * time.Second
+// addressTimeout is the least time that each of a host's addresses gets.
+const addressTimeout = 2 * time.Second
 
 // dialAt connects to an address within ctx and the handshake timeout. It tries each of the
 // host's IP addresses until a node authenticates, because some may be dead or belong to
@@ -121,7 +121,7 @@ func (m *Mux) dialAt(ctx context.Context, addr string, h hello, made func()) (*p
 func (m *Mux) dialOne(ctx context.Context, addr string, left int, h hello, made func()) (*peerConn, error) {
 	if deadline, ok := ctx.Deadline(); ok && left > 1 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(time.Until(deadline)/time.Duration(left), addressPatience))
+		ctx, cancel = context.WithTimeout(ctx, max(time.Until(deadline)/time.Duration(left), addressTimeout))
 		defer cancel()
 	}
 	conn, err := m.config.Dial(ctx, "tcp", addr)

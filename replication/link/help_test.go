@@ -19,8 +19,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// patience bounds the waits of all tests; nothing is measured by it.
-const patience = 20 * time.Second
+// waitTimeout bounds the waits of all tests; nothing is measured by it.
+const waitTimeout = 20 * time.Second
 
 // security is one for tests.
 type security struct {
@@ -141,7 +141,7 @@ func (h *host) Serve(p protocol.NodeID, r *Request) {
 // wait until the condition holds; it is looked at under the lock.
 func (h *host) wait(what string, ok func() bool) {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
 	h.waitFor(ctx, what, ok)
 }

@@ -336,7 +336,7 @@ func TestLinks_requests(t *testing.T) {
 			go r.Reply(r.Method+1, append([]byte(from+" "), r.Body...))
 		}
 		b.mu.Unlock()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		var wg sync.WaitGroup
 		for i := range 50 {
@@ -372,7 +372,7 @@ func TestLinks_requestsAreServedInOrder(t *testing.T) {
 		b.mu.Unlock()
 		done := make(chan error, 500)
 		for i := range 500 {
-			if err := a.links.Ask("b", uint16(i), nil, time.Now().Add(patience), func(_ Response, err error) { done <- err }); err != nil {
+			if err := a.links.Ask("b", uint16(i), nil, time.Now().Add(waitTimeout), func(_ Response, err error) { done <- err }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -402,7 +402,7 @@ func TestLinks_requestsPassChunks(t *testing.T) {
 		for n := range 12 {
 			a.links.Send("b", chunkFrame(1, n, 1<<20)) // beyond the window: most wait
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		if r, err := a.links.Request(ctx, "b", 1, nil); err != nil || r.Status != 7 {
 			t.Fatalf("%d %v", r.Status, err)
@@ -420,11 +420,11 @@ func TestLinks_requestsHaveABound(t *testing.T) {
 		errs := make(chan error, 10)
 		done := func(_ Response, err error) { errs <- err }
 		for range 3 {
-			if err := a.links.Ask("b", 1, nil, time.Now().Add(patience), done); err != nil {
+			if err := a.links.Ask("b", 1, nil, time.Now().Add(waitTimeout), done); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := a.links.Ask("b", 1, nil, time.Now().Add(patience), done); !errors.Is(err, ErrBacklog) {
+		if err := a.links.Ask("b", 1, nil, time.Now().Add(waitTimeout), done); !errors.Is(err, ErrBacklog) {
 			t.Fatalf("the fourth: %v", err)
 		}
 		waits := make(chan error, 1)
@@ -464,7 +464,7 @@ func TestLinks_requestsEnd(t *testing.T) {
 		}
 		(<-held).Reply(0, nil)
 		// A request fails when the link breaks.
-		if err := a.links.Ask("b", 1, nil, time.Now().Add(patience), done); err != nil {
+		if err := a.links.Ask("b", 1, nil, time.Now().Add(waitTimeout), done); err != nil {
 			t.Fatal(err)
 		}
 		r := <-held

@@ -33,7 +33,7 @@ func (h *host) raw() net.Conn {
 // closed waits for the host's end to close; what it says before is returned.
 func closed(t *testing.T, c net.Conn) []byte {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 	said, err := io.ReadAll(c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal("still open")
@@ -173,7 +173,7 @@ func TestMux_anotherNodeAtTheAddress(t *testing.T) {
 			w.host(t, "b", secured("b"), nil)
 			there, _ := w.address("b")
 			w.move("c", there)
-			if _, err := a.mux.Raft().Dial("c", patience); !errors.Is(err, ErrNode) {
+			if _, err := a.mux.Raft().Dial("c", waitTimeout); !errors.Is(err, ErrNode) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -391,7 +391,7 @@ func TestMux_rogueDialer(t *testing.T) {
 			}
 			over := tls.Client(b.raw(), config)
 			_, _ = over.Write((&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: r.cluster, from: r.from, to: "b"}).append(nil))
-			_ = over.SetReadDeadline(time.Now().Add(patience))
+			_ = over.SetReadDeadline(time.Now().Add(waitTimeout))
 			_, _, err := readAnswer(over)
 			if (err == nil) != (r.want == nil) {
 				t.Errorf("%s: %v", r.name, err)
@@ -487,7 +487,7 @@ func TestLayer(t *testing.T) {
 		w := newTown(t)
 		a, b := w.host(t, "a", withSecret(1), nil), w.host(t, "b", withSecret(1), nil)
 		layer := b.mux.Raft()
-		out, err := a.mux.Raft().Dial("b", patience)
+		out, err := a.mux.Raft().Dial("b", waitTimeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -505,7 +505,7 @@ func TestLayer(t *testing.T) {
 		if _, err := layer.Accept(); !errors.Is(err, net.ErrClosed) {
 			t.Fatalf("the layer before: %v", err)
 		}
-		if _, err := a.mux.Raft().Dial("b", patience); err != nil {
+		if _, err := a.mux.Raft().Dial("b", waitTimeout); err != nil {
 			t.Fatal(err)
 		}
 		if in, err = next.Accept(); err != nil {
@@ -525,7 +525,9 @@ func TestLinks_overTCP(t *testing.T) {
 
 func linksOverTCP(t *testing.T, as, bs Security, near func(net.Conn) bool) {
 	w := newTCPTown(t)
-	change := func(m *MuxConfig, c *Config) { m.near, m.TLSTimeout, c.HeartbeatTimeout = near, patience, patience }
+	change := func(m *MuxConfig, c *Config) {
+		m.near, m.TLSTimeout, c.HeartbeatTimeout = near, waitTimeout, waitTimeout
+	}
 	a, b := w.host(t, "a", as, change), w.host(t, "b", bs, change)
 	a.links.Connect("b")
 	a.waitEvent("up b", 1)

@@ -42,7 +42,7 @@ func TestVersion_decidesWhetherAnAckHasItsFlag(t *testing.T) {
 			golden       string
 		}{{1, 1, "ack"}, {2, 2, "ack-no-readers"}, {200, versionMax, "ack-no-readers"}} {
 			b := newTown(t).host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) {
-				c.HeartbeatEvery, c.HeartbeatTimeout = patience, 4*patience
+				c.HeartbeatEvery, c.HeartbeatTimeout = waitTimeout, 4*waitTimeout
 			})
 			c, version := dialAs(t, b, row.newest)
 			b.links.Send("other", samples()["ack-no-readers"])

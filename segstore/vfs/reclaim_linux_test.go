@@ -177,7 +177,7 @@ func TestRun_boundsOpenFilesAndTheWaitForReaders(t *testing.T) {
 		f.wantWaiting(2)
 		time.Sleep(time.Second)
 		f.wantWaiting(1)
-		time.Sleep(readersPatience)
+		time.Sleep(readersTimeout)
 		f.wantWaiting(0)
 		f.wantIntact(io.ReadAll(reader))
 	})

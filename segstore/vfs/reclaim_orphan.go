@@ -16,8 +16,8 @@ import (
 // entry of a page table. So a step is a multiple of that size.
 var stepBytes = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize()/8))
 
-// readersPatience bounds the wait for a file's readers. After it, the last of them frees the file.
-const readersPatience = 2 * time.Minute
+// readersTimeout bounds the wait for a file's readers. After it, the last of them frees the file.
+const readersTimeout = 2 * time.Minute
 
 var errInUse = errors.New("reclaim: the file is open elsewhere")
 
@@ -36,7 +36,7 @@ func (o *orphan) shrink() (again bool) {
 		return o.durable
 	}
 	if err := exclusive(o.file); err != nil {
-		return errors.Is(err, errInUse) && time.Since(o.removed) < readersPatience
+		return errors.Is(err, errInUse) && time.Since(o.removed) < readersTimeout
 	}
 	info, err := o.file.Stat()
 	if err != nil || info.Size() <= stepBytes {

@@ -47,8 +47,8 @@ type Config struct {
 	WrongMax int
 	// LoopbackUsers may log in from loopback only.
 	LoopbackUsers []string
-	// Patience bounds how long a login waits for its check.
-	Patience time.Duration
+	// Timeout bounds how long a login waits for its check.
+	Timeout time.Duration
 	// Stored returns the stored hash of a user's password, "" if there is none. known
 	// tells whether the user exists.
 	Stored func(user string) (hash string, known bool)
@@ -129,7 +129,7 @@ func New(config Config) *Guard {
 
 // Password checks a login by password. It returns nil or wraps one of this package's errors.
 func (g *Guard) Password(ctx context.Context, from Origin, user string, password []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
+	ctx, cancel := context.WithTimeout(ctx, g.config.Timeout)
 	defer cancel()
 	err := g.password(ctx, from.Address, user, password)
 	if err == nil {

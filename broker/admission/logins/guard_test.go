@@ -38,7 +38,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{passwords: map[string]string{"ann": "right", "bob": "right", "guest": "right"}}
 		w.Guard = New(Config{
-			WrongMax: 3, LoopbackUsers: []string{"guest"}, Patience: 10 * time.Second,
+			WrongMax: 3, LoopbackUsers: []string{"guest"}, Timeout: 10 * time.Second,
 			Stored: func(user string) (string, bool) {
 				w.mu.Lock()
 				defer w.mu.Unlock()

@@ -75,7 +75,7 @@ func (g *Guard) token(ctx context.Context, text []byte) (Identity, error) {
 	if g.config.Tokens == nil {
 		return Identity{}, fmt.Errorf("%w: this node has neither oauth.issuer nor oauth.jwks", tokens.ErrRefused)
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
+	ctx, cancel := context.WithTimeout(ctx, g.config.Timeout)
 	defer cancel()
 	token, err := g.config.Tokens.Verify(ctx, text)
 	if errors.Is(err, tokens.ErrNoKeys) {

@@ -19,12 +19,12 @@ func (c *confirmedCall) change(ctx context.Context, method, path string, body, i
 
 // acrossHandover repeats a call that a leader refused because it is handing its stream over,
 // until the next leader answers.
-func acrossHandover(ctx context.Context, patience time.Duration, call func() error) error {
+func acrossHandover(ctx context.Context, timeout time.Duration, call func() error) error {
 	err := call()
 	if !errors.Is(err, remote.ErrHandingOver) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for err != nil && terminal.Explain(err).Code == terminal.Unreachable {
 		select {

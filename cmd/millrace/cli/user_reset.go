@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/node"
 )
 
-// resetPatience is longer than a node waits for the metadata, so that its reason arrives.
-const resetPatience = 15 * time.Second
+// resetTimeout is longer than a node waits for the metadata, so that its reason arrives.
+const resetTimeout = 15 * time.Second
 
 func userReset(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
@@ -42,7 +42,7 @@ If no administrator can log in, the user also becomes one.`,
 		if err != nil || hash == "" {
 			return terminal.Usage("%w", cmp.Or(err, errors.New("the new password is empty")))
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), resetPatience)
+		ctx, cancel := context.WithTimeout(cmd.Context(), resetTimeout)
 		defer cancel()
 		promoted, err := node.ResetPassword(ctx, dir, args[0], hash)
 		if err != nil {

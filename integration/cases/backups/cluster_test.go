@@ -77,7 +77,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 		t.Fatalf("restored %+v, saved %+v", r, orders)
 	}
 	c.Restart(leader)
-	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
+	rig.Retry(t, waitTimeout, func() error { return c.AwaitLevel("orders") })
 	fresh.run("replica remove --yes --wait orders", leader.Name) // a later replica must start at the same offset
 	fresh.run("replica add orders", leader.Name)
 	fresh.run("stream create other")
@@ -179,7 +179,7 @@ func TestBackup_waitsForTheUpgrade(t *testing.T) {
 		n.Stop()
 		harness.Must(t, n.TryUpgrade())
 	}
-	rig.Retry(t, patience, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
+	rig.Retry(t, waitTimeout, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
 	o.run("backup", folder)
 	o.expect(0, "4 messages", "restore --only orders --as copy", folder)
 }

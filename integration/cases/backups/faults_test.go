@@ -104,7 +104,7 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	harness.Must(t, errors.Join(err, f.Close()))
 
 	o.expect(terminal.Failed, "damaged", "stream export --overwrite orders", file)
-	rig.Retry(t, patience, func() error {
+	rig.Retry(t, waitTimeout, func() error {
 		if !strings.Contains(o.Log(), "a damaged segment was fetched") {
 			return fmt.Errorf("%s is not repaired", segment)
 		}
@@ -120,12 +120,12 @@ func TestImport_refillsAnEmptiedReplica(t *testing.T) {
 	same(t, "the first offset is above 0", saved.First > 0, true)
 	c := harness.StartCluster(t, 3)
 	operator{t, c.Nodes[0]}.run("stream import", file, "orders")
-	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
+	rig.Retry(t, waitTimeout, func() error { return c.AwaitLevel("orders") })
 	emptied := c.Leader("orders")
 	emptied.Kill()
 	harness.Must(t, os.RemoveAll(emptied.DataDir))
 	c.Restart(emptied)
-	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
+	rig.Retry(t, waitTimeout, func() error { return c.AwaitLevel("orders") })
 	same(t, "chunks", operator{t, emptied}.consume("orders", saved.Next, nil), old.consume("orders", saved.Next, nil))
 	same(t, "the node has its own segments", len(emptied.Segments()) > 0, true)
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// patience bounds every wait, so that a test fails instead of hanging.
-const patience = 90 * time.Second
+// waitTimeout bounds every wait, so that a test fails instead of hanging.
+const waitTimeout = 90 * time.Second
 
 // operator uses the command line and a client against one node.
 type operator struct {
@@ -120,7 +120,7 @@ func (o operator) killAt(call string, nth int, line string, args ...string) {
 	o.t.Helper()
 	c, _ := o.holdAt(call, nth, line, args...)
 	c.Signal(syscall.SIGKILL)
-	c.Wait(patience)
+	c.Wait(waitTimeout)
 }
 
 func (o operator) connect() *client.Conn {
@@ -177,10 +177,10 @@ func (o operator) consume(stream string, next uint64, properties map[string]stri
 
 func (o operator) consumeOn(conn *client.Conn, stream string, next uint64, properties map[string]string) (chunks []seen) {
 	o.t.Helper()
-	ctx, done := context.WithTimeout(o.t.Context(), patience)
+	ctx, done := context.WithTimeout(o.t.Context(), waitTimeout)
 	defer done()
 	arrived := make(chan seen)
-	rig.Retry(o.t, patience, func() error {
+	rig.Retry(o.t, waitTimeout, func() error {
 		_, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Properties: properties, Deliver: func(d *client.Delivery) {
 			select {
 			case arrived <- seen{uint64(d.Header.BaseOffset), uint64(d.Header.Next()), int64(d.Header.Timestamp), crc32.ChecksumIEEE(d.Data)}:
@@ -203,7 +203,7 @@ func (o operator) consumeOn(conn *client.Conn, stream string, next uint64, prope
 func (o operator) sequence(stream string) (sequence uint64) {
 	o.t.Helper()
 	conn := o.connect()
-	rig.Retry(o.t, patience, func() (err error) {
+	rig.Retry(o.t, waitTimeout, func() (err error) {
 		sequence, err = conn.QuerySequence(o.t.Context(), filler, stream)
 		return err
 	})

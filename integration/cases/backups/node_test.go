@@ -105,7 +105,7 @@ func TestExport_givesUpAfterFiveAttempts(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		same(t, "exit code", start(t, addr, "stream export orders --overwrite", file).Wait(patience), code)
+		same(t, "exit code", start(t, addr, "stream export orders --overwrite", file).Wait(waitTimeout), code)
 	}
 	same(t, "first offset of the good export", o.report("stream import", file, "copy").First, chunks[4].offset)
 }
@@ -158,7 +158,7 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 	same(t, "a new message has the current time", time.Since(time.UnixMilli(chunks[5].timestamp)) < time.Hour, true)
 
 	o.run("stream retention old --set max-age=1s")
-	rig.Retry(t, patience, func() error {
+	rig.Retry(t, waitTimeout, func() error {
 		err := o.Call("POST", "/api/v1/streams/%2F/old/retention/run", nil, nil)
 		if o.describe("old").Messages > 0 {
 			err = errors.New("the messages don't expire")

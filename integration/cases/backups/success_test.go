@@ -189,7 +189,7 @@ func TestDeleteVHost_nowPurgesEarlierDeletions(t *testing.T) {
 	o.run("vhost delete shop --now --yes")
 	same(t, "deleted streams", o.run("stream deleted -o name"), "orders\n")
 	same(t, "dry run", shown, "would delete virtual host shop with 0 streams and 1 deleted stream\n")
-	rig.Retry(t, patience, func() error {
+	rig.Retry(t, waitTimeout, func() error {
 		if folders, _ := filepath.Glob(filepath.Join(o.DataDir, "streams", "*")); len(folders) != 1 {
 			return errors.New("want only the folder of orders, got " + strings.Join(folders, ", "))
 		}
@@ -231,7 +231,7 @@ func TestChanges_sayWhatStays(t *testing.T) {
 	o.run("user add ada --tags monitoring")
 	for _, line := range []string{"stream delete orders", "vhost delete /", "tracking delete orders billing"} {
 		args := append([]string{"MILLRACE_PASSWORD=secret"}, strings.Fields(line+" --dry-run --user ada --addr "+o.HTTP)...)
-		same(t, line, harness.StartCommand(t, nil, args...).Wait(patience), terminal.NotAllowed)
+		same(t, line, harness.StartCommand(t, nil, args...).Wait(waitTimeout), terminal.NotAllowed)
 	}
 	o.expect(0, "open connection", "user passwd guest")
 }
@@ -248,7 +248,7 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	o.run("backup", folder)
 	down := c.Others(o.Node)[0]
 	down.Kill()
-	rig.Retry(t, patience, func() error {
+	rig.Retry(t, waitTimeout, func() error {
 		var members struct{ Problems json.RawMessage }
 		if err := o.Call("GET", "/api/v1/cluster", nil, &members); err != nil || !strings.Contains(string(members.Problems), "down: ") {
 			return errors.Join(err, errors.New("no node is down"))
@@ -257,7 +257,7 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	})
 	o.expect(0, down.Name+" is down, so its copies", "stream delete orders --now --dry-run")
 	restore := start(t, o.HTTP, "restore --only orders --as copy --dry-run", folder)
-	same(t, "exit code", restore.Wait(patience), 0)
+	same(t, "exit code", restore.Wait(waitTimeout), 0)
 	same(t, "notes", restore.Err(), "note: the free space of "+down.Name+" is unknown, because it is down or older than release 0.3\n")
 }
 
@@ -270,8 +270,8 @@ func TestUndelete_saysWhatMaxAgeDeletes(t *testing.T) {
 	o.run("policy delete cap --operator")
 	o.run("stream delete orders --yes")
 	o.expect(0, "max-age 7d applies again", "stream undelete orders")
-	rig.Retry(t, patience, func() error {
-		if start(t, o.HTTP, "stream undelete brief --dry-run").Wait(patience) != terminal.Unsafe {
+	rig.Retry(t, waitTimeout, func() error {
+		if start(t, o.HTTP, "stream undelete brief --dry-run").Wait(waitTimeout) != terminal.Unsafe {
 			return errors.New("the undelete is not refused")
 		}
 		return nil

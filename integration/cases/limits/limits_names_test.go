@@ -81,14 +81,14 @@ var limitsOfNames = map[string]func(*limit){
 		l.refused(wire.CodePreconditionFailed, func() error { return subscribe(l.value + 1) })
 	},
 	"partitions of a super stream": func(l *limit) {
-		const patience = time.Minute // a thousand streams take seconds on a busy machine
-		conn := rig.Dial(l.T, harness.Start(l, "MILLRACE_STREAM__REQUEST_TIMEOUT="+patience.String()))
+		const waitTimeout = time.Minute // a thousand streams take seconds on a busy machine
+		conn := rig.Dial(l.T, harness.Start(l, "MILLRACE_STREAM__REQUEST_TIMEOUT="+waitTimeout.String()))
 		create := func(n int64) error {
 			var partitions, keys []string
 			for i := range n {
 				partitions, keys = append(partitions, fmt.Sprint("part-", n, "-", i)), append(keys, strconv.FormatInt(i, 10))
 			}
-			ctx, cancel := context.WithTimeout(l.Context(), patience)
+			ctx, cancel := context.WithTimeout(l.Context(), waitTimeout)
 			defer cancel()
 			return conn.CreateSuperStream(ctx, fmt.Sprint("parts-", n), partitions, keys, nil)
 		}

@@ -18,8 +18,8 @@ import (
 
 // These clients need almost no memory and CPU of their own, so that a test can have hundreds.
 
-// crowdPatience bounds all that one of them does.
-const crowdPatience = 5 * time.Minute
+// crowdTimeout bounds all that one of them does.
+const crowdTimeout = 5 * time.Minute
 
 func dialCrowd(t *testing.T, addr string) net.Conn {
 	t.Helper()
@@ -28,7 +28,7 @@ func dialCrowd(t *testing.T, addr string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(crowdPatience)) // a socket takes deadlines
+	_ = conn.SetDeadline(time.Now().Add(crowdTimeout)) // a socket takes deadlines
 	return conn
 }
 

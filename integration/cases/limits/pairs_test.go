@@ -275,7 +275,7 @@ func TestPairs_callersAndListLength(t *testing.T) {
 }
 
 func (p *pair) wantBindings(url string) error {
-	answer := p.node.Request("GET", url, nil, harness.As("viewer", "viewer"), harness.Within(crowdPatience))
+	answer := p.node.Request("GET", url, nil, harness.As("viewer", "viewer"), harness.Within(crowdTimeout))
 	if got := strings.Count(answer.Body, `"destination":`); answer.Err == nil && got != p.bindings {
 		return fmt.Errorf("%d items: %v", got, answer)
 	}

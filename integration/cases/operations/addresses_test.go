@@ -25,7 +25,7 @@ func TestAddresses(t *testing.T) {
 		t.Errorf("streams: %s", out)
 	}
 	lines := harness.StartCommand(t, strings.NewReader("one\ntwo\n"), "publish", "orders", "--stream", streams)
-	if code := lines.Wait(clientPatience); code != 0 {
+	if code := lines.Wait(clientTimeout); code != 0 {
 		t.Errorf("publish: exit %d: %s", code, lines.Err())
 	}
 	if out := harness.Run(t, "MILLRACE_STREAM="+streams, "consume", "orders"); out != "one\ntwo\n" {

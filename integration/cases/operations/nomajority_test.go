@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// clientPatience is how long clients wait for an answer.
-const clientPatience = 10 * time.Second
+// clientTimeout is how long clients wait for an answer.
+const clientTimeout = 10 * time.Second
 
 // Two of three nodes are down. The third answers creates and deletes with "not available" before
 // the client gives up, and keeps the connection. When the nodes are back, the same calls succeed.
@@ -66,7 +66,7 @@ func TestOperators_noMajority(t *testing.T) {
 			all.Go(func() {
 				begin := time.Now()
 				err := x.call(conns[what])
-				if took := time.Since(begin); client.Code(err) != wire.CodeStreamNotAvailable || took > clientPatience {
+				if took := time.Since(begin); client.Code(err) != wire.CodeStreamNotAvailable || took > clientTimeout {
 					t.Errorf("%s without a majority%s: %v after %v", what, at, err, took)
 				}
 			})

@@ -106,8 +106,8 @@ func TestHolding_largeAnswers(t *testing.T) {
 // as progress.
 func TestHolding_neverReads(t *testing.T) {
 	t.Parallel()
-	const patience = 4 * time.Second
-	n := harness.Start(t, "MILLRACE_STREAM__BLOCKED_SOCKET_TIMEOUT="+patience.String())
+	const waitTimeout = 4 * time.Second
+	n := harness.Start(t, "MILLRACE_STREAM__BLOCKED_SOCKET_TIMEOUT="+waitTimeout.String())
 	s := newSteady(t, n, "steady")
 	fill(t, s.conn, "steady")
 	conn := enter(t, n)
@@ -117,15 +117,15 @@ func TestHolding_neverReads(t *testing.T) {
 	begin := time.Now()
 	send(t, conn, wire.Append(nil, &wire.Subscribe{Correlation: 1, Stream: "steady", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: math.MaxInt16}))
 	for connected(t, n, conn.LocalAddr().String()) {
-		if time.Since(begin) > 5*patience {
+		if time.Since(begin) > 5*waitTimeout {
 			t.Fatalf("the client is still connected after %v", time.Since(begin))
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 	took := time.Since(begin)
-	t.Logf("FIGURE client that reads nothing: cut after %.1f s; goal %.1f s", took.Seconds(), patience.Seconds())
-	if took < patience || took > patience*7/4 {
-		t.Errorf("cut after %v and not after %v", took, patience)
+	t.Logf("FIGURE client that reads nothing: cut after %.1f s; goal %.1f s", took.Seconds(), waitTimeout.Seconds())
+	if took < waitTimeout || took > waitTimeout*7/4 {
+		t.Errorf("cut after %v and not after %v", took, waitTimeout)
 	}
 	s.end(n)
 }

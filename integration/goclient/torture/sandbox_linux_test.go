@@ -105,7 +105,7 @@ func runInside(t *testing.T, spec string) {
 	clients := workload.Start(t, injector.Cluster, recorder, j.Plan.Seed)
 	defer func() {
 		if t.Failed() || j.Defect != "" { // the cluster may never recover
-			clients.Patience = 15 * time.Second
+			clients.Timeout = 15 * time.Second
 		}
 		clients.Finish()
 	}()

@@ -113,7 +113,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 }
 
 func makePlan(ctx context.Context) (plan faults.Plan, err error) {
-	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds), Patience: 5 * recovery, Operator: *operate}
+	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds), Timeout: 5 * recovery, Operator: *operate}
 	if plan.Time == 0 && len(plan.Rounds) == 0 {
 		plan.Rounds = faults.Smoke
 		if plan.Operator {
@@ -177,7 +177,7 @@ func catchDefects(ctx context.Context, plan faults.Plan) (passed string, err err
 	if err != nil {
 		return "", err
 	}
-	plan.Patience = recovery
+	plan.Timeout = recovery
 	var tried int
 	var missed []string
 	for _, d := range all {

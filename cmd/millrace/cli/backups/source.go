@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// settlePatience is how long a stream gets whose voters all answer, and seem too few. Some
+	// settleTimeout is how long a stream gets whose voters all answer, and seem too few. Some
 	// of these still elect a leader, such as a sole replica that has lost only its journal.
-	settlePatience = 3 * time.Second
+	settleTimeout = 3 * time.Second
 	// sourceAttempts bounds how often an export turns to another source.
 	sourceAttempts = 3
 )
@@ -141,7 +141,7 @@ func silence(away []string) string {
 func (s *session) keepsWaiting(away []string) (waits bool) {
 	if len(away) == 0 {
 		waited, _ := s.waits.since("")
-		return waited < min(s.Timeout, settlePatience)
+		return waited < min(s.Timeout, settleTimeout)
 	}
 	for _, node := range away {
 		waited, first := s.waits.since(node)

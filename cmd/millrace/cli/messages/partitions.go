@@ -81,7 +81,7 @@ func isOutage(err error) bool {
 }
 
 // partition returns the partition of a key. It outlasts an outage that is shorter than patience.
-func (r *router) partition(ctx context.Context, key string, outlets []*outlet, patience time.Duration) (string, error) {
+func (r *router) partition(ctx context.Context, key string, outlets []*outlet, timeout time.Duration) (string, error) {
 	if r.hashed {
 		return routing.ByHash(key, r.partitions)[0], nil
 	}
@@ -90,7 +90,7 @@ func (r *router) partition(ctx context.Context, key string, outlets []*outlet, p
 	}
 	began := time.Now()
 	partitions, err := r.route(ctx, key, outlets)
-	for isOutage(err) && time.Since(began) < patience {
+	for isOutage(err) && time.Since(began) < timeout {
 		select {
 		case <-ctx.Done():
 			return "", err

@@ -41,14 +41,14 @@ func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 
 // Find returns the clusters' folders at a URL. With --incarnation it prefers the one that has that stream.
 // A node's variables, such as MILLRACE_BUCKET__ENDPOINT, stand in for missing flags.
-func (b *Bucket) Find(ctx context.Context, url string, patience time.Duration) ([]*restoring.Source, error) {
+func (b *Bucket) Find(ctx context.Context, url string, timeout time.Duration) ([]*restoring.Source, error) {
 	if _, err := objects.ParseURL(url); err != nil {
 		return nil, terminal.Usage("%w", err)
 	}
 	or := func(flag, name string) string { return cmp.Or(flag, b.getenv("MILLRACE_BUCKET__"+name)) }
 	c := b.config
 	c = objects.Config{URL: url, Endpoint: or(c.Endpoint, "ENDPOINT"), Region: or(c.Region, "REGION"), CA: or(c.CA, "CA"), Credentials: or(c.Credentials, "CREDENTIALS")}
-	sources, err := restoring.Find(ctx, c, patience)
+	sources, err := restoring.Find(ctx, c, timeout)
 	if err != nil && strings.HasPrefix(url, "s3:") {
 		return nil, terminal.Explain(err).Suggest("--bucket-endpoint, --bucket-region, --bucket-ca, --bucket-credentials    give them as the nodes had them")
 	} else if err != nil {

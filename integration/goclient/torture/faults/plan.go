@@ -26,8 +26,8 @@ type Plan struct {
 	// Rounds all run once, and then repeat until Time is over. Without Rounds, the seed chooses.
 	Rounds []string
 	Time   time.Duration
-	// Patience bounds each wait for the cluster.
-	Patience time.Duration
+	// Timeout bounds each wait for the cluster.
+	Timeout time.Duration
 	// Program is the binary under test. If Old is set, the nodes start with it and are upgraded.
 	Program, Old string
 	// Clock is set if Program comes from harness.BuildWithClock.

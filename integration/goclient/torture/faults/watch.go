@@ -79,9 +79,9 @@ func watchLog(n *harness.Node, pattern string) func() bool {
 func (in *Injector) await(what string, attempt func() error) {
 	start := in.recorder.Now()
 	for err := attempt(); err != nil; err = attempt() {
-		if now := in.recorder.Now(); now-start > in.plan.Patience {
+		if now := in.recorder.Now(); now-start > in.plan.Timeout {
 			in.recorder.Record(history.Event{Recovery: &history.Recovery{What: what, Start: start, End: now, Error: err.Error()}})
-			in.must(fmt.Errorf("waited %v for %s: %w", in.plan.Patience, what, err))
+			in.must(fmt.Errorf("waited %v for %s: %w", in.plan.Timeout, what, err))
 		}
 		in.sleep(poll)
 	}

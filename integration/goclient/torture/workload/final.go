@@ -61,7 +61,7 @@ func (w *Workload) Finish() {
 func (w *Workload) await(what string, attempt func() error) {
 	r := history.Recovery{What: what, Start: w.recorder.Now()}
 	for err := attempt(); err != nil; err = attempt() {
-		if w.recorder.Now()-r.Start > w.Patience {
+		if w.recorder.Now()-r.Start > w.Timeout {
 			r.Error = err.Error()
 			break
 		}
@@ -121,7 +121,7 @@ func (w *Workload) readReplica(n node, stream *history.Stream) error {
 			if s.delivered(d) >= figures.NextOffset {
 				complete()
 			}
-		}}, w.Patience/2)
+		}}, w.Timeout/2)
 		if ctx.Err() == nil {
 			return errors.Join(fmt.Errorf("the subscription did not reach offset %d", figures.NextOffset), err)
 		}

@@ -81,12 +81,12 @@ func patientPublisher(producer uint32, declare declarer) behaviour {
 	return resendingPublisher(producer, declare, patientTimeout)
 }
 
-func resendingPublisher(producer uint32, declare declarer, patience time.Duration) behaviour {
+func resendingPublisher(producer uint32, declare declarer, timeout time.Duration) behaviour {
 	batch := history.Span{Producer: producer, First: 1, Count: 1}
 	return func(s *session) error {
 		p, err := declare(s, s.client)
 		for ok := err == nil; ok; ok = err == nil && s.pause() {
-			if err = p.publish(batch, patience); err == nil && rand.N(10) > 0 {
+			if err = p.publish(batch, timeout); err == nil && rand.N(10) > 0 {
 				batch = s.batchAfter(producer, batch.Last())
 			}
 			if err == nil && s.stream == idle && rand.N(4) == 0 {
@@ -144,7 +144,7 @@ func contender(s *session) error {
 
 // publish sends a batch and waits for the answers. It records one operation for each run of
 // messages with the same result, and returns nil if all are confirmed.
-func (p *publisher) publish(batch history.Span, patience time.Duration) error {
+func (p *publisher) publish(batch history.Span, timeout time.Duration) error {
 	var bodies [][]byte
 	for id := batch.First; id <= batch.Last(); id++ {
 		bodies = append(bodies, harness.AppendMessage(nil, batch.Producer, id, int(p.stream.MessageBytes)))
@@ -153,7 +153,7 @@ func (p *publisher) publish(batch history.Span, patience time.Duration) error {
 	op.Messages = []history.Span{batch}
 	subBatch, err := p.send(&op, bodies)
 	results := map[uint64]history.Result{}
-	for late := time.After(patience); err == nil && len(results) < len(bodies); {
+	for late := time.After(timeout); err == nil && len(results) < len(bodies); {
 		select {
 		case a := <-p.answers:
 			for id := batch.First; id <= batch.Last(); id++ {

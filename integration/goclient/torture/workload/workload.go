@@ -102,8 +102,8 @@ func Streams() (everywhere, all []string) {
 
 // Workload is the running clients of one cluster.
 type Workload struct {
-	// Patience is how long Finish waits for the cluster to recover.
-	Patience time.Duration
+	// Timeout is how long Finish waits for the cluster to recover.
+	Timeout time.Duration
 
 	t        testing.TB
 	cluster  *harness.Cluster
@@ -128,7 +128,7 @@ type node struct{ name, stream, http, amqp string }
 // Start creates the streams and starts the clients. The seed sets their pace.
 func Start(t testing.TB, cluster *harness.Cluster, recorder *history.Recorder, seed uint64) *Workload {
 	t.Helper()
-	w := &Workload{Patience: 150 * time.Second, t: t, cluster: cluster, recorder: recorder, succeeded: map[string]*atomic.Int64{}}
+	w := &Workload{Timeout: 150 * time.Second, t: t, cluster: cluster, recorder: recorder, succeeded: map[string]*atomic.Int64{}}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	t.Cleanup(w.Stop)
 	w.SetNodes(cluster.Nodes)

@@ -11,7 +11,7 @@ import (
 
 // write sends bytes with the patience, and returns how long that took.
 func write(conn net.Conn, limit time.Duration, bytes int) (time.Duration, error) {
-	p, begin, b := NewPatience(conn, limit, nil), time.Now(), make([]byte, bytes)
+	p, begin, b := NewSendTimeout(conn, limit, nil), time.Now(), make([]byte, bytes)
 	for p.Begin(); len(b) > 0; {
 		if err := conn.SetWriteDeadline(p.Deadline()); err != nil {
 			return 0, err
@@ -46,7 +46,7 @@ func socketPair(t *testing.T) (writer, reader net.Conn) {
 
 const muchBytes = 32 << 20 // more than sockets hold
 
-func TestPatience_endsWithoutReading(t *testing.T) {
+func TestSendTimeout_endsWithoutReading(t *testing.T) {
 	t.Parallel()
 	const limit = time.Second
 	writer, reader := socketPair(t)
@@ -59,7 +59,7 @@ func TestPatience_endsWithoutReading(t *testing.T) {
 }
 
 // A slow reader never times out while it makes progress.
-func TestPatience_waitsForSlowReaders(t *testing.T) {
+func TestSendTimeout_waitsForSlowReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, pieces = time.Second, 20
 		writer, reader := net.Pipe()
@@ -80,9 +80,9 @@ func TestPatience_waitsForSlowReaders(t *testing.T) {
 }
 
 // Bytes that leave the kernel's buffer are progress, although no write takes any.
-func TestPatience_countsAcknowledgedBytes(t *testing.T) {
+func TestSendTimeout_countsAcknowledgedBytes(t *testing.T) {
 	writer, reader := socketPair(t)
-	p := NewPatience(writer, time.Hour, nil)
+	p := NewSendTimeout(writer, time.Hour, nil)
 	if _, ok := unacknowledged(p.raw); !ok {
 		t.Skip("this kernel can't be asked")
 	}

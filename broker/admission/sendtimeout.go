@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Patience bounds how long a client may leave its socket full. Only bytes that the client's machine
+// SendTimeout bounds how long a client may leave its socket full. Only bytes that the client's machine
 // acknowledges count as progress, because a write may merely fill our kernel's buffers. It is not
 // safe for concurrent use.
 //
@@ -19,7 +19,7 @@ import (
 //		n, err = conn.Write(b)
 //		if err != nil && !p.Left(n, err) { … }
 //	}
-type Patience struct {
+type SendTimeout struct {
 	limit   time.Duration
 	conn    net.Conn
 	raw     syscall.RawConn // nil where the kernel can't be asked
@@ -35,9 +35,9 @@ type Patience struct {
 // twelfth of the limit late.
 const checksPerLimit = 12
 
-// NewPatience returns a Patience that allows limit without progress on conn.
-func NewPatience(conn net.Conn, limit time.Duration, account *Account) *Patience {
-	p := &Patience{limit: limit, conn: conn, account: account}
+// NewSendTimeout returns a SendTimeout that allows limit without progress on conn.
+func NewSendTimeout(conn net.Conn, limit time.Duration, account *Account) *SendTimeout {
+	p := &SendTimeout{limit: limit, conn: conn, account: account}
 	if socket, ok := conn.(syscall.Conn); ok {
 		p.raw, _ = socket.SyscallConn() // without it, written bytes count as progress
 	}
@@ -45,14 +45,14 @@ func NewPatience(conn net.Conn, limit time.Duration, account *Account) *Patience
 }
 
 // Begin restarts the timeout. Call it before writing new data.
-func (p *Patience) Begin() {
+func (p *SendTimeout) Begin() {
 	p.since = time.Now()
 	p.measured, p.written, p.taken = false, 0, 0
 	p.account.progress(Answered, p.since)
 }
 
 // Deadline returns the write deadline, which is the time of the next progress check.
-func (p *Patience) Deadline() time.Time {
+func (p *SendTimeout) Deadline() time.Time {
 	now := p.since // right after Begin
 	if p.measured {
 		now = time.Now()
@@ -65,7 +65,7 @@ func (p *Patience) Deadline() time.Time {
 }
 
 // Left reports whether to retry a write that failed after n bytes.
-func (p *Patience) Left(n int, err error) bool {
+func (p *SendTimeout) Left(n int, err error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
