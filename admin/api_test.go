@@ -106,7 +106,7 @@ func TestAPI_streamLife(t *testing.T) {
 	path := "/api/v1/streams/%2F/a%20b%2Fc"
 	_, body = call(t, handler, "watcher", "GET", path, nil)
 	described := decode[Stream](t, body)
-	if f := described.Figures; f.FirstOffset != 0 || f.NextOffset != 20 || f.Messages != 20 || f.Segments != 1 || f.Bytes.User < 100 || f.Bytes.Delta == 0 {
+	if f := described.LogStats; f.FirstOffset != 0 || f.NextOffset != 20 || f.Messages != 20 || f.Segments != 1 || f.Bytes.User < 100 || f.Bytes.Delta == 0 {
 		t.Errorf("figures: %+v", f)
 	}
 	_, body = call(t, handler, "watcher", "GET", "/api/v1/streams?vhost=%2f", nil)

@@ -178,7 +178,7 @@ func (h *fixture) place(name string, id chunk.Incarnation, nodes ...protocol.Nod
 	h.must(h.do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: name, Incarnation: id, Replicas: slices.Sorted(slices.Values(nodes)), Copies: len(nodes), Preferred: nodes[0]}}}))
 	h.until("the stream is led", func() bool {
 		s, _ := h.view().Incarnation(id)
-		f, _ := h.Replicas.Figures(id)
+		f, _ := h.Replicas.Stats(id)
 		return s.Led() && f.CommittedLSN > 0
 	})
 	h.until("the first node can lead", func() bool { return h.Cluster.MoveLeader(h.t.Context(), id, nodes[0]) == nil })

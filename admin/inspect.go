@@ -103,7 +103,7 @@ func (f StreamFolder) Segments() ([]Segment, error) {
 }
 
 func describeSegment(s *offline.InspectedSegment) Segment {
-	out := describeFigures(&segstore.SegmentFigures{SegmentInfo: segstore.SegmentInfo{Summary: s.Summary, Sealed: s.Sealed}, IndexBytes: s.IndexBytes})
+	out := describeStats(&segstore.DetailedSegmentStats{SegmentInfo: segstore.SegmentInfo{Summary: s.Summary, Sealed: s.Sealed}, IndexBytes: s.IndexBytes})
 	out.Bytes.Disk = uint64(s.FileBytes)
 	if len(s.Problems) > 0 {
 		out.State = "damaged"
@@ -112,10 +112,10 @@ func describeSegment(s *offline.InspectedSegment) Segment {
 }
 
 // describeSegments summarizes the segments of an open log.
-func describeSegments(segments []segstore.SegmentFigures) []Segment {
+func describeSegments(segments []segstore.DetailedSegmentStats) []Segment {
 	list := []Segment{}
 	for i := range segments {
-		list = append(list, describeFigures(&segments[i]))
+		list = append(list, describeStats(&segments[i]))
 	}
 	beginUnit(list)
 	return list
@@ -128,7 +128,7 @@ func beginUnit(list []Segment) {
 	}
 }
 
-func describeFigures(s *segstore.SegmentFigures) Segment {
+func describeStats(s *segstore.DetailedSegmentStats) Segment {
 	state, disk := "active", s.Size
 	switch {
 	case s.Damage != nil:

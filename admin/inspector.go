@@ -42,13 +42,13 @@ func (s *Streams) inspect(r *Request, streams []*catalog.Stream) []catalog.Findi
 	}
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
-	answers := inParallel(nodes, func(node string) (map[string]*Figures, error) { return s.figuresAt(r, node, streams, allReplicas) })
+	answers := inParallel(nodes, func(node string) (map[string]*LogStats, error) { return s.statsAt(r, node, streams, allReplicas) })
 	list := make([]catalog.Findings, len(streams))
 	for i, stream := range streams {
 		list[i] = catalog.Findings{}
 		for _, node := range replicaNodes(stream) {
 			answer := answers[slices.Index(nodes, node)]
-			own := cmp.Or(answer.value[stream.Incarnation.String()], &Figures{}) // a new follower has no figures yet
+			own := cmp.Or(answer.value[stream.Incarnation.String()], &LogStats{}) // a new follower has no figures yet
 			list[i][protocol.NodeID(node)] = catalog.Finding{
 				Lag:     cmp.Or(because("it has stopped", own.Stopped), samples[i].outOfSync(node), ErrorText(answer.err)),
 				Damaged: own.DamagedSegments > 0,

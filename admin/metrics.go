@@ -152,7 +152,7 @@ type usage struct {
 	boundRatioMax                                       float64
 }
 
-func (u *usage) addLog(f *Figures) {
+func (u *usage) addLog(f *LogStats) {
 	u.user += f.Bytes.User
 	u.tracking += f.Bytes.Tracking()
 	u.sequences += f.SequenceBytes
@@ -177,7 +177,7 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 		u := &usage{Status: p.Status()}
 		health.count(&u.Status)
 		for stream := range p.Cluster.View().Streams() {
-			if f, err := p.Replicas.Figures(stream.Incarnation); err == nil {
+			if f, err := p.Replicas.Stats(stream.Incarnation); err == nil {
 				u.addLog(&f)
 			}
 		}

@@ -27,94 +27,94 @@ type streamMetric struct {
 }
 
 // writeSeries writes the series that one stream has in a family.
-type writeSeries func(*metricsText, *streamFigures)
+type writeSeries func(*metricsText, *streamStats)
 
-func single(value func(*Figures) uint64) writeSeries {
-	return func(p *metricsText, s *streamFigures) { p.series(s).value(value(&s.Figures)) }
+func single(value func(*LogStats) uint64) writeSeries {
+	return func(p *metricsText, s *streamStats) { p.series(s).value(value(&s.LogStats)) }
 }
 
 // A streamKind is one series of a family that has the label `kind`.
 type streamKind struct {
 	label string
-	value func(*Figures) uint64
+	value func(*LogStats) uint64
 }
 
 func byKind(kinds []streamKind) writeSeries {
-	return func(p *metricsText, s *streamFigures) {
+	return func(p *metricsText, s *streamStats) {
 		for _, kind := range kinds {
-			p.series(s).label("kind", kind.label).value(kind.value(&s.Figures))
+			p.series(s).label("kind", kind.label).value(kind.value(&s.LogStats))
 		}
 	}
 }
 
 var streamMetrics = []streamMetric{
-	{"stream_first_offset", "Offset of the first readable record.", single(func(f *Figures) uint64 { return f.FirstOffset })},
-	{"stream_next_offset", "Offset that the next committed record gets.", single(func(f *Figures) uint64 { return f.NextOffset })},
-	{"stream_used_offsets", "Offsets below the next one, without the holes of forced promotions and recoveries.", single((*Figures).Published)},
-	{"stream_messages", "Records that can be read.", single(func(f *Figures) uint64 { return f.Messages })},
-	{"stream_segments", "Files of the log.", single(func(f *Figures) uint64 { return uint64(f.Segments) })},
-	{"stream_damaged_segments", "Segments that are known to be damaged; the log's end counts as one.", single(func(f *Figures) uint64 { return uint64(f.DamagedSegments) })},
+	{"stream_first_offset", "Offset of the first readable record.", single(func(f *LogStats) uint64 { return f.FirstOffset })},
+	{"stream_next_offset", "Offset that the next committed record gets.", single(func(f *LogStats) uint64 { return f.NextOffset })},
+	{"stream_used_offsets", "Offsets below the next one, without the holes of forced promotions and recoveries.", single((*LogStats).Published)},
+	{"stream_messages", "Records that can be read.", single(func(f *LogStats) uint64 { return f.Messages })},
+	{"stream_segments", "Files of the log.", single(func(f *LogStats) uint64 { return uint64(f.Segments) })},
+	{"stream_damaged_segments", "Segments that are known to be damaged; the log's end counts as one.", single(func(f *LogStats) uint64 { return uint64(f.DamagedSegments) })},
 	{"stream_segment_bytes", "Bytes of the log by purpose.", byKind([]streamKind{
-		{"user", func(f *Figures) uint64 { return f.Bytes.User }},
-		{"trailer", func(f *Figures) uint64 { return f.Bytes.Trailer }},
-		{"delta", func(f *Figures) uint64 { return f.Bytes.Delta }},
-		{"snapshot", func(f *Figures) uint64 { return f.Bytes.Snapshot }},
-		{"filter", func(f *Figures) uint64 { return f.Bytes.Filter }},
-		{"index", func(f *Figures) uint64 { return f.Bytes.Index }},
+		{"user", func(f *LogStats) uint64 { return f.Bytes.User }},
+		{"trailer", func(f *LogStats) uint64 { return f.Bytes.Trailer }},
+		{"delta", func(f *LogStats) uint64 { return f.Bytes.Delta }},
+		{"snapshot", func(f *LogStats) uint64 { return f.Bytes.Snapshot }},
+		{"filter", func(f *LogStats) uint64 { return f.Bytes.Filter }},
+		{"index", func(f *LogStats) uint64 { return f.Bytes.Index }},
 	})},
-	{"stream_disk_bytes", "Bytes of the log's files.", single(func(f *Figures) uint64 { return f.Bytes.Disk })},
+	{"stream_disk_bytes", "Bytes of the log's files.", single(func(f *LogStats) uint64 { return f.Bytes.Disk })},
 	{"stream_tracking_entries", "References in the tracking state by purpose.", byKind([]streamKind{
-		{"offset", func(f *Figures) uint64 { return uint64(f.StoredOffsets) }},
-		{"sequence", func(f *Figures) uint64 { return uint64(f.Sequences) }},
+		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsets) }},
+		{"sequence", func(f *LogStats) uint64 { return uint64(f.Sequences) }},
 	})},
 	{"stream_tracking_entries_max", "The limit on references. Beyond it, the least recently used one is evicted.", byKind([]streamKind{
-		{"offset", func(f *Figures) uint64 { return uint64(f.StoredOffsetsMax) }},
-		{"sequence", func(f *Figures) uint64 { return uint64(f.SequencesMax) }},
+		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsetsMax) }},
+		{"sequence", func(f *LogStats) uint64 { return uint64(f.SequencesMax) }},
 	})},
 	{"stream_tracking_evictions_total", "References evicted because of the limit.", byKind([]streamKind{
-		{"offset", func(f *Figures) uint64 { return f.StoredOffsetsEvicted }},
-		{"sequence", func(f *Figures) uint64 { return f.SequencesEvicted }},
+		{"offset", func(f *LogStats) uint64 { return f.StoredOffsetsEvicted }},
+		{"sequence", func(f *LogStats) uint64 { return f.SequencesEvicted }},
 	})},
-	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *Figures) uint64 { return uint64(f.StoredOffsetsPending) })},
+	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *LogStats) uint64 { return uint64(f.StoredOffsetsPending) })},
 	{"stream_tracking_bytes", "Bytes of the log that store references, by purpose.", byKind([]streamKind{
-		{"offset", func(f *Figures) uint64 { return f.TrackingBytes }},
-		{"sequence", func(f *Figures) uint64 { return f.SequenceBytes }},
+		{"offset", func(f *LogStats) uint64 { return f.TrackingBytes }},
+		{"sequence", func(f *LogStats) uint64 { return f.SequenceBytes }},
 	})},
-	{"stream_tracking_bound_bytes", "Bytes that stored offsets may take.", single(func(f *Figures) uint64 { return f.TrackingBound })},
-	{"stream_tracking_window_seconds", "How far back a stored offset may fall if all nodes lose power.", func(p *metricsText, s *streamFigures) {
+	{"stream_tracking_bound_bytes", "Bytes that stored offsets may take.", single(func(f *LogStats) uint64 { return f.TrackingBound })},
+	{"stream_tracking_window_seconds", "How far back a stored offset may fall if all nodes lose power.", func(p *metricsText, s *streamStats) {
 		p.series(s).seconds(uint64(max(s.WindowMS, 0)))
 	}},
-	{"stream_compaction_droppable_bytes", "Bytes that compaction could free now.", single(func(f *Figures) uint64 { return f.Compaction.Droppable })},
-	{"stream_compaction_dropped_bytes_total", "Bytes that compaction has freed.", single(func(f *Figures) uint64 { return f.Compaction.Dropped })},
-	{"stream_compaction_rewritten_bytes_total", "Bytes that compaction has copied.", single(func(f *Figures) uint64 { return f.Compaction.Rewritten })},
+	{"stream_compaction_droppable_bytes", "Bytes that compaction could free now.", single(func(f *LogStats) uint64 { return f.Compaction.Droppable })},
+	{"stream_compaction_dropped_bytes_total", "Bytes that compaction has freed.", single(func(f *LogStats) uint64 { return f.Compaction.Dropped })},
+	{"stream_compaction_rewritten_bytes_total", "Bytes that compaction has copied.", single(func(f *LogStats) uint64 { return f.Compaction.Rewritten })},
 	{"stream_compactions_total", "Segments from which tracking data was dropped, and merges of segments.", byKind([]streamKind{
-		{"drop", func(f *Figures) uint64 { return f.Compaction.Drops }},
-		{"merge", func(f *Figures) uint64 { return f.Compaction.Merges }},
+		{"drop", func(f *LogStats) uint64 { return f.Compaction.Drops }},
+		{"merge", func(f *LogStats) uint64 { return f.Compaction.Merges }},
 	})},
-	{"stream_leads", "1 where the replica leads its stream.", single(func(f *Figures) uint64 { return oneIf(f.Leads) })},
-	{"stream_publishers_stopped", "1 while the leader stops publishers because no majority of the stream's nodes has disk space.", single(func(f *Figures) uint64 { return oneIf(f.PublishersStopped) })},
-	{"stream_compaction_failures_total", "Compaction steps that failed.", single(func(f *Figures) uint64 { return f.Compaction.Failures })},
-	{"stream_replica_behind_chunks", "Chunks of the leader's log that are not known to be durable on another node.", func(p *metricsText, s *streamFigures) {
+	{"stream_leads", "1 where the replica leads its stream.", single(func(f *LogStats) uint64 { return oneIf(f.Leads) })},
+	{"stream_publishers_stopped", "1 while the leader stops publishers because no majority of the stream's nodes has disk space.", single(func(f *LogStats) uint64 { return oneIf(f.PublishersStopped) })},
+	{"stream_compaction_failures_total", "Compaction steps that failed.", single(func(f *LogStats) uint64 { return f.Compaction.Failures })},
+	{"stream_replica_behind_chunks", "Chunks of the leader's log that are not known to be durable on another node.", func(p *metricsText, s *streamStats) {
 		for _, f := range s.Followers {
 			p.series(s).label("node", f.Node).value(f.Behind)
 		}
 	}},
-	{"stream_max_age_seconds", "The stream's max-age, if it has one.", func(p *metricsText, s *streamFigures) {
+	{"stream_max_age_seconds", "The stream's max-age, if it has one.", func(p *metricsText, s *streamStats) {
 		if seconds, ok := s.stream.InForce().MaxAgeSeconds(); ok {
 			p.series(s).value(uint64(seconds))
 		}
 	}},
-	{"stream_max_length_bytes", "The stream's max-length-bytes, if it has one.", func(p *metricsText, s *streamFigures) {
+	{"stream_max_length_bytes", "The stream's max-length-bytes, if it has one.", func(p *metricsText, s *streamStats) {
 		if limit, ok := s.stream.InForce().MaxLength(); ok {
 			p.series(s).value(uint64(limit))
 		}
 	}},
-	{"consumer_lag_messages", "Messages after a stored offset, whether or not its consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamFigures) {
+	{"consumer_lag_messages", "Messages after a stored offset, whether or not its consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			p.series(s).reference(c.Reference).value(c.Messages)
 		}
 	}},
-	{"consumer_lag_seconds", "Age of the first message after a stored offset; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamFigures) {
+	{"consumer_lag_seconds", "Age of the first message after a stored offset; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			if c.AgeKnown {
 				p.series(s).reference(c.Reference).seconds(c.AgeMS)
@@ -130,9 +130,9 @@ func oneIf(on bool) uint64 {
 	return 0
 }
 
-// streamFigures is all that the metrics tell about one stream.
-type streamFigures struct {
-	Figures
+// streamStats is all that the metrics tell about one stream.
+type streamStats struct {
+	LogStats
 	stream    *catalog.Stream
 	labels    string // vhost and stream, escaped once
 	consumers []lagConsumer
@@ -154,24 +154,24 @@ const (
 // streamScraper serves /metrics/streams.
 type streamScraper struct {
 	local    *LocalReplicas
-	figures  shared[[]streamFigures] // sorted by labels
-	lags     latest[lagReport]       // runs one round of the meter at a time
+	stats    shared[[]streamStats] // sorted by labels
+	lags     latest[lagReport]     // runs one round of the meter at a time
 	meter    lagMeter
 	expected expectedReaders // used by the meter's rounds
 }
 
 // serve answers with the metrics of the local replicas that the user may see.
 func (a *streamScraper) serve(r *Request) (any, error) {
-	a.figures.refresh(func() []streamFigures { return a.gather(r.View) })
+	a.stats.refresh(func() []streamStats { return a.gather(r.View) })
 	visible := func(s *catalog.Stream) bool { return r.SeesAll || r.Identity.MayEnter(r.View, s.VHost) }
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-		_ = writeStreamMetrics(w, a.figures.newest, visible) // fails only if the client is gone
+		_ = writeStreamMetrics(w, a.stats.newest, visible) // fails only if the client is gone
 	}), nil
 }
 
-func (a *streamScraper) gather(view *catalog.State) []streamFigures {
-	list := make([]streamFigures, 0, view.StreamCount())
+func (a *streamScraper) gather(view *catalog.State) []streamStats {
+	list := make([]streamStats, 0, view.StreamCount())
 	var led []lagStream
 	stores := map[chunk.Incarnation]bool{}
 	for stream := range view.Streams() {
@@ -179,11 +179,11 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 		if !ok {
 			continue
 		}
-		f, err := a.local.Figures(stream.Incarnation)
+		f, err := a.local.Stats(stream.Incarnation)
 		if err != nil {
 			continue
 		}
-		list = append(list, streamFigures{Figures: f, stream: stream, labels: streamLabels(stream)})
+		list = append(list, streamStats{LogStats: f, stream: stream, labels: streamLabels(stream)})
 		if f.Leads {
 			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
 			led = append(led, lagStream{
@@ -204,7 +204,7 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 			s.consumers = lags[s.stream.Incarnation]
 		}
 	}
-	slices.SortFunc(list, func(a, b streamFigures) int { return strings.Compare(a.labels, b.labels) })
+	slices.SortFunc(list, func(a, b streamStats) int { return strings.Compare(a.labels, b.labels) })
 	return list
 }
 
@@ -213,7 +213,7 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 // It holds no figures while it waits for the client. Otherwise each slow client could keep its
 // own old list in memory. Every piece continues in the newest list, after the labels of the last
 // stream written, so no series appears twice.
-func writeStreamMetrics(w io.Writer, newest func() []streamFigures, visible func(*catalog.Stream) bool) error {
+func writeStreamMetrics(w io.Writer, newest func() []streamStats, visible func(*catalog.Stream) bool) error {
 	p := &metricsText{text: make([]byte, 0, metricsPieceBytes+4<<10)}
 	for _, m := range streamMetrics {
 		p.family(m.name, m.help)
@@ -249,7 +249,7 @@ func (p *metricsText) family(name, help string) {
 var filling = make(chan struct{}, 1)
 
 // fill continues the current family until it ends or the piece is full.
-func (p *metricsText) fill(list []streamFigures, visible func(*catalog.Stream) bool, write writeSeries) (full bool) {
+func (p *metricsText) fill(list []streamStats, visible func(*catalog.Stream) bool, write writeSeries) (full bool) {
 	filling <- struct{}{}
 	defer func() { <-filling }()
 	for i := sort.Search(len(list), func(i int) bool { return list[i].labels > p.after }); i < len(list); i++ {
@@ -264,7 +264,7 @@ func (p *metricsText) fill(list []streamFigures, visible func(*catalog.Stream) b
 	return false
 }
 
-func (p *metricsText) series(s *streamFigures) *metricsText {
+func (p *metricsText) series(s *streamStats) *metricsText {
 	p.text = append(append(p.text, p.prefix...), s.labels...)
 	return p
 }

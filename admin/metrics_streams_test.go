@@ -60,12 +60,12 @@ func TestMetrics_lagFollowsTheLeader(t *testing.T) {
 }
 
 // manyStreams returns streams with two followers and two consumers each.
-func manyStreams(n int) []streamFigures {
-	list := make([]streamFigures, n)
+func manyStreams(n int) []streamStats {
+	list := make([]streamStats, n)
 	for i := range list {
 		stream := &catalog.Stream{VHost: "/", Name: fmt.Sprintf("stream-%05d", i), Arguments: catalog.Arguments{MaxAge: "7D"}}
-		figures := Figures{NextOffset: 1 << 32, Messages: 1 << 30, Bytes: Bytes{User: 1 << 36, Disk: 1 << 36}, WindowMS: 5250, Followers: []Follower{{Node: "n2"}, {Node: "n3"}}}
-		list[i] = streamFigures{figures, stream, streamLabels(stream), []lagConsumer{
+		stats := LogStats{NextOffset: 1 << 32, Messages: 1 << 30, Bytes: Bytes{User: 1 << 36, Disk: 1 << 36}, WindowMS: 5250, Followers: []Follower{{Node: "n2"}, {Node: "n3"}}}
+		list[i] = streamStats{stats, stream, streamLabels(stream), []lagConsumer{
 			{Reference: "billing", Messages: 123_456, AgeMS: 98_765, AgeKnown: true}, {Reference: "shipping", Messages: 12, AgeMS: 345, AgeKnown: true},
 		}}
 	}
@@ -89,17 +89,17 @@ func BenchmarkMetrics_10000Streams(b *testing.B) {
 	}
 }
 
-func writeMany(t testing.TB, list []streamFigures) {
-	if err := writeStreamMetrics(io.Discard, func() []streamFigures { return list }, allVisible); err != nil {
+func writeMany(t testing.TB, list []streamStats) {
+	if err := writeStreamMetrics(io.Discard, func() []streamStats { return list }, allVisible); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // Streams come and go between the pieces of one answer.
-func TestMetrics_figuresChangeDuringAScrape(t *testing.T) {
+func TestMetrics_statsChangeDuringAScrape(t *testing.T) {
 	list, pieces := manyStreams(1000), 0
 	var text strings.Builder
-	err := writeStreamMetrics(&text, func() []streamFigures {
+	err := writeStreamMetrics(&text, func() []streamStats {
 		pieces++
 		return list[pieces%2*100:]
 	}, allVisible)

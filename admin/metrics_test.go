@@ -81,7 +81,7 @@ func TestMetrics_node(t *testing.T) {
 // official parser, names that need escaping included.
 func TestMetrics_streams(t *testing.T) {
 	h := newFixture(t)
-	figures := Figures{
+	stats := LogStats{
 		FirstOffset: 5, NextOffset: 25, Messages: 20, Segments: 2, StoredOffsets: 3, Sequences: 4,
 		Bytes:            Bytes{User: 1000, Trailer: 10, Delta: 20, Snapshot: 30, Filter: 40, Index: 48, Disk: 2000},
 		StoredOffsetsMax: 10, StoredOffsetsEvicted: 11, StoredOffsetsPending: 12, SequencesMax: 13, SequencesEvicted: 14,
@@ -95,14 +95,14 @@ func TestMetrics_streams(t *testing.T) {
 		call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: name, Arguments: map[string]string{"max-age": "1h", "max-length-bytes": "5000"}})
 	}
 	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
-	var list []streamFigures
+	var list []streamStats
 	for stream := range h.view().StreamsOf("/") {
-		list = append(list, streamFigures{figures, stream, streamLabels(stream), []lagConsumer{
+		list = append(list, streamStats{stats, stream, streamLabels(stream), []lagConsumer{
 			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true}, {Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
 		}})
 	}
 	var text strings.Builder
-	h.must(writeStreamMetrics(&text, func() []streamFigures { return list }, allVisible))
+	h.must(writeStreamMetrics(&text, func() []streamStats { return list }, allVisible))
 	body := text.String()
 	parse(t, body)
 
@@ -142,7 +142,7 @@ func TestMetrics_streams(t *testing.T) {
 func TestMetrics_logs(t *testing.T) {
 	h := newFixture(t)
 	handler := h.server().Handler()
-	figures := Figures{
+	stats := LogStats{
 		Bytes:         Bytes{User: 1000, Trailer: 10, Delta: 20, Snapshot: 30, Filter: 40, Index: 48},
 		TrackingBytes: 50, SequenceBytes: 10, TrackingBound: 200, WindowMS: 5250, Compaction: Compaction{Droppable: 7},
 	}
@@ -157,8 +157,8 @@ func TestMetrics_logs(t *testing.T) {
 		t.Errorf("two streams with 3 messages and %d bytes each:\n%s", f.Bytes.User, body)
 	}
 	var sum usage
-	sum.addLog(&figures)
-	sum.addLog(&figures)
+	sum.addLog(&stats)
+	sum.addLog(&stats)
 	families := collect(t, usageMetrics, &sum)
 	got := map[string]float64{}
 	for _, name := range []string{"log_bytes", "tracking_bound_ratio_max", "tracking_window_seconds_max", "compaction_droppable_bytes"} {

@@ -77,7 +77,7 @@ const (
 // Timeouts for other nodes. A read must not hang together with a hung node, but verifying
 // or repairing a whole log may take long.
 const (
-	figuresTimeout  = 2 * time.Second
+	statsTimeout    = 2 * time.Second
 	readTimeout     = 4 * time.Second
 	changeTimeout   = 10 * time.Second
 	wholeLogTimeout = time.Hour
@@ -229,7 +229,7 @@ func fetch[T any](p *Peers, r *Request, node, target string) (result T, err erro
 	if err := p.checkUp(node); err != nil {
 		return result, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), figuresTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), statsTimeout)
 	defer cancel()
 	return Ask[T](ctx, p, node, &PeerRequest{Method: http.MethodGet, Target: target, User: r.User})
 }

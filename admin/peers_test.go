@@ -27,7 +27,7 @@ func TestPeers(t *testing.T) {
 	n1, n3 := withOffset(t)
 	for name, part := range map[string]func(*testing.T, *fixture, *fixture){
 		"oneAnswer": oneAnswer, "rights": rightsAreCheckedFirst, "failuresComeBack": failuresComeBack,
-		"figures": figuresOfTheLeader, "limitsAreSet": limitsAreSet, "everyReplica": everyReplica,
+		"figures": statsOfTheLeader, "limitsAreSet": limitsAreSet, "everyReplica": everyReplica,
 		"limitsWait": limitsWaitForTheLeader,
 	} {
 		t.Run(name, func(t *testing.T) { part(t, n1, n3) })
@@ -120,9 +120,9 @@ func failuresComeBack(t *testing.T, _, n3 *fixture) {
 	}
 }
 
-// figuresOfTheLeader: the leader's where it answers; else those of the replica
+// statsOfTheLeader: the leader's where it answers; else those of the replica
 // here; else it is said that they are unknown, and why.
-func figuresOfTheLeader(t *testing.T, n1, n3 *fixture) {
+func statsOfTheLeader(t *testing.T, n1, n3 *fixture) {
 	for _, row := range []struct {
 		name     string
 		change   func(*fixture)
@@ -153,8 +153,8 @@ func figuresOfTheLeader(t *testing.T, n1, n3 *fixture) {
 				body = "[" + body + "]"
 			}
 			s := decode[[]Stream](t, body)[0]
-			if s.Messages != row.messages || s.Leads != (row.of == "n2") || s.FiguresOf != row.of || !strings.Contains(s.Unknown, row.why) || (s.Unknown != "") != (row.of == "") {
-				t.Errorf("%s: %s: %d messages of %q, unknown %q", row.name, path, s.Messages, s.FiguresOf, s.Unknown)
+			if s.Messages != row.messages || s.Leads != (row.of == "n2") || s.StatsOf != row.of || !strings.Contains(s.Unknown, row.why) || (s.Unknown != "") != (row.of == "") {
+				t.Errorf("%s: %s: %d messages of %q, unknown %q", row.name, path, s.Messages, s.StatsOf, s.Unknown)
 			}
 		}
 	}

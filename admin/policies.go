@@ -288,8 +288,8 @@ func (a *Policies) servePreview(r *Request) (any, error) {
 		}
 		query := replication.RetentionQuery{Bytes: &q.MaxBytes, Age: new(time.Duration(q.MaxAgeMS) * time.Millisecond)}
 		if report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) }); err == nil && report.Leads {
-			figures := retentionOf(report)
-			answers[i] = &previewAnswer{figures.Goes, figures.GoesLater}
+			stats := retentionOf(report)
+			answers[i] = &previewAnswer{stats.Goes, stats.GoesLater}
 		}
 	}
 	return answers, r.Context().Err()

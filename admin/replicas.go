@@ -126,7 +126,7 @@ func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *cata
 		out.State = replicaLeads
 	}
 	there, err := fetch[Stream](a.peers, r, out.Node, streamPath(stream))
-	if err != nil || there.FiguresOf == "" {
+	if err != nil || there.StatsOf == "" {
 		out.Why = cmp.Or(out.Why, ErrorText(err), there.Unknown)
 		return out
 	}
@@ -261,7 +261,7 @@ func (s *Streams) sampleSync(r *Request, streams []*catalog.Stream) []syncSample
 func (s *syncSample) outOfSync(node string) string {
 	last := &s.last
 	switch at := slices.IndexFunc(last.Followers, func(f Follower) bool { return f.Node == node }); {
-	case last.Leader == "" || last.FiguresOf != last.Leader:
+	case last.Leader == "" || last.StatsOf != last.Leader:
 		return "the leader does not answer"
 	case node == last.Leader:
 		return because("it has stopped", last.Stopped)

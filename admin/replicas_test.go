@@ -20,7 +20,7 @@ func TestAPI_replicas(t *testing.T) {
 	}
 	h.must(h.do(&catalog.PutNode{ID: "n4", Disk: "n4"})) // a member that never runs
 	h.until("n4 is down", func() bool { return !h.Cluster.Up("n4") })
-	leader, err := h.Replicas.Figures(8)
+	leader, err := h.Replicas.Stats(8)
 	h.must(err)
 	handler := h.server().Handler()
 	want := func(what, user, method, path string, status int, says string) {
@@ -40,7 +40,7 @@ func TestAPI_replicas(t *testing.T) {
 
 	// The replica on n4 never catches up. It reports chunk 4 and two damaged segments.
 	h.must(h.do(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: 8, Node: "n4"}}}))
-	h.canned = map[string]Reply{"n4": {200, Stream{FiguresOf: "n4", Figures: Figures{CommittedLSN: 4, NextOffset: 40, DamagedSegments: 2}}}}
+	h.canned = map[string]Reply{"n4": {200, Stream{StatsOf: "n4", LogStats: LogStats{CommittedLSN: 4, NextOffset: 40, DamagedSegments: 2}}}}
 	want("catching up", "root", "GET", at, 200, `{"node":"n4","state":"catching up","voter":false,"in_sync":false,"why":"it is catching up","committed_lsn":4,"next_offset":40,"disk_bytes":0,"behind_chunks":5,"damaged_segments":2}`)
 	want("the next has to wait for it", "root", "PUT", at+"/n3", 412, "n4 is 5 chunks behind")
 	want("nor can one move", "root", "PUT", at+"/n3?instead=n1", 412, "still catching up")

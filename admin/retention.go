@@ -158,7 +158,7 @@ func (a retentionAPI) askLeader(r *Request, stream *catalog.Stream, query string
 // awaitLimits waits until the leading replica has the limits that the catalog shows. It gets them
 // a moment after the catalog, and until then a run would still delete by the old ones.
 func (a retentionAPI) awaitLimits(r *Request, incarnation chunk.Incarnation) error {
-	for end := time.Now().Add(figuresTimeout); time.Now().Before(end); time.Sleep(pollPause) {
+	for end := time.Now().Add(statsTimeout); time.Now().Before(end); time.Sleep(pollPause) {
 		stream, ok := a.cluster.View().Incarnation(incarnation) // somebody else may change the limits too
 		if !ok {
 			return catalog.ErrStreamMissing

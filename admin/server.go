@@ -196,7 +196,7 @@ func (s *Server) recoverPanic(w http.ResponseWriter, req *http.Request, err *err
 // outdated catches up with the metadata's leader, and reports whether there is a newer view.
 // Without a leader it gives up soon, and the node answers from what it knows.
 func (s *Server) outdated(ctx context.Context, view *catalog.State) bool {
-	ctx, cancel := context.WithTimeout(ctx, figuresTimeout)
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	return s.catchUp(ctx) == nil && s.view() != view
 }

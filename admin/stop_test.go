@@ -45,7 +45,7 @@ func TestStop_decisions(t *testing.T) {
 		{"the only replica", stream("", "a"), nil, 0, nil, "a", "none is"},
 		{"one of two", stream("", "a", "b"), level, 0, nil, "b", "2 of 2"},
 	} {
-		first := Stream{Leader: "a", FiguresOf: "a", Figures: Figures{CommittedLSN: 1000, Followers: row.followers}}
+		first := Stream{Leader: "a", StatsOf: "a", LogStats: LogStats{CommittedLSN: 1000, Followers: row.followers}}
 		last := first
 		last.CommittedLSN += row.later
 		f := syncSample{first.CommittedLSN, last}
@@ -57,7 +57,7 @@ func TestStop_decisions(t *testing.T) {
 	if why := streamWithout(three, "c", nil, catalog.Findings{"b": {Damaged: true}}); !strings.Contains(why, "b: damaged") {
 		t.Errorf("beside a damaged copy: %q", why)
 	}
-	silent := syncSample{last: Stream{Leader: "a", FiguresOf: "b"}}
+	silent := syncSample{last: Stream{Leader: "a", StatsOf: "b"}}
 	if streamWithout(three, "c", nil, lags(&silent)) == "" {
 		t.Error("a stream whose leader is silent is no reason")
 	}

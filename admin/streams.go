@@ -40,11 +40,11 @@ type Stream struct {
 	WantedReplicas int `json:"wanted_replicas,omitempty"`
 	// MissingReplicas is how many of the wanted replicas it lacks, although there are nodes for them.
 	MissingReplicas int `json:"missing_replicas,omitempty"`
-	// FiguresOf names the node that supplied the figures. If it is empty, the figures are
+	// StatsOf names the node that supplied the figures. If it is empty, the figures are
 	// zero and Unknown has the reason.
-	FiguresOf string `json:"figures_of,omitempty"`
-	Unknown   string `json:"unknown,omitempty"`
-	Figures
+	StatsOf string `json:"figures_of,omitempty"`
+	Unknown string `json:"unknown,omitempty"`
+	LogStats
 }
 
 // CreateStream is the request to create a stream.
@@ -62,7 +62,7 @@ type LeaderRequest struct {
 // localReplica is an entry of /api/v1/replicas.
 type localReplica struct {
 	Incarnation string `json:"incarnation"`
-	Figures
+	LogStats
 }
 
 // Streams creates, describes and deletes streams.
@@ -200,8 +200,8 @@ func (s *Streams) listLocal(r *Request) (any, error) {
 		if leading && string(stream.Leader.Node) != s.peers.self {
 			continue
 		}
-		if figures, err := s.local.Figures(stream.Incarnation); err == nil {
-			list = append(list, localReplica{stream.Incarnation.String(), figures})
+		if stats, err := s.local.Stats(stream.Incarnation); err == nil {
+			list = append(list, localReplica{stream.Incarnation.String(), stats})
 		}
 	}
 	return list, nil
@@ -217,16 +217,16 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 			leaders = append(leaders, node)
 		}
 	}
-	answers := inParallel(leaders, func(node string) (map[string]*Figures, error) { return s.figuresAt(r, node, streams, leadingReplicas) })
+	answers := inParallel(leaders, func(node string) (map[string]*LogStats, error) { return s.statsAt(r, node, streams, leadingReplicas) })
 	for i := range list {
 		out := &list[i]
 		at := slices.Index(leaders, out.Leader)
 		if at < 0 {
 			continue
 		}
-		if figures := answers[at].value[out.Incarnation]; figures != nil {
-			out.Figures, out.FiguresOf, out.Unknown = *figures, out.Leader, ""
-		} else if out.FiguresOf == "" && answers[at].err != nil {
+		if stats := answers[at].value[out.Incarnation]; stats != nil {
+			out.LogStats, out.StatsOf, out.Unknown = *stats, out.Leader, ""
+		} else if out.StatsOf == "" && answers[at].err != nil {
 			out.Unknown = answers[at].err.Error()
 		}
 	}
@@ -239,21 +239,21 @@ const (
 	leadingReplicas = allReplicas + "?leading=true"
 )
 
-// figuresAt fetches figures from a node, by incarnation. For a single stream it avoids the list.
-func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream, listPath string) (map[string]*Figures, error) {
+// statsAt fetches figures from a node, by incarnation. For a single stream it avoids the list.
+func (s *Streams) statsAt(r *Request, node string, streams []*catalog.Stream, listPath string) (map[string]*LogStats, error) {
 	if len(streams) == 1 {
 		one, err := fetch[Stream](s.peers, r, node, streamPath(streams[0]))
-		if err != nil || one.FiguresOf == "" {
+		if err != nil || one.StatsOf == "" {
 			return nil, err
 		}
-		return map[string]*Figures{one.Incarnation: &one.Figures}, nil
+		return map[string]*LogStats{one.Incarnation: &one.LogStats}, nil
 	}
 	list, err := fetch[[]localReplica](s.peers, r, node, listPath)
-	figures := make(map[string]*Figures, len(list))
+	stats := make(map[string]*LogStats, len(list))
 	for i := range list {
-		figures[list[i].Incarnation] = &list[i].Figures
+		stats[list[i].Incarnation] = &list[i].LogStats
 	}
-	return figures, err
+	return stats, err
 }
 
 // describeLocally joins the catalog's entry with the figures of the replica on this node.
@@ -265,9 +265,9 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}
-	switch figures, err := s.local.Figures(stream.Incarnation); {
+	switch stats, err := s.local.Stats(stream.Incarnation); {
 	case err == nil:
-		out.Figures, out.FiguresOf = figures, s.peers.self
+		out.LogStats, out.StatsOf = stats, s.peers.self
 	case out.Leader == "":
 		out.Unknown = ErrNotLed.Error()
 	default:

@@ -80,7 +80,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 		_, streams := partitionsOf(view, super)
 		for _, stream := range streams {
 			replica, ok := local.Running.Replica(stream.Incarnation)
-			if f, err := local.Figures(stream.Incarnation); !ok || err != nil || !f.Leads || f.StoredOffsets+f.StoredOffsetsPending == 0 {
+			if f, err := local.Stats(stream.Incarnation); !ok || err != nil || !f.Leads || f.StoredOffsets+f.StoredOffsetsPending == 0 {
 				continue
 			}
 			tracked, err := await(ctx, replica.BeginTracked)

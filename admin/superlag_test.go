@@ -18,7 +18,7 @@ func TestMetrics_lagInAPartitionWithoutStoredOffset(t *testing.T) {
 		stream, _ := h.Cluster.View().Stream("/", name)
 		h.until("the partition has its leader", func() bool {
 			_ = h.Cluster.MoveLeader(t.Context(), stream.Incarnation, protocol.NodeID(h.Config.NodeName)) // fails until the replica has caught up
-			f, err := h.Replicas.Figures(stream.Incarnation)
+			f, err := h.Replicas.Stats(stream.Incarnation)
 			return err == nil && f.Leads
 		})
 	}

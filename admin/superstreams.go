@@ -153,7 +153,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	stored := map[*Partition][]string{}
 	for i, sample := range a.streams.sampleSync(r, streams) {
 		p, leader := &out.Partitions[i], sample.last.Leader
-		if leader == "" || sample.last.FiguresOf != leader {
+		if leader == "" || sample.last.StatsOf != leader {
 			continue
 		}
 		p.InSync = new(0)

@@ -95,7 +95,7 @@ func (l replicaLog) totalsAt(stored *catalog.Stored, at chunk.Offset) (_ catalog
 	}
 	segments, _ := l.replica.Segments()
 	var before, after catalog.Totals
-	var last *segstore.SegmentFigures // of those from at on that hold parts
+	var last *segstore.DetailedSegmentStats // of those from at on that hold parts
 	hasStart, hasAt := false, false
 	for i := range segments {
 		s := &segments[i]
@@ -119,7 +119,7 @@ func (l replicaLog) totalsAt(stored *catalog.Stored, at chunk.Offset) (_ catalog
 }
 
 // count reads a segment from an offset on.
-func (l replicaLog) count(from chunk.Offset, s *segstore.SegmentFigures) (t catalog.Totals, _ error) {
+func (l replicaLog) count(from chunk.Offset, s *segstore.DetailedSegmentStats) (t catalog.Totals, _ error) {
 	if from >= s.NextOffset {
 		return t, nil
 	}

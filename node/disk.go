@@ -72,19 +72,19 @@ func (s *storage) reclaim(wanted uint64) {
 func (s *storage) diskChanged(disk replication.DiskStatus) {
 	stopped := s.alarm.set(disk.Level == disks.LevelAlarm)
 	s.metadata.tell(func(c *cluster.Cluster) { c.SetLow(disk.Level == disks.LevelAlarm) })
-	figures := []any{
+	stats := []any{
 		"free", humanize.IBytes(disk.Free), "alarm_below", humanize.IBytes(disk.Limits.Alarm), "low_below", humanize.IBytes(disk.Limits.Low),
 		"settings", "disk.free_min, disk.free_min_percent, disk.low_water_percent",
 	}
 	switch {
 	case disk.Level == disks.LevelAlarm:
-		s.log.Error("disk alarm: publishers are stopped; consumers and deletions continue", figures...)
+		s.log.Error("disk alarm: publishers are stopped; consumers and deletions continue", stats...)
 	case disk.Level == disks.LevelLow:
-		s.log.Warn("the disk is getting low: retention runs now", figures...)
+		s.log.Warn("the disk is getting low: retention runs now", stats...)
 	case stopped:
-		s.log.Info("disk alarm is over: publishers go on", figures...)
+		s.log.Info("disk alarm is over: publishers go on", stats...)
 	default:
-		s.log.Info("the disk has room again", figures...)
+		s.log.Info("the disk has room again", stats...)
 	}
 }
 

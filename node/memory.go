@@ -88,11 +88,11 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 		}
 		on := m.on.Load()
 		clients.SetAlarm(memoryReason, on)
-		figures := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit.Load())), "setting", "memory.limit"}
+		stats := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit.Load())), "setting", "memory.limit"}
 		if on {
-			log.Error("memory alarm: publishers are stopped; consumers continue", figures...)
+			log.Error("memory alarm: publishers are stopped; consumers continue", stats...)
 		} else {
-			log.Info("memory alarm is over: publishers go on", figures...)
+			log.Info("memory alarm is over: publishers go on", stats...)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (s *storage) serveRepair(_ context.Context, method uint16, body []byte) ([]
 		return nil, errors.New("malformed request")
 	}
 	stream := chunk.Incarnation(binary.BigEndian.Uint64(body))
-	f, err := s.localReplicas().Figures(stream)
+	f, err := s.localReplicas().Stats(stream)
 	if err := cmp.Or(err, s.stopped.Reason(stream)); err != nil { // the peer must not count on a stopped replica
 		return nil, err
 	}

@@ -160,13 +160,13 @@ func (s *storage) beginEmpty() {
 	if len(s.config.Join) > 0 || s.config.BootstrapExpect > 1 {
 		next = "it contacts the nodes to join, and founds a cluster only with all expected nodes"
 	}
-	figures := []any{"data", s.config.DataDir, "next", next}
+	stats := []any{"data", s.config.DataDir, "next", next}
 	if streams := len(s.store.List()); streams > 0 {
 		s.log.Warn("the data directory has streams, but not the node that they belong to: starting as a new node",
-			append(figures, "streams", streams)...)
+			append(stats, "streams", streams)...)
 		return
 	}
-	s.log.Info("the data directory is empty: the node begins anew", figures...)
+	s.log.Info("the data directory is empty: the node begins anew", stats...)
 }
 
 // follow starts the replicas that the catalog places here, and their repair.

@@ -234,12 +234,12 @@ func (r *Replica) Count(from, to chunk.Offset) uint64 {
 
 // Segments describes the segments of the present run's log. Error:
 // ErrUnavailable.
-func (r *Replica) Segments() ([]segstore.SegmentFigures, error) {
+func (r *Replica) Segments() ([]segstore.DetailedSegmentStats, error) {
 	log := r.log.Load()
 	if log == nil {
 		return nil, ErrUnavailable
 	}
-	return log.SegmentFigures(), nil
+	return log.DetailedSegmentStats(), nil
 }
 
 // TimestampAt returns when the record at an offset was written, the offset up to which

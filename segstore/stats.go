@@ -16,8 +16,8 @@ type SegmentInfo struct {
 	DroppedBytes int64
 }
 
-// SegmentFigures adds the figures that cost more to compute.
-type SegmentFigures struct {
+// DetailedSegmentStats adds the figures that cost more to compute.
+type DetailedSegmentStats struct {
 	SegmentInfo
 	IndexBytes int64
 	// DroppableBytes could be gained by compaction now, whether it is worth the
@@ -25,12 +25,12 @@ type SegmentFigures struct {
 	DroppableBytes int64
 }
 
-// SegmentFigures describes all segments from the log start on, for operators.
-func (l *Log) SegmentFigures() []SegmentFigures {
+// DetailedSegmentStats describes all segments from the log start on, for operators.
+func (l *Log) DetailedSegmentStats() []DetailedSegmentStats {
 	var infos []SegmentInfo
 	var segments []*segment
 	l.segments.betweenTruncations(func() { infos, segments = l.segments.describe() })
-	list := make([]SegmentFigures, len(infos))
+	list := make([]DetailedSegmentStats, len(infos))
 	for i := range infos {
 		list[i].SegmentInfo, list[i].IndexBytes = infos[i], segments[i].indexSize()
 	}

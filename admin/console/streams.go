@@ -9,17 +9,17 @@ import (
 
 // streamRow is one line of the console's list. It is much smaller than an admin.Stream.
 type streamRow struct {
-	VHost    string `json:"vhost"`
-	Name     string `json:"name"`
-	Leader   string `json:"leader,omitempty"` // absent if there is none, or if it is down
-	Replicas int    `json:"replicas"`
-	MaxBytes int64  `json:"max_bytes,omitempty"`
-	MaxAge   string `json:"max_age,omitempty"`
-	*figures        // nil if the leader has not answered
+	VHost        string `json:"vhost"`
+	Name         string `json:"name"`
+	Leader       string `json:"leader,omitempty"` // absent if there is none, or if it is down
+	Replicas     int    `json:"replicas"`
+	MaxBytes     int64  `json:"max_bytes,omitempty"`
+	MaxAge       string `json:"max_age,omitempty"`
+	*leaderStats        // nil if the leader has not answered
 }
 
-// figures are a leader's report on one stream.
-type figures struct {
+// leaderStats are a leader's report on one stream.
+type leaderStats struct {
 	ID            uint64   `json:"id,omitempty"` // the incarnation; only between nodes
 	Following     int      `json:"following"`    // the leader and its linked followers
 	Messages      uint64   `json:"messages"`
@@ -57,19 +57,19 @@ func (s *survey) list(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	byID := make(map[chunk.Incarnation]*figures, len(reports.Items))
+	byID := make(map[chunk.Incarnation]*leaderStats, len(reports.Items))
 	for _, f := range reports.Items {
 		byID[chunk.Incarnation(f.ID)] = &f
 		f.ID = 0
 	}
-	addUnstored(partitionFigures(r.View, vhosts, byID), time.Now())
+	addUnstored(partitionStats(r.View, vhosts, byID), time.Now())
 	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			limits := stream.Retention()
 			row := streamRow{
-				VHost: stream.VHost, Name: stream.Name, figures: byID[stream.Incarnation],
+				VHost: stream.VHost, Name: stream.Name, leaderStats: byID[stream.Incarnation],
 				Replicas: max(len(stream.Replicas), min(stream.WantedCopies(), nodes)), // missing ones too
 				MaxBytes: limits.MaxLengthBytes, MaxAge: limits.MaxAge,
 			}
@@ -83,9 +83,9 @@ func (s *survey) list(r *admin.Request) (any, error) {
 }
 
 // collect gets the reports of all nodes. This node works on its own at the same time.
-func (s *survey) collect(r *admin.Request) (admin.Across[figures], error) {
+func (s *survey) collect(r *admin.Request) (admin.Across[leaderStats], error) {
 	s.begin()
-	all, err := admin.AskAll[figures](s.peers, r, surveyPath, nil)
+	all, err := admin.AskAll[leaderStats](s.peers, r, surveyPath, nil)
 	if own, late := s.await(); late != nil {
 		all.Unknown = append(all.Unknown, s.parts.Config.NodeName+": "+late.Error())
 	} else {
@@ -97,5 +97,5 @@ func (s *survey) collect(r *admin.Request) (admin.Across[figures], error) {
 func (s *survey) serveOwn(*admin.Request) (any, error) {
 	s.begin()
 	own, err := s.await()
-	return admin.Across[figures]{Items: own}, err
+	return admin.Across[leaderStats]{Items: own}, err
 }

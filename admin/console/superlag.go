@@ -10,11 +10,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// partitionFigures returns the reported partitions of each super stream.
-func partitionFigures(view *catalog.State, vhosts []*catalog.VHost, reports map[chunk.Incarnation]*figures) (supers [][]*figures) {
+// partitionStats returns the reported partitions of each super stream.
+func partitionStats(view *catalog.State, vhosts []*catalog.VHost, reports map[chunk.Incarnation]*leaderStats) (supers [][]*leaderStats) {
 	for _, vhost := range vhosts {
 		for super := range view.SuperStreamsOf(vhost.Name) {
-			var partitions []*figures
+			var partitions []*leaderStats
 			for _, name := range super.Streams() {
 				if stream, ok := view.Stream(vhost.Name, name); ok && reports[stream.Incarnation] != nil {
 					partitions = append(partitions, reports[stream.Incarnation])
@@ -28,7 +28,7 @@ func partitionFigures(view *catalog.State, vhosts []*catalog.VHost, reports map[
 
 // addUnstored adds the lags that admin.SuperConsumers asks for. The partitions share readersMax
 // such rows. StoredOffsets counts those that don't fit too, so the browser can tell how many it lacks.
-func addUnstored(supers [][]*figures, now time.Time) {
+func addUnstored(supers [][]*leaderStats, now time.Time) {
 	share := max(readersMax/max(len(slices.Concat(supers...)), 1), 1)
 	consumers := make([]admin.SuperConsumers, len(supers))
 	for i, partitions := range supers {
@@ -48,14 +48,14 @@ func addUnstored(supers [][]*figures, now time.Time) {
 	}
 }
 
-func (f *figures) references() (names []string) {
+func (f *leaderStats) references() (names []string) {
 	for _, r := range f.Readers {
 		names = append(names, admin.Exact(r.Reference, r.ReferenceBase64))
 	}
 	return names
 }
 
-func (f *figures) addUnstored(consumers admin.SuperConsumers, most int, now time.Time) {
+func (f *leaderStats) addUnstored(consumers admin.SuperConsumers, most int, now time.Time) {
 	row := reader{State: admin.StateUnstored, Lag: f.Messages, Elsewhere: true}
 	if f.OldestMS != 0 {
 		row.LagMS = new(max(now.UnixMilli()-f.OldestMS, 0))

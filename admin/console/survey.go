@@ -42,7 +42,7 @@ type survey struct {
 	mu      sync.Mutex // guards the fields below
 	running bool
 	done    chan struct{} // closed when the latest round ends
-	result  []figures
+	result  []leaderStats
 }
 
 type details struct {
@@ -70,12 +70,12 @@ type ledStream struct {
 	stream  *catalog.Stream
 	replica *replication.Replica
 	version version
-	figures figures
+	stats   leaderStats
 	details *details
 }
 
 // hasReaders also counts stored offsets that are not written yet.
-func (l *ledStream) hasReaders() bool { return l.figures.StoredOffsets > 0 || l.version.stores > 0 }
+func (l *ledStream) hasReaders() bool { return l.stats.StoredOffsets > 0 || l.version.stores > 0 }
 
 func newSurvey(parts admin.Parts, peers *admin.Peers, sampler *sampler) *survey {
 	return &survey{parts: parts, peers: peers, sampler: sampler}
@@ -99,7 +99,7 @@ func (s *survey) begin() {
 }
 
 // await returns the result of the latest round. The caller must not change it.
-func (s *survey) await() ([]figures, error) {
+func (s *survey) await() ([]leaderStats, error) {
 	s.mu.Lock()
 	done := s.done
 	s.mu.Unlock()
@@ -113,7 +113,7 @@ func (s *survey) await() ([]figures, error) {
 	return s.result, nil
 }
 
-func (s *survey) round() []figures {
+func (s *survey) round() []leaderStats {
 	streams, withReaders := s.ledStreams(), 0
 	for _, led := range streams {
 		if led.hasReaders() {
@@ -123,13 +123,13 @@ func (s *survey) round() []figures {
 	share := max(readersMax/max(withReaders, 1), 1)
 	// The oldest details go first, so that every stream gets its turn.
 	slices.SortFunc(streams, func(a, b *ledStream) int { return a.details.fetched.Compare(b.details.fetched) })
-	result, deadline := make([]figures, len(streams)), time.Now().Add(detailsTime)
+	result, deadline := make([]leaderStats, len(streams)), time.Now().Add(detailsTime)
 	s.details = make(map[chunk.Incarnation]*details, len(streams))
 	for i, led := range streams {
 		if led.details.outdated(led.version, share) && time.Now().Before(deadline) {
 			s.fetchDetails(led)
 		}
-		s.details[led.stream.Incarnation], result[i] = led.details, led.figures
+		s.details[led.stream.Incarnation], result[i] = led.details, led.stats
 		result[i].OldestMS, result[i].Readers = led.details.oldestMS, led.details.worstReaders(share)
 	}
 	return result
@@ -145,7 +145,7 @@ func (s *survey) ledStreams() (list []*ledStream) {
 			continue
 		}
 		stats := replica.Stats()
-		f := figures{
+		f := leaderStats{
 			ID: uint64(id), Following: 1, Messages: stats.Messages,
 			Bytes: stats.Log.DiskBytes, Rate: float32(s.sampler.rate(id)), StoredOffsets: stats.Tracking.Offsets,
 		}

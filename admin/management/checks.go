@@ -56,11 +56,11 @@ func failsIf(failed bool, reason string) (string, error) {
 func alarmed(h admin.Health) bool { return h.Memory != "" || h.DiskLevel == "alarm" }
 
 func (c checks) alarms(r *admin.Request) (string, error) {
-	figures, err := c.figures(r)
+	stats, err := c.stats(r)
 	if err != nil {
 		return "", err
 	}
-	return failsIf(slices.ContainsFunc(figures.Items, func(f nodeFigures) bool { return alarmed(f.Health) }), broker.ErrAlarm.Error())
+	return failsIf(slices.ContainsFunc(stats.Items, func(f nodeStats) bool { return alarmed(f.Health) }), broker.ErrAlarm.Error())
 }
 
 func (c checks) localAlarms(*admin.Request) (string, error) {

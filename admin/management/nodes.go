@@ -30,10 +30,10 @@ func nodeName(view *catalog.State, node string) string {
 	return node + "@" + cmp.Or(host, node)
 }
 
-const nodeFiguresPath = "/management/figures"
+const nodeStatsPath = "/management/figures"
 
-// nodeFigures is what a node tells the others about itself.
-type nodeFigures struct {
+// nodeStats is what a node tells the others about itself.
+type nodeStats struct {
 	Health      admin.Health `json:"health"`
 	Disk        admin.Disk   `json:"disk"`
 	UptimeMS    int64        `json:"uptime_ms"`
@@ -50,10 +50,10 @@ type nodeFigures struct {
 	AMQPTLS string `json:"amqp_tls,omitempty"`
 }
 
-// figures returns the figures of the nodes that answer. Nodes of release 0.1 don't.
-func (n nodes) figures(r *admin.Request) (admin.Across[nodeFigures], error) {
+// stats returns the figures of the nodes that answer. Nodes of release 0.1 don't.
+func (n nodes) stats(r *admin.Request) (admin.Across[nodeStats], error) {
 	status, traffic := n.Server.Health.Own(), n.Broker.Stats()
-	return admin.AskAll(n.Server.Peers, r, nodeFiguresPath, []nodeFigures{{
+	return admin.AskAll(n.Server.Peers, r, nodeStatsPath, []nodeStats{{
 		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
 		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
 		Returned: traffic.Returned, Dropped: traffic.Dropped,
@@ -72,14 +72,14 @@ func listening(configured, taken string) string {
 }
 
 func (n nodes) list(r *admin.Request) (list []object, err error) {
-	figures, err := n.figures(r)
+	stats, err := n.stats(r)
 	for node := range r.View.Nodes() {
 		name := nodeName(r.View, string(node.ID))
 		if !selectsNode(r, node) {
 			continue
 		}
 		o := object{"name": name, "type": "disc", "running": n.Cluster.Up(node.ID), "being_drained": node.Draining, "partitions": []string{}}
-		for _, f := range figures.Items {
+		for _, f := range stats.Items {
 			if f.Health.Node != string(node.ID) {
 				continue
 			}
@@ -104,13 +104,13 @@ func selectsNode(r *admin.Request, node *catalog.Node) bool {
 // memory answers null for a node that is silent. After an error, Telegraf would not even report
 // that the node is down.
 func (n nodes) memory(r *admin.Request) (list []object, err error) {
-	figures, err := n.figures(r)
+	stats, err := n.stats(r)
 	for node := range r.View.Nodes() {
 		if !selectsNode(r, node) {
 			continue
 		}
 		o := object{"memory": nil}
-		for _, f := range figures.Items {
+		for _, f := range stats.Items {
 			if f.Health.Node == string(node.ID) {
 				o["memory"] = memoryOf(&f.Health)
 			}
@@ -162,18 +162,18 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 		},
 	}
 	if r.SeesAll {
-		figures, err := n.figures(r)
+		stats, err := n.stats(r)
 		if err != nil {
 			return nil, err
 		}
-		o["message_stats"] = trafficOf(figures.Items)
-		o["listeners"] = listeners(r.View, figures.Items)
+		o["message_stats"] = trafficOf(stats.Items)
+		o["listeners"] = listeners(r.View, stats.Items)
 	}
 	return []object{o}, cmp.Or(streamsErr, exchangesErr, err)
 }
 
-func trafficOf(nodes []nodeFigures) object {
-	var sum nodeFigures
+func trafficOf(nodes []nodeStats) object {
+	var sum nodeStats
 	for i := range nodes {
 		sum.Published += nodes[i].Published
 		sum.Confirmed += nodes[i].Confirmed
@@ -188,7 +188,7 @@ func trafficOf(nodes []nodeFigures) object {
 }
 
 // listeners lists the stream ports of all nodes, and the AMQP ports of those that have answered.
-func listeners(view *catalog.State, answers []nodeFigures) []object {
+func listeners(view *catalog.State, answers []nodeStats) []object {
 	list := []object{}
 	for node := range view.Nodes() {
 		ports := [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}}

@@ -82,7 +82,7 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 }
 
 // exact reports whether the figures are the leader's. A follower's may lag.
-func exact(s *admin.Stream) bool { return s.Leader != "" && s.FiguresOf == s.Leader }
+func exact(s *admin.Stream) bool { return s.Leader != "" && s.StatsOf == s.Leader }
 
 // messageCounts sums the messages of streams. It is empty if one count is unknown.
 func messageCounts(streams ...admin.Stream) object {

@@ -26,7 +26,7 @@ func New(server *admin.Server, parts admin.Parts) http.Handler {
 	files := files{p, password.NewProver().Proves}
 	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport))
 	p.Server.ExtendPeers(
-		admin.NewRoute("GET", nodeFiguresPath, admin.Monitor, func(r *admin.Request) (any, error) { return nodes{p}.figures(r) }),
+		admin.NewRoute("GET", nodeStatsPath, admin.Monitor, func(r *admin.Request) (any, error) { return nodes{p}.stats(r) }),
 		admin.NewRoute("GET", deliveriesPath, admin.Monitor, func(r *admin.Request) (any, error) { return counts{queues{p}}.deliveries(r) }),
 		admin.NewRoute("POST", appendPath, admin.Administrator, messages{p}.appendHere),
 	)

@@ -84,7 +84,7 @@ func newCache(ctx context.Context, bytesMax int64) *cache {
 	}
 }
 
-func (c *cache) figures() (bytes int64, waiting int) {
+func (c *cache) stats() (bytes int64, waiting int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.bytes, c.waiting

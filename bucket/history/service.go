@@ -88,7 +88,7 @@ type Report struct {
 
 // Report never waits.
 func (s *Service) Report() (r Report) {
-	r.CacheBytes, r.Waiting = s.cache.figures()
+	r.CacheBytes, r.Waiting = s.cache.stats()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, f := range s.failures {

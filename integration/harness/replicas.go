@@ -20,7 +20,7 @@ func (c *Cluster) AwaitLevel(stream string) error {
 	var err error
 	since := time.Now()
 	for {
-		if now, err = c.figures(stream); err == nil {
+		if now, err = c.stats(stream); err == nil {
 			level := !slices.ContainsFunc(now, func(s admin.Stream) bool { return s.CommittedLSN != now[0].CommittedLSN })
 			if !level || len(last) == 0 || last[0].CommittedLSN != now[0].CommittedLSN {
 				last, since = now, time.Now()
@@ -43,8 +43,8 @@ func commits(list []admin.Stream) (text string) {
 	return text
 }
 
-// figures fetches each replica's statistics from its own node.
-func (c *Cluster) figures(stream string) ([]admin.Stream, error) {
+// stats fetches each replica's statistics from its own node.
+func (c *Cluster) stats(stream string) ([]admin.Stream, error) {
 	ask := func(n *Node, query string) (s admin.Stream, err error) {
 		return s, n.Call(http.MethodGet, "/api/v1/streams/%2F/"+stream+query, nil, &s)
 	}
@@ -82,7 +82,7 @@ func (c *Cluster) AwaitFollowed(stream string) error {
 	var list []admin.Stream
 	var err error
 	for deadline := time.Now().Add(readyWithin); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if list, err = c.figures(stream); err != nil {
+		if list, err = c.stats(stream); err != nil {
 			continue
 		}
 		if most == 0 {

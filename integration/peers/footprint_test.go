@@ -12,11 +12,11 @@ import (
 
 // footprint measures the start of an empty broker, and its resident memory.
 func footprint(r *round) {
-	r.figures[startTime] = 1000 * r.startup.Seconds()
+	r.measurements[startTime] = 1000 * r.startup.Seconds()
 	time.Sleep(r.span / 5)
-	r.figures[idleMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmRSS")
+	r.measurements[idleMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmRSS")
 	r.measure(r.driver.publish(r, lasting(small, r.span)))
-	r.figures[peakMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmHWM")
+	r.measurements[peakMemory] = megabytes(r.t, procStatus(r.pids[0]), "VmHWM")
 }
 
 // restart measures the start of a node with ten times the usual number of streams, each with a
@@ -30,7 +30,7 @@ func restart(t *testing.T, run *run, into *result) {
 		check(t, send(i, make([]byte, single.Size)))
 	}
 	check(t, drain())
-	startAgain := func(start func() error) figures {
+	startAgain := func(start func() error) measurements {
 		if code := node.Stop(); code != 0 {
 			t.Fatalf("the node stopped with exit code %d", code)
 		}
@@ -38,7 +38,7 @@ func restart(t *testing.T, run *run, into *result) {
 		check(t, start())
 		used, err := speed.CPUTime(node.PID())
 		check(t, err)
-		measured := figures{startTime: 1000 * node.Ready.Seconds(), startCPU: 1000 * used.Seconds()}
+		measured := measurements{startTime: 1000 * node.Ready.Seconds(), startCPU: 1000 * used.Seconds()}
 		t.Log(measured)
 		return measured
 	}

@@ -35,14 +35,14 @@ var mixedRows = []row{
 }
 
 var (
-	aloneP50     = figure{"confirm p50 alone", " ms"}
-	againstAlone = figure{"confirm p50 against alone", " ×"}
-	replayed     = figure{"all replays", " MB/s"}
-	sharedP50    = figure{"confirm p50 on a replay's connection", " ms"}
-	sharedP99    = figure{"confirm p99 on a replay's connection", " ms"}
-	plainP50     = figure{"p50 of append + fdatasync beside it", " ms"}
-	plainP99     = figure{"p99 of append + fdatasync beside it", " ms"}
-	againstPlain = figure{"confirm p50 against append + fdatasync", " ×"}
+	aloneP50     = metric{"confirm p50 alone", " ms"}
+	againstAlone = metric{"confirm p50 against alone", " ×"}
+	replayed     = metric{"all replays", " MB/s"}
+	sharedP50    = metric{"confirm p50 on a replay's connection", " ms"}
+	sharedP99    = metric{"confirm p99 on a replay's connection", " ms"}
+	plainP50     = metric{"p50 of append + fdatasync beside it", " ms"}
+	plainP99     = metric{"p99 of append + fdatasync beside it", " ms"}
+	againstPlain = metric{"confirm p50 against append + fdatasync", " ×"}
 )
 
 const (
@@ -108,9 +108,9 @@ func besideFullSpeed(r *round) {
 	r.complete(r.publishLive(conn, live, span/4))
 	r.measure(func() (bench.Result, error) { return r.publishLive(conn, live, span) })
 	plain := r.complete(diskDriver{}.endToEnd(r, paced(single, liveRate, span))()).Confirm
-	r.figures[plainP50] = plain.P50
-	r.figures[plainP99] = plain.P99
-	r.figures[againstPlain] = r.figures[confirmP50] / plain.P50
+	r.measurements[plainP50] = plain.P50
+	r.measurements[plainP99] = plain.P99
+	r.measurements[againstPlain] = r.measurements[confirmP50] / plain.P50
 }
 
 // replays is a load in which consumers read a stream from the disk. Each has its own connection, and
@@ -140,13 +140,13 @@ func (p replays) measure(t *testing.T, run *run, into *result) {
 			r.complete(old.Produce(r.ctx, fill))
 			r.complete(r.newRunner(1, nil).Produce(r.ctx, wear))
 			for range *rounds {
-				r.figures = figures{}
+				r.measurements = measurements{}
 				flushDisk(t)
-				r.figures[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span)).Confirm.P50
+				r.measurements[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span)).Confirm.P50
 				evict(t, run.dataDir(r))
 				p.round(r, live, old.Streams[0], fill.Messages)
-				t.Log(r.figures)
-				into.rounds[s] = append(into.rounds[s], r.figures)
+				t.Log(r.measurements)
+				into.rounds[s] = append(into.rounds[s], r.measurements)
 			}
 		})
 	}
@@ -168,14 +168,14 @@ func (p replays) round(r *round, live, old string, messages uint64) {
 	time.Sleep(scaled(headStart))
 	own, begin, before := r.dial(r.addrs[0]), time.Now(), received.Load()
 	beside := r.complete(r.publishLive(own, live, scaled(p.span))).Confirm
-	r.figures[replayed] = float64(received.Load()-before) / 1e6 / time.Since(begin).Seconds()
-	r.figures[confirmP50] = beside.P50
-	r.figures[confirmP99] = beside.P99
-	r.figures[againstAlone] = beside.P50 / r.figures[aloneP50]
+	r.measurements[replayed] = float64(received.Load()-before) / 1e6 / time.Since(begin).Seconds()
+	r.measurements[confirmP50] = beside.P50
+	r.measurements[confirmP99] = beside.P99
+	r.measurements[againstAlone] = beside.P50 / r.measurements[aloneP50]
 	if p.sharedSpan > 0 {
 		shared := r.complete(r.publishLive(conn, live, scaled(p.sharedSpan))).Confirm
-		r.figures[sharedP50] = shared.P50
-		r.figures[sharedP99] = shared.P99
+		r.measurements[sharedP50] = shared.P50
+		r.measurements[sharedP99] = shared.P99
 	}
 }
 

@@ -23,7 +23,7 @@ func headlineTable(results []*result) string {
 			at := slices.IndexFunc(r.lines, func(l line) bool { return l.peer == rabbit1 || l.peer == rabbit3 })
 			if r.id == h.id && at >= 0 {
 				l := r.lines[at]
-				text += "| " + strings.Join([]string{h.text, r.cell(r.subject, l.figure), r.cell(l.peer, l.figure)}, " | ") + " |\n"
+				text += "| " + strings.Join([]string{h.text, r.cell(r.subject, l.metric), r.cell(l.peer, l.metric)}, " | ") + " |\n"
 			}
 		}
 	}
@@ -31,7 +31,7 @@ func headlineTable(results []*result) string {
 }
 
 // pageWith returns the page with new figures.
-func pageWith(t *testing.T, figures string) []byte {
+func pageWith(t *testing.T, measurements string) []byte {
 	page, err := os.ReadFile(pagePath)
 	check(t, err)
 	before, rest, _ := strings.Cut(string(page), pageBegin)
@@ -39,13 +39,13 @@ func pageWith(t *testing.T, figures string) []byte {
 	if !found {
 		t.Fatalf("%s lacks the lines %q and %q", pagePath, pageBegin, pageEnd)
 	}
-	return []byte(before + pageBegin + goalColumn.ReplaceAllString(figures, "$1") + pageEnd + after)
+	return []byte(before + pageBegin + goalColumn.ReplaceAllString(measurements, "$1") + pageEnd + after)
 }
 
 // goalColumn matches a line of the table of all figures. The goals are for contributors, so the page lacks that column.
 var goalColumn = regexp.MustCompile(`(?m)^((?:\|[^|\n]*){6}\|)[^|\n]*\|$`)
 
-func TestPage_hasAPlaceForTheFigures(t *testing.T) {
+func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {
 	if page := string(pageWith(t, "|1|2|3|4|5|6|goal|\n")); !strings.Contains(page, pageBegin+"|1|2|3|4|5|6|\n"+pageEnd) || !strings.Contains(page, "## Method") {
 		t.Errorf("the page has become:\n%s", page)
 	}

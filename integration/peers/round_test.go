@@ -29,13 +29,13 @@ type round struct {
 	// startProfiler is set in a profiled round. It is called when the load's preparations are over.
 	startProfiler func()
 
-	figures      figures
+	measurements measurements
 	stalledShare float64 // of the measured time
 }
 
 func (run *run) newRound(t *testing.T, s *subject) *round {
 	flushDisk(t)
-	return &round{broker: s.start(t, run, s), subject: s, t: t, ctx: t.Context(), span: *span, figures: figures{}}
+	return &round{broker: s.start(t, run, s), subject: s, t: t, ctx: t.Context(), span: *span, measurements: measurements{}}
 }
 
 // flushDisk finishes the writes and deletions of earlier rounds, so that they don't slow this one.
@@ -71,7 +71,7 @@ func (r *round) play(l load) {
 	defer r.limitTime(expected)()
 	if !l.cold {
 		warmUp := *r
-		warmUp.span, warmUp.figures, warmUp.startProfiler = r.span/8, figures{}, nil
+		warmUp.span, warmUp.measurements, warmUp.startProfiler = r.span/8, measurements{}, nil
 		warmUp.isWarmUp = true
 		l.round(&warmUp)
 	}
@@ -91,14 +91,14 @@ func (r *round) measure(work work) {
 	result := r.complete(work())
 	r.stalledShare = r.freezes.stalledShare(begin, time.Now())
 	for pid, after := range cpuTimes(r.pids) {
-		r.figures[cpu] += 1e6 * (after - before[pid]).Seconds() / float64(result.Messages)
+		r.measurements[cpu] += 1e6 * (after - before[pid]).Seconds() / float64(result.Messages)
 	}
-	for f, value := range (figures{
+	for f, value := range (measurements{
 		rate: result.PerSecond, written: result.MBPerSec * float64(max(r.subject.nodes, 1)), confirmP50: result.Confirm.P50, confirmP99: result.Confirm.P99,
 		p50: result.EndToEnd.P50, p99: result.EndToEnd.P99, p999: result.EndToEnd.P9,
 	}) {
 		if value > 0 {
-			r.figures[f] = value
+			r.measurements[f] = value
 		}
 	}
 }

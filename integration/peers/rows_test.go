@@ -17,7 +17,7 @@ type row struct {
 
 // A line of the table compares one figure with a peer's. The peer and the goal are optional.
 type line struct {
-	figure figure
+	metric metric
 	peer   *subject
 	goal   goal
 }

@@ -90,7 +90,7 @@ func TestPeers(t *testing.T) {
 	run := &run{begin: time.Now(), versions: map[string]string{}}
 	t.Cleanup(run.stopRabbit)
 	for _, row := range rows {
-		result := &result{row: row, rounds: map[*subject][]figures{}}
+		result := &result{row: row, rounds: map[*subject][]measurements{}}
 		run.results = append(run.results, result)
 		t.Run(row.id, func(t *testing.T) { run.measureRow(t, result) })
 		fmt.Printf("\nAfter %v:\n%s\n", time.Since(run.begin).Round(time.Second), result.markdown())
@@ -170,7 +170,7 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 			r = run.newRound(t, s)
 			r.freezes = watchFreezes(t, limit.watchInterval)
 			r.play(result.load)
-			t.Logf("%v; stalled %.2f %%", r.figures, 100*r.stalledShare)
+			t.Logf("%v; stalled %.2f %%", r.measurements, 100*r.stalledShare)
 		}) || r == nil { // -run may leave a broker out
 			return false
 		}
@@ -184,7 +184,7 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 		}
 	}
 	kept := slices.MinFunc(attempts, func(a, b *round) int { return cmp.Compare(a.stalledShare, b.stalledShare) })
-	result.rounds[s] = append(result.rounds[s], kept.figures)
+	result.rounds[s] = append(result.rounds[s], kept.measurements)
 	if kept.stalledShare > limit.stalledShareMax {
 		result.notes = append(result.notes, fmt.Sprintf("%s (%.1f %%)", s.name, 100*kept.stalledShare))
 	}

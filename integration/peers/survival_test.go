@@ -19,7 +19,7 @@ func survival(t *testing.T, run *run, into *result) {
 		r := run.newRound(t, s)
 		defer r.limitTime(l.Publish.Time + time.Minute)()
 		for range *rounds {
-			measured := figures{}
+			measured := measurements{}
 			into.rounds[s] = append(into.rounds[s], measured)
 			runner := r.newRunner(1, map[string]string{"max-length-bytes": "1000000", "stream-max-segment-size-bytes": "100000"})
 			runner.Server = &bench.Process{} // watches nothing

@@ -14,7 +14,7 @@ import (
 // A result holds the rounds of a row that count.
 type result struct {
 	row
-	rounds   map[*subject][]figures
+	rounds   map[*subject][]measurements
 	failed   bool
 	skipped  error         // why this machine can't run the row
 	repeated time.Duration // spent on repeats of stalled rounds
@@ -34,7 +34,7 @@ func (r row) subjects() []*subject {
 }
 
 // values returns a figure of each round that has it.
-func (r *result) values(s *subject, f figure) (values []float64) {
+func (r *result) values(s *subject, f metric) (values []float64) {
 	for _, round := range r.rounds[s] {
 		if value, ok := round[f]; ok {
 			values = append(values, value)
@@ -44,7 +44,7 @@ func (r *result) values(s *subject, f figure) (values []float64) {
 }
 
 // cell returns the median of a figure as text. It says so if rounds are missing.
-func (r *result) cell(s *subject, f figure) string {
+func (r *result) cell(s *subject, f metric) string {
 	values := r.values(s, f)
 	switch {
 	case len(values) == 0:
@@ -63,7 +63,7 @@ const (
 
 // verdict judges a line by its own rounds, so a peer that fails spoils no other peer's lines.
 func (r *result) verdict(l line) string {
-	ours, theirs := r.values(r.subject, l.figure), r.values(l.peer, l.figure)
+	ours, theirs := r.values(r.subject, l.metric), r.values(l.peer, l.metric)
 	complete := func(values []float64) bool { return len(values) > 0 && (!r.failed || len(values) >= *rounds) }
 	switch {
 	case r.skipped != nil:
@@ -84,18 +84,18 @@ func (r *result) markdown() (text string) {
 	for _, l := range r.lines {
 		var peer, quotient, goal string
 		if l.peer != nil {
-			peer = l.peer.name + ": " + r.cell(l.peer, l.figure)
+			peer = l.peer.name + ": " + r.cell(l.peer, l.metric)
 		}
-		if ours, theirs := r.values(r.subject, l.figure), r.values(l.peer, l.figure); len(ours) > 0 && len(theirs) > 0 && speed.Median(theirs) > 0 {
+		if ours, theirs := r.values(r.subject, l.metric), r.values(l.peer, l.metric); len(ours) > 0 && len(theirs) > 0 && speed.Median(theirs) > 0 {
 			quotient = number(ratio(ours, theirs))
-			if l.peer.isOtherBroker() && l.figure.better(speed.Median(theirs), speed.Median(ours)) {
+			if l.peer.isOtherBroker() && l.metric.better(speed.Median(theirs), speed.Median(ours)) {
 				quotient = "**" + quotient + "**"
 			}
 		}
 		if l.goal.text != nil {
-			goal = l.goal.text(l.figure) + ": "
+			goal = l.goal.text(l.metric) + ": "
 		}
-		text += "| " + strings.Join([]string{id, work, l.figure.name, r.cell(r.subject, l.figure), peer, quotient, goal + r.verdict(l)}, " | ") + " |\n"
+		text += "| " + strings.Join([]string{id, work, l.metric.name, r.cell(r.subject, l.metric), peer, quotient, goal + r.verdict(l)}, " | ") + " |\n"
 		id, work = "", ""
 	}
 	return text
@@ -136,7 +136,7 @@ func TestTable_judgesMedians(t *testing.T) {
 		row: row{id: "K1", work: "publish", subject: millrace1, lines: []line{
 			{rate, rabbit1, ratioAtLeast(7)}, {cpu, nil, atMost(0.25)}, {rate, nats1, ratioAtLeast(1)}, {p50, rabbit1, noGoal},
 		}},
-		rounds: map[*subject][]figures{
+		rounds: map[*subject][]measurements{
 			millrace1: {{rate: 9e6, cpu: 0.1, p50: 3}, {rate: 3e6, cpu: 0.2}, {rate: 2e6, cpu: 0.9}},
 			rabbit1:   {{rate: 5e5, cpu: 2, p50: 2}},
 		},
@@ -151,8 +151,8 @@ func TestTable_judgesMedians(t *testing.T) {
 }
 
 func TestTable_keepsTheLinesOfThePeersThatDidNotFail(t *testing.T) {
-	all := slices.Repeat([]figures{{rate: 1}}, *rounds)
-	r := &result{row: row{subject: millrace1}, failed: true, rounds: map[*subject][]figures{millrace1: all, rabbit1: all, nats1: all[1:]}}
+	all := slices.Repeat([]measurements{{rate: 1}}, *rounds)
+	r := &result{row: row{subject: millrace1}, failed: true, rounds: map[*subject][]measurements{millrace1: all, rabbit1: all, nats1: all[1:]}}
 	for peer, want := range map[*subject]string{rabbit1: met, nats1: failed} {
 		if got := r.verdict(line{rate, peer, ratioAtLeast(1)}); got != want {
 			t.Errorf("the verdict beside %s is %s, want %s", peer.name, got, want)

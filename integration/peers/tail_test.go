@@ -34,8 +34,8 @@ func tailReaders(r *round) {
 	var delivery float64
 	_, err = fmt.Fscan(out, &delivery)
 	check(r.t, err)
-	r.figures[readersP50] = delivery
-	r.figures[slowdown] = r.figures[confirmP50] / alone.Confirm.P50
+	r.measurements[readersP50] = delivery
+	r.measurements[slowdown] = r.measurements[confirmP50] / alone.Confirm.P50
 }
 
 // readTail is the child process. Each reader has its own connection. When all have every message,

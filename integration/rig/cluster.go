@@ -210,8 +210,8 @@ func (c *LoadedCluster) MoveBy(asked *harness.Node, s *LoadedStream, to *harness
 	asked.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}).Want(c.T, 200)
 }
 
-// Figures describes a node's replica of a stream.
-func (c *LoadedCluster) Figures(n *harness.Node, s *LoadedStream) admin.Stream {
+// Stats describes a node's replica of a stream.
+func (c *LoadedCluster) Stats(n *harness.Node, s *LoadedStream) admin.Stream {
 	c.T.Helper()
 	return GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+s.Name+"?node="+n.Name)
 }

@@ -93,6 +93,6 @@ func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
 	if len(members) > 1 && len(users) == 1 && good > 0 { // a load balancer chose which nodes answered
 		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses["stream"], len(members))
 	}
-	f.figure("nodes", float64(len(members)))
-	f.figure("nodes_reached", float64(good))
+	f.measurement("nodes", float64(len(members)))
+	f.measurement("nodes_reached", float64(good))
 }

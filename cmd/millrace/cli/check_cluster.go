@@ -57,9 +57,9 @@ func judgeCluster(f *checkResult, c *admin.Cluster) {
 		}
 		f.because(level, "%s", p.Text)
 	}
-	f.figure("nodes", float64(len(c.Members)))
-	f.figure("nodes_up", float64(nodesUp(*c)))
-	f.figure("streams", float64(c.Streams))
-	f.figure("streams_without_leader", float64(c.WithoutLeader))
-	f.figure("streams_under_replicated", float64(c.UnderReplicated))
+	f.measurement("nodes", float64(len(c.Members)))
+	f.measurement("nodes_up", float64(nodesUp(*c)))
+	f.measurement("streams", float64(c.Streams))
+	f.measurement("streams_without_leader", float64(c.WithoutLeader))
+	f.measurement("streams_under_replicated", float64(c.UnderReplicated))
 }

@@ -28,10 +28,10 @@ trigger retention.`,
 
 func judgeDisk(f *checkResult, s *admin.Status) error {
 	d := s.Disk
-	f.figure("free_bytes", float64(d.FreeBytes))
-	f.figure("total_bytes", float64(d.TotalBytes))
-	f.figure("low_below_bytes", float64(d.LowBelowBytes))
-	f.figure("alarm_below_bytes", float64(d.AlarmBelowBytes))
+	f.measurement("free_bytes", float64(d.FreeBytes))
+	f.measurement("total_bytes", float64(d.TotalBytes))
+	f.measurement("low_below_bytes", float64(d.LowBelowBytes))
+	f.measurement("alarm_below_bytes", float64(d.AlarmBelowBytes))
 	f.Summary = fmt.Sprintf("%s: %s free of %s", s.Node, output.Size(d.FreeBytes), output.Size(d.TotalBytes))
 	if why := s.Health.DiskFailure; why != "" {
 		f.because(checkCritical, "the disk of %s has failed: %s", s.Node, why)

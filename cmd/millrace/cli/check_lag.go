@@ -104,7 +104,7 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 	if ageless > 0 {
 		f.Summary += fmt.Sprintf(", apart from %s of unknown age", output.Plural(ageless, "lag"))
 	}
-	f.figure("readers", float64(seen))
-	f.figure("lag_messages", float64(most))
-	f.figure("lag_seconds", oldest.Seconds())
+	f.measurement("readers", float64(seen))
+	f.measurement("lag_messages", float64(most))
+	f.measurement("lag_seconds", oldest.Seconds())
 }

@@ -14,17 +14,17 @@ import (
 // A checkResult is the result of a check. Level is the exit code: 0, checkWarning, checkCritical or
 // checkUnknown.
 type checkResult struct {
-	Check   string   `json:"check"`
-	Subject string   `json:"subject,omitempty"` // the check's argument, such as a stream name
-	State   string   `json:"state"`
-	Level   int      `json:"level"`
-	Reasons []string `json:"reasons"` // why it is not ok
-	Summary string   `json:"summary"`
-	Figures []figure `json:"figures"`
+	Check        string        `json:"check"`
+	Subject      string        `json:"subject,omitempty"` // the check's argument, such as a stream name
+	State        string        `json:"state"`
+	Level        int           `json:"level"`
+	Reasons      []string      `json:"reasons"` // why it is not ok
+	Summary      string        `json:"summary"`
+	Measurements []measurement `json:"figures"`
 }
 
-// A figure is a number that a check measured. Its name ends in its unit.
-type figure struct {
+// A measurement is a number that a check measured. Its name ends in its unit.
+type measurement struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 }
@@ -40,8 +40,8 @@ func (f *checkResult) because(level int, format string, args ...any) {
 	}
 }
 
-func (f *checkResult) figure(name string, value float64) {
-	f.Figures = append(f.Figures, figure{name, value})
+func (f *checkResult) measurement(name string, value float64) {
+	f.Measurements = append(f.Measurements, measurement{name, value})
 }
 
 // checkFormats maps each value of --format to its printer.
@@ -70,7 +70,7 @@ func (p *checkFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 // run runs a check and prints its result. An error makes the result unknown, unless it is already
 // critical.
 func (p *checkFlags) run(name, subject string, check func(*checkResult) error) error {
-	f := checkResult{Check: name, Subject: subject, Reasons: []string{}, Figures: []figure{}}
+	f := checkResult{Check: name, Subject: subject, Reasons: []string{}, Measurements: []measurement{}}
 	if err := check(&f); err != nil {
 		if f.Level != checkCritical {
 			f.Level = checkUnknown
@@ -97,12 +97,12 @@ func printCheckText(w io.Writer, f *checkResult) error {
 
 // printCheckNagios prints the Nagios plug-in format: a status line, "|", then the figures.
 func printCheckNagios(w io.Writer, f *checkResult) error {
-	var figures []string
-	for _, v := range f.Figures {
-		figures = append(figures, v.Name+"="+output.Decimal(v.Value))
+	var measurements []string
+	for _, v := range f.Measurements {
+		measurements = append(measurements, v.Name+"="+output.Decimal(v.Value))
 	}
 	line := strings.ToUpper("millrace " + f.Check + " " + f.State)
-	_, err := fmt.Fprintf(w, "%s - %s | %s\n", line, strings.ReplaceAll(f.Summary, "|", "/"), strings.Join(figures, " "))
+	_, err := fmt.Fprintf(w, "%s - %s | %s\n", line, strings.ReplaceAll(f.Summary, "|", "/"), strings.Join(measurements, " "))
 	return err
 }
 
@@ -114,10 +114,10 @@ func printCheckPrometheus(w io.Writer, f *checkResult) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# HELP millrace_check_level 0 ok, 1 warning, 2 critical, 3 unknown.\n# TYPE millrace_check_level gauge\nmillrace_check_level{%s} %d\n", labels, f.Level)
-	if len(f.Figures) > 0 {
+	if len(f.Measurements) > 0 {
 		b.WriteString("# HELP millrace_check_figure What the check looked at.\n# TYPE millrace_check_figure gauge\n")
 	}
-	for _, v := range f.Figures {
+	for _, v := range f.Measurements {
 		fmt.Fprintf(&b, "millrace_check_figure{%s,figure=%q} %s\n", labels, v.Name, output.Decimal(v.Value))
 	}
 	_, err := io.WriteString(w, b.String())

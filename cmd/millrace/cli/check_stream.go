@@ -72,14 +72,14 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 		f.because(checkCritical, "it refuses clients until its restore or import has finished")
 	case s.Leader == "":
 		f.because(checkCritical, "it has no leader")
-	case s.FiguresOf != s.Leader:
+	case s.StatsOf != s.Leader:
 		f.because(checkCritical, "its leader %s does not answer", s.Leader)
 	case s.PublishersStopped:
 		f.because(checkCritical, "publishers are stopped: too many of its nodes are low on disk")
 	}
 	f.Summary = fmt.Sprintf("led by %s, %s in sync", s.Leader, output.Plural(counting, "replica"))
-	f.figure("messages", float64(s.Messages))
-	f.figure("user_bytes", float64(s.UserBytes()))
-	f.figure("replicas", float64(len(replicas)))
-	f.figure("replicas_in_sync", float64(counting))
+	f.measurement("messages", float64(s.Messages))
+	f.measurement("user_bytes", float64(s.UserBytes()))
+	f.measurement("replicas", float64(len(replicas)))
+	f.measurement("replicas_in_sync", float64(counting))
 }

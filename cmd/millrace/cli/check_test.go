@@ -13,7 +13,7 @@ func TestChecks_levels(t *testing.T) {
 	n := func(v uint64) *uint64 { return &v }
 	ms := func(v int64) *int64 { return &v }
 	whole := []admin.Replica{{Node: "n1", Voter: true, NextOffset: n(1)}, {Node: "n2", Voter: true, NextOffset: n(1)}}
-	led := admin.Stream{Leader: "n1", FiguresOf: "n1"}
+	led := admin.Stream{Leader: "n1", StatsOf: "n1"}
 	cluster := func(c admin.Cluster) func(*checkResult) {
 		return func(f *checkResult) { judgeCluster(f, &c) }
 	}
@@ -52,10 +52,10 @@ func TestChecks_levels(t *testing.T) {
 		{"no metadata", cluster(admin.Cluster{Problems: []string{"x"}}), checkCritical, "x"},
 		{"a removed node", cluster(admin.Cluster{Removed: true, Seen: true, Problems: []string{"x"}}), checkCritical, "x"},
 		{"a whole stream", stream(led, whole...), 0, ""},
-		{"a missing replica", stream(admin.Stream{Leader: "n1", FiguresOf: "n1", MissingReplicas: 1}, whole...), checkWarning, "lacks 1 replica"},
+		{"a missing replica", stream(admin.Stream{Leader: "n1", StatsOf: "n1", MissingReplicas: 1}, whole...), checkWarning, "lacks 1 replica"},
 		{"no leader", stream(admin.Stream{}, whole...), checkCritical, "no leader"},
-		{"a silent leader", stream(admin.Stream{Leader: "n1", FiguresOf: "n2"}, whole...), checkCritical, "n1 does not answer"},
-		{"publishers stopped", stream(admin.Stream{Leader: "n1", FiguresOf: "n1", Figures: admin.Figures{PublishersStopped: true}}, whole...), checkCritical, "stopped"},
+		{"a silent leader", stream(admin.Stream{Leader: "n1", StatsOf: "n2"}, whole...), checkCritical, "n1 does not answer"},
+		{"publishers stopped", stream(admin.Stream{Leader: "n1", StatsOf: "n1", LogStats: admin.LogStats{PublishersStopped: true}}, whole...), checkCritical, "stopped"},
 		{"a replica down", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true}), checkWarning, "n2 does not answer"},
 		{"a replica that catches up", stream(led, whole[0], admin.Replica{Node: "n2", State: "catching up", NextOffset: n(0)}), checkWarning, "catching up"},
 		{"a replica that has stopped", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true, State: "stopped", NextOffset: n(1), InSync: new(bool), Why: "input/output error"}), checkCritical, "n2 has stopped: input/output error"},
@@ -83,7 +83,7 @@ func TestChecks_levels(t *testing.T) {
 	} {
 		var f checkResult
 		row.judge(&f)
-		if got := strings.Join(f.Reasons, "; "); f.Level != row.level || (got == "") != (row.level == 0) || !strings.Contains(got, row.says) || f.Summary == "" || len(f.Figures) == 0 {
+		if got := strings.Join(f.Reasons, "; "); f.Level != row.level || (got == "") != (row.level == 0) || !strings.Contains(got, row.says) || f.Summary == "" || len(f.Measurements) == 0 {
 			t.Errorf("%s: %+v, want level %d that says %q", row.name, f, row.level, row.says)
 		}
 	}

@@ -86,8 +86,8 @@ it wants if that differs.`,
 			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
 			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
 		return printList(cmd, &q.apiCall, path, out, func(s admin.Stream) []any {
-			if s.FiguresOf == "" {
-				return append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))
+			if s.StatsOf == "" {
+				return append(unknownStats(&s), replicasCell(&s), wantedCell(&s))
 			}
 			return []any{s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
 				output.SizeCell(s.UserBytes()), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
@@ -99,8 +99,8 @@ it wants if that differs.`,
 	return cmd
 }
 
-// unknownFigures is the row of a stream whose replicas are all unreachable.
-func unknownFigures(s *admin.Stream) []any {
+// unknownStats is the row of a stream whose replicas are all unreachable.
+func unknownStats(s *admin.Stream) []any {
 	row := []any{s.Name, s.VHost, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, ledBy(s)}
 	for len(row) < 16 {
 		row = append(row, output.Unknown)
@@ -173,7 +173,7 @@ func describe(w io.Writer, s admin.Stream, wide bool) error {
 	if len(s.OtherArguments) > 0 {
 		arguments += "   without effect: " + valuesText(s.OtherArguments)
 	}
-	if s.FiguresOf == "" {
+	if s.StatsOf == "" {
 		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
 Figures      unknown: %s
@@ -190,10 +190,10 @@ Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filte
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
-		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.Figures),
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.LogStats),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
-		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
+		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.StatsOf)
 	return err
 }
 
@@ -290,14 +290,14 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 			noteBucket(cmd.Context(), &q.API)
 			q.AwaitErasure(cmd)
 		}
-		contents := command.Contents(s.FiguresOf != "", s.Messages, s.UserBytes())
+		contents := command.Contents(s.StatsOf != "", s.Messages, s.UserBytes())
 		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
 	}
 	return cmd
 }
 
 // holeText explains offsets that are far higher than the number of messages.
-func holeText(f *admin.Figures) (text string) {
+func holeText(f *admin.LogStats) (text string) {
 	if f.SkippedOffsets > 0 {
 		text += "   " + output.Count(f.SkippedOffsets) + " skipped"
 	}

@@ -38,7 +38,7 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 			noteBucket(cmd.Context(), &o.API)
 			o.AwaitErasure(cmd)
 		}
-		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
+		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
 		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.superPath(args[0])+deletion.Query(), nil, nil) })
 	}
 	return cmd

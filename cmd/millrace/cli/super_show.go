@@ -29,19 +29,19 @@ func superList(t *terminal.Terminal) *cobra.Command {
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
 			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes"))
 		return printList(cmd, &o.apiCall, path, out, func(s admin.SuperStream) []any {
-			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
+			messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
 			return []any{s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size}
 		})
 	}
 	return cmd
 }
 
-// figuresKnown reports whether a replica of each partition has answered.
-func figuresKnown(partitions ...admin.Partition) bool {
-	return !slices.ContainsFunc(partitions, func(p admin.Partition) bool { return p.Stream.FiguresOf == "" })
+// statsKnown reports whether a replica of each partition has answered.
+func statsKnown(partitions ...admin.Partition) bool {
+	return !slices.ContainsFunc(partitions, func(p admin.Partition) bool { return p.Stream.StatsOf == "" })
 }
 
-func superFigures(known bool, messages, userBytes uint64) (count, size output.Cell) {
+func superStats(known bool, messages, userBytes uint64) (count, size output.Cell) {
 	if !known {
 		return output.TextCell(output.Unknown), output.TextCell(output.Unknown)
 	}
@@ -66,7 +66,7 @@ func superDescribe(t *terminal.Terminal) *cobra.Command {
 			return table.Print(t.Out, o.format)
 		}
 		return output.PrintOne(t.Out, o.format, s, func(w io.Writer) error {
-			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
+			messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
 			_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   user %s\n",
 				s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
 				messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
@@ -82,7 +82,7 @@ func partitionListing(partitions []admin.Partition) *output.Listing {
 		output.Right("WORST LAG").Named("worst_lag_messages"))
 	for _, p := range partitions {
 		s := &p.Stream
-		messages, size := superFigures(figuresKnown(p), s.Messages, s.UserBytes())
+		messages, size := superStats(statsKnown(p), s.Messages, s.UserBytes())
 		inSync, lag := output.TextCell(output.Unknown), output.TextCell(output.Unknown)
 		if p.InSync != nil {
 			inSync = output.Cell{Text: fmt.Sprintf("%d of %d", *p.InSync, len(s.Replicas)), CSV: strconv.Itoa(*p.InSync)}

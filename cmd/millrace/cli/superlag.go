@@ -61,7 +61,7 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 	}
 	consumers := admin.ConsumersOf(slices.Collect(maps.Values(stored))...)
 	for _, p := range partitions {
-		if p.Messages == 0 && p.FiguresOf != "" || !answered(&p) {
+		if p.Messages == 0 && p.StatsOf != "" || !answered(&p) {
 			continue
 		}
 		var r admin.Reference // all consumers without an offset have the same lag, so one is asked for

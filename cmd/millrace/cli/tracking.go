@@ -242,7 +242,7 @@ func (c *confirmedCall) noteEnds(ctx context.Context, stream, path string, to ad
 	if to.Offset != nil {
 		var s admin.Stream
 		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
-		if s.FiguresOf != "" && *to.Offset >= s.NextMessage() {
+		if s.StatsOf != "" && *to.Offset >= s.NextMessage() {
 			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the consumer will skip new messages\n", *to.Offset, s.NextMessage())
 		}
 		return err

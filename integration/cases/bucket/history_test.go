@@ -54,17 +54,17 @@ func (s *saver) fillSmall(stream string, parts int) {
 }
 
 // awaitHistory waits until a node's disk keeps to the local limit, and returns its figures.
-func (s *saver) awaitHistory(n *harness.Node, stream string) (figures admin.Stream) {
+func (s *saver) awaitHistory(n *harness.Node, stream string) (stats admin.Stream) {
 	s.T.Helper()
 	rig.Retry(s.T, rig.UsableWithin, func() error {
-		figures = admin.Stream{}
-		err := n.Call("GET", "/api/v1/streams/%2F/"+stream+"?node="+n.Name, nil, &figures)
-		if err != nil || figures.History.Messages == 0 || figures.Bytes.User > keptBytesMax || figures.NextOffset != uint64(s.Next[stream]) {
-			return fmt.Errorf("%s has %+v: %v", n.Name, figures.Figures, err)
+		stats = admin.Stream{}
+		err := n.Call("GET", "/api/v1/streams/%2F/"+stream+"?node="+n.Name, nil, &stats)
+		if err != nil || stats.History.Messages == 0 || stats.Bytes.User > keptBytesMax || stats.NextOffset != uint64(s.Next[stream]) {
+			return fmt.Errorf("%s has %+v: %v", n.Name, stats.LogStats, err)
 		}
 		return nil
 	})
-	return figures
+	return stats
 }
 
 // awaitSomeHistory waits until only the bucket has some of a stream's messages.
@@ -138,7 +138,7 @@ func servesHistory(t *testing.T, config objects.Config, starts int) {
 	away := c.Nodes[slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return !slices.Contains(s.Describe("orders").Replicas, n.Name) })]
 	for _, n := range c.Others(away) {
 		if f := s.awaitHistory(n, "orders"); f.FirstOffset != 0 || f.Messages != f.NextOffset || f.UserBytes() < 10*localBytes {
-			t.Errorf("%s has %+v", n.Name, f.Figures)
+			t.Errorf("%s has %+v", n.Name, f.LogStats)
 		}
 	}
 	all := rig.Messages(t, s.Conn, "orders", 0, uint64(s.Next["orders"]))
@@ -285,7 +285,7 @@ func (s *saver) awaitFirst(first uint64) {
 	rig.Retry(s.T, rig.UsableWithin, func() error {
 		f, saved := s.Describe("orders"), s.awaitSaved("orders")
 		if want := uint64(s.Next["orders"]) - first; f.FirstOffset != first || f.Messages != want || saved.Messages != want || saved.Bytes != f.UserBytes() {
-			return fmt.Errorf("want offset %d; the stream has %+v, and the bucket %+v", first, f.Figures, saved)
+			return fmt.Errorf("want offset %d; the stream has %+v, and the bucket %+v", first, f.LogStats, saved)
 		}
 		return nil
 	})
@@ -370,7 +370,7 @@ func otherFeaturesHaveHistory(t *testing.T, store testStore) {
 	s.Node.AddArgs("--bucket-local-max-age", "1s")
 	s.Restart(func() { s.Node.Stop() })
 	if f := s.awaitHistory(s.Node, "orders"); f.Bytes.User == 0 || digestOf(t, s, "orders") != digest {
-		t.Errorf("the export has changed, or the disk lacks the newest messages: %+v", f.Figures)
+		t.Errorf("the export has changed, or the disk lacks the newest messages: %+v", f.LogStats)
 	}
 	s.run(0, "stream describe orders", "only in the bucket")
 	if first, next := s.Stats("orders"); first != 0 || next != s.Next["orders"] || s.awaitSaved("orders").HistoryMessages < 600 {

@@ -409,7 +409,7 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
 	// The restore has read its messages back, although most had left the disk.
 	if f := target.Describe("orders"); f.Messages != messages || f.Bytes.Disk > 36<<20 {
-		t.Errorf("the restored stream has %+v", f.Figures)
+		t.Errorf("the restored stream has %+v", f.LogStats)
 	}
 	rig.Eventually(t, "the local limit", func() bool { return target.Describe("orders").Bytes.Disk < 2<<20 })
 }

@@ -27,7 +27,7 @@ func TestConsumers_leaveAStuckFollower(t *testing.T) {
 		c.Move(s, leader)
 		// A move writes a chunk. Its ack must arrive before the link is cut, or the idle stream would lag too.
 		rig.Eventually(c.T, "the leader has the acks of both followers", func() bool {
-			followers := c.Figures(leader, s).Followers
+			followers := c.Stats(leader, s).Followers
 			return len(followers) == 2 && !slices.ContainsFunc(followers, func(f admin.Follower) bool { return !f.Linked || f.Behind > 0 })
 		})
 	}

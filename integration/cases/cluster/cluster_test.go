@@ -19,11 +19,11 @@ import (
 func offsetWindow(c *rig.LoadedCluster) (widest time.Duration) {
 	c.T.Helper()
 	for _, s := range c.Streams {
-		figures := c.Figures(c.Cluster.Leader(s.Name), s)
-		if figures.WindowMS <= 0 {
-			c.T.Errorf("%s announces a window of %d ms", s.Name, figures.WindowMS)
+		stats := c.Stats(c.Cluster.Leader(s.Name), s)
+		if stats.WindowMS <= 0 {
+			c.T.Errorf("%s announces a window of %d ms", s.Name, stats.WindowMS)
 		}
-		widest = max(widest, time.Duration(figures.WindowMS)*time.Millisecond)
+		widest = max(widest, time.Duration(stats.WindowMS)*time.Millisecond)
 	}
 	return widest
 }
@@ -42,11 +42,11 @@ func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.
 	c.Streams = []*rig.LoadedStream{s}
 	c.Start()
 	away = c.Cluster.Others(c.Cluster.Leader(s.Name))[0]
-	rig.Eventually(c.T, "the replica has something", func() bool { return c.Figures(away, s).NextOffset > 100 })
-	had = c.Figures(away, s).NextOffset
+	rig.Eventually(c.T, "the replica has something", func() bool { return c.Stats(away, s).NextOffset > 100 })
+	had = c.Stats(away, s).NextOffset
 	away.Kill()
 	leader := c.Cluster.Leader(s.Name)
-	rig.Eventually(c.T, "the leader has given up all that it had", func() bool { return c.Figures(leader, s).FirstOffset > had+1000 })
+	rig.Eventually(c.T, "the leader has given up all that it had", func() bool { return c.Stats(leader, s).FirstOffset > had+1000 })
 	return s, away, had
 }
 
@@ -58,7 +58,7 @@ func TestCluster_behindRetention(t *testing.T) {
 	s, away, had := overtakeFollower(c)
 	c.Cluster.Restart(away)
 	c.Level(s)
-	if first := c.Figures(away, s).FirstOffset; first <= had {
+	if first := c.Stats(away, s).FirstOffset; first <= had {
 		t.Errorf("it begins at %d still, and had up to %d", first, had)
 	}
 	if err := s.Traffic.Stop(); err != nil {

@@ -177,7 +177,7 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 		}
 		started := make(chan error, 1)
 		go func() { started <- ready() }()
-		var answers, figures int
+		var answers, stats int
 		for up := false; !up || !rig.Counts(n3)(c.Replicas(n1, s)); {
 			select {
 			case err := <-started:
@@ -201,13 +201,13 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 				if err := n3.Call("GET", "/api/v1/streams/%2F/orders"+query, nil, &told); err != nil || told.Unknown != "" {
 					continue
 				}
-				if figures++; told.Messages != 1000 || told.NextOffset != 1000 {
+				if stats++; told.Messages != 1000 || told.NextOffset != 1000 {
 					t.Errorf("without %s: operators are told of %d messages by %q, next offset %d", gone, told.Messages, query, told.NextOffset)
 				}
 			}
 		}
-		if answers == 0 || figures == 0 {
-			t.Errorf("without %s: %d answers to clients, %d to operators", gone, answers, figures)
+		if answers == 0 || stats == 0 {
+			t.Errorf("without %s: %d answers to clients, %d to operators", gone, answers, stats)
 		}
 	}
 }

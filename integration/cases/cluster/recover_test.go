@@ -132,7 +132,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 	remedy.Run("stream recover --all --yes", "orders: continues from the copy on "+survivor.Name)
 	remedy.Ends()
 	rig.Retry(t, rig.FollowWithin, func() error {
-		if n := c.Figures(survivor, s).NextOffset; n != 100 {
+		if n := c.Stats(survivor, s).NextOffset; n != 100 {
 			return fmt.Errorf("the stream ends at %d", n)
 		}
 		return nil

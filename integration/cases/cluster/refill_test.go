@@ -22,7 +22,7 @@ func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 	asked := c.Cluster.Others(victim)[0]
 	had := map[*rig.LoadedStream]uint64{}
 	for _, s := range c.Streams {
-		had[s] = c.Figures(c.Cluster.Leader(s.Name), s).NextOffset
+		had[s] = c.Stats(c.Cluster.Leader(s.Name), s).NextOffset
 	}
 	begin := time.Now()
 	ready := make(chan error, 1)
@@ -121,7 +121,7 @@ const mendedLine = "a damaged segment was fetched"
 // error.
 func readDamaged(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) {
 	c.T.Helper()
-	f := c.Figures(n, s)
+	f := c.Stats(n, s)
 	got := n.ReadCopyWithin(s.Name, f.FirstOffset, f.NextOffset, time.Second)
 	want := c.Cluster.Others(n)[0].ReadCopy(s.Name, f.FirstOffset, f.NextOffset)
 	if want.Problem != nil {

@@ -214,9 +214,9 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	s := c.Streams[0]
 	c.Start()
 	victim := c.Cluster.Others(c.Cluster.Leader(s.Name))[0]
-	rig.Eventually(c.T, "segments are sealed", func() bool { return c.Figures(victim, s).Segments > 4 })
+	rig.Eventually(c.T, "segments are sealed", func() bool { return c.Stats(victim, s).Segments > 4 })
 	victim.Stop()
-	files, err := filepath.Glob(filepath.Join(victim.DataDir, "streams", "*-"+c.Figures(c.Cluster.Others(victim)[0], s).Incarnation, "*.seg"))
+	files, err := filepath.Glob(filepath.Join(victim.DataDir, "streams", "*-"+c.Stats(c.Cluster.Others(victim)[0], s).Incarnation, "*.seg"))
 	if err != nil || len(files) < 5 {
 		t.Fatalf("segments %v, %v", files, err)
 	}
@@ -236,7 +236,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	readDamaged(c, victim, s)
 	victim.Request("POST", "/api/v1/streams/%2F/"+s.Name+"/verify", nil).Want(t, 200)
 	rig.Eventually(c.T, "all three are fetched", func() bool {
-		return strings.Count(victim.Log(), mendedLine) == 3 && c.Figures(victim, s).DamagedSegments == 0
+		return strings.Count(victim.Log(), mendedLine) == 3 && c.Stats(victim, s).DamagedSegments == 0
 	})
 	c.Flows()
 	c.Finish()
@@ -313,7 +313,7 @@ func TestReplicaCases_lastOneServes(t *testing.T) {
 	for _, n := range c.Cluster.Others(away) {
 		n.Kill()
 	}
-	f := c.Figures(away, s)
+	f := c.Stats(away, s)
 	if f.FirstOffset <= had || f.NextOffset < f.FirstOffset {
 		t.Errorf("it had up to %d, and says that it has %d to %d", had, f.FirstOffset, f.NextOffset)
 	}

@@ -88,8 +88,8 @@ func TestReplicas_nodeThatIsLost(t *testing.T) {
 // holds tells whether a node has a stream's files.
 func holds(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) bool {
 	c.T.Helper()
-	figures := rig.GetJSON[admin.Stream](c.T, c.Cluster.Nodes[0], "/api/v1/streams/%2F/"+s.Name)
-	folders, err := harness.Folders(n.DataDir, fmt.Sprintf("*-%s", figures.Incarnation))
+	stats := rig.GetJSON[admin.Stream](c.T, c.Cluster.Nodes[0], "/api/v1/streams/%2F/"+s.Name)
+	folders, err := harness.Folders(n.DataDir, fmt.Sprintf("*-%s", stats.Incarnation))
 	if err != nil {
 		c.T.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestReplicas_ofATrimmedStream(t *testing.T) {
 		if err := c.Cluster.AwaitLevel(s.Name); err != nil {
 			t.Fatal(err)
 		}
-		first, leads := c.Figures(fourth, s).FirstOffset, c.Figures(c.Cluster.Leader(s.Name), s).FirstOffset
+		first, leads := c.Stats(fourth, s).FirstOffset, c.Stats(c.Cluster.Leader(s.Name), s).FirstOffset
 		if first == 0 || first > leads {
 			t.Errorf("round %d: the new replica begins at %d, its leader at %d", round, first, leads)
 		}

@@ -39,7 +39,7 @@ func TestFullLoad_movesNoLeaderAndRaisesNoAlarm(t *testing.T) {
 	}
 	leaders := func() (text string) {
 		for _, s := range c.Streams {
-			now := c.Figures(cluster.Nodes[0], s)
+			now := c.Stats(cluster.Nodes[0], s)
 			text += fmt.Sprintf("%s: %s in epoch %d; ", s.Name, now.Leader, now.Epoch)
 		}
 		return text + fmt.Sprint("metadata: term ", rig.GetJSON[admin.Cluster](t, cluster.Nodes[0], "/api/v1/cluster").Term)
@@ -56,7 +56,7 @@ func TestFullLoad_movesNoLeaderAndRaisesNoAlarm(t *testing.T) {
 		if code := load.Wait(2 * time.Minute); code != 0 {
 			t.Errorf("a publisher ended with %d: %s", code, load.Err())
 		}
-		messages += c.Figures(cluster.Nodes[i], c.Streams[i]).NextOffset
+		messages += c.Stats(cluster.Nodes[i], c.Streams[i]).NextOffset
 	}
 	if after := leaders(); after != before {
 		t.Errorf("leaders moved\nfrom %s\n  to %s", before, after)

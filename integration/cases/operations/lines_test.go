@@ -254,9 +254,9 @@ func difference(got, want []string) string {
 	return ""
 }
 
-// TestLines_benchKeepsItsFigures ends the node, or interrupts the command, in the middle of
+// TestLines_benchKeepsItsStats ends the node, or interrupts the command, in the middle of
 // a benchmark: what was measured before is shown.
-func TestLines_benchKeepsItsFigures(t *testing.T) {
+func TestLines_benchKeepsItsStats(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	for _, r := range []struct {

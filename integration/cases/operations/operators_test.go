@@ -61,8 +61,8 @@ func TestOperators_anyNode(t *testing.T) {
 			}
 			list := rig.Parsed[[]admin.Stream](o, at.Run(t, "stream", "list", "-o", "json").Want(0))
 			for _, s := range list {
-				if s.Messages != messages || s.FiguresOf != s.Leader {
-					t.Errorf("stream list at %s: %s has %d messages by %q", at.Name, s.Name, s.Messages, s.FiguresOf)
+				if s.Messages != messages || s.StatsOf != s.Leader {
+					t.Errorf("stream list at %s: %s has %d messages by %q", at.Name, s.Name, s.Messages, s.StatsOf)
 				}
 			}
 		}
@@ -74,8 +74,8 @@ func TestOperators_anyNode(t *testing.T) {
 	for _, at := range o.Cluster.Nodes { // a replica by name
 		for _, of := range o.Cluster.Nodes {
 			s := rig.Parsed[admin.Stream](o, at.Run(t, "stream", "describe", "everywhere", "--node", of.Name, "-o", "json").Want(0))
-			if s.FiguresOf != of.Name {
-				t.Errorf("asked %s for the replica of %s: %q answers", at.Name, of.Name, s.FiguresOf)
+			if s.StatsOf != of.Name {
+				t.Errorf("asked %s for the replica of %s: %q answers", at.Name, of.Name, s.StatsOf)
 			}
 		}
 	}
@@ -192,8 +192,8 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 	}
 	for i, s := range list {
 		here := slices.Contains(s.Replicas, left.Name)
-		if here && (s.FiguresOf != left.Name || s.Messages != before[i].Messages) || !here && (s.FiguresOf != "" || s.Unknown == "") {
-			t.Errorf("%s on %v: %d messages by %q, unknown %q", s.Name, s.Replicas, s.Messages, s.FiguresOf, s.Unknown)
+		if here && (s.StatsOf != left.Name || s.Messages != before[i].Messages) || !here && (s.StatsOf != "" || s.Unknown == "") {
+			t.Errorf("%s on %v: %d messages by %q, unknown %q", s.Name, s.Replicas, s.Messages, s.StatsOf, s.Unknown)
 		}
 	}
 	replicas := rig.Parsed[[]admin.Replica](o, left.Run(t, "replica", "list", "everywhere", "-o", "json").Want(0))

@@ -94,31 +94,31 @@ func TestOperators_retentionEverywhere(t *testing.T) {
 	for _, leader := range o.Cluster.Nodes {
 		o.Cluster.Nodes[0].Run(t, "replica", "transfer", "s", leader.Name).Want(0)
 		o.Publish("s", 2000) // 2 MB: twenty segments
-		var figures []admin.Stream
+		var stats []admin.Stream
 		rig.Eventually(o.T, "all replicas begin at the same message, behind the last round's", func() bool {
-			figures = figures[:0]
+			stats = stats[:0]
 			for _, n := range o.Cluster.Nodes {
 				var f admin.Stream
 				body, err := n.Get("/api/v1/streams/%2F/s?node=" + n.Name)
 				if err != nil || json.Unmarshal(body, &f) != nil {
 					t.Fatalf("%v: %s", err, body)
 				}
-				figures = append(figures, f)
+				stats = append(stats, f)
 			}
-			for _, f := range figures {
-				if f.FirstOffset != figures[0].FirstOffset || f.FirstOffset <= first || f.NextOffset != figures[0].NextOffset {
+			for _, f := range stats {
+				if f.FirstOffset != stats[0].FirstOffset || f.FirstOffset <= first || f.NextOffset != stats[0].NextOffset {
 					return false
 				}
 			}
-			return figures[0].Bytes.User < 600_000
+			return stats[0].Bytes.User < 600_000
 		})
-		for i, f := range figures {
-			if d := max(f.Bytes.Disk, figures[0].Bytes.Disk) - min(f.Bytes.Disk, figures[0].Bytes.Disk); d > 200_000 {
-				t.Errorf("led by %s: %s takes %d bytes of disk, %s %d", leader.Name, o.Cluster.Nodes[i].Name, f.Bytes.Disk, o.Cluster.Nodes[0].Name, figures[0].Bytes.Disk)
+		for i, f := range stats {
+			if d := max(f.Bytes.Disk, stats[0].Bytes.Disk) - min(f.Bytes.Disk, stats[0].Bytes.Disk); d > 200_000 {
+				t.Errorf("led by %s: %s takes %d bytes of disk, %s %d", leader.Name, o.Cluster.Nodes[i].Name, f.Bytes.Disk, o.Cluster.Nodes[0].Name, stats[0].Bytes.Disk)
 			}
 		}
-		t.Logf("FIGURE retention on three nodes, led by %s: all begin at message %d of %d", leader.Name, figures[0].FirstOffset, figures[0].NextOffset)
-		first = figures[0].FirstOffset
+		t.Logf("FIGURE retention on three nodes, led by %s: all begin at message %d of %d", leader.Name, stats[0].FirstOffset, stats[0].NextOffset)
+		first = stats[0].FirstOffset
 	}
 	if err := o.Cluster.SameReplicas(); err != nil {
 		t.Error(err)

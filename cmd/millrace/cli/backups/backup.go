@@ -111,12 +111,12 @@ func (s *session) checkFolder(ctx context.Context, folder string, streams []back
 	if err := s.retry(ctx, "GET", "/api/v1/streams", nil, &list); err != nil {
 		return err
 	}
-	figures := indexBy(list, func(f admin.Stream) key { return key{f.VHost, f.Name} })
+	stats := indexBy(list, func(f admin.Stream) key { return key{f.VHost, f.Name} })
 	var bytes uint64
 	var left []string
 	for _, stream := range streams {
 		if !stream.Restoring {
-			known := figures[key{stream.VHost, stream.Name}]
+			known := stats[key{stream.VHost, stream.Name}]
 			bytes += known.UserBytes()
 			left = append(left, filepath.Join(folder, incompleteName, entryOf(&stream).File()))
 		}

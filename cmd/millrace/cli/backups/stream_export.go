@@ -77,11 +77,11 @@ func (s *session) checkFile(ctx context.Context, stream *backup.Stream, path str
 	case err == nil && !overwrite:
 		return terminal.Fail(terminal.Conflict, "%s exists", path).Suggest("choose another file, or add --overwrite")
 	}
-	var figures admin.Stream
-	if err := s.retry(ctx, "GET", remote.StreamPath(stream.VHost, stream.Name), nil, &figures); err != nil {
+	var stats admin.Stream
+	if err := s.retry(ctx, "GET", remote.StreamPath(stream.VHost, stream.Name), nil, &stats); err != nil {
 		return err
 	}
-	return s.checkDestination(filepath.Dir(path), figures.UserBytes(), path+partialSuffix)
+	return s.checkDestination(filepath.Dir(path), stats.UserBytes(), path+partialSuffix)
 }
 
 // unreadable explains the refusal of a node of release 0.2.

@@ -103,7 +103,7 @@ func (w *Workload) settle(stream string, latest *admin.Stream) error {
 
 // readReplica reads all messages of a replica, and asks its node for the stream's tracking.
 func (w *Workload) readReplica(n node, stream *history.Stream) error {
-	figures, err := w.sample(n, stream.Name)
+	stats, err := w.sample(n, stream.Name)
 	if err != nil {
 		return err
 	}
@@ -113,17 +113,17 @@ func (w *Workload) readReplica(n node, stream *history.Stream) error {
 		return err
 	}
 	defer conn.Abort()
-	if figures.Messages > 0 {
+	if stats.Messages > 0 {
 		ctx, complete := context.WithCancel(context.Background())
 		defer complete()
 		s.subscribing(0, "", "")
 		err = s.consume(ctx, conn, client.ConsumerConfig{Offset: wire.FromOffset(0), Credit: 100, Deliver: func(d *client.Delivery) {
-			if s.delivered(d) >= figures.NextOffset {
+			if s.delivered(d) >= stats.NextOffset {
 				complete()
 			}
 		}}, w.Timeout/2)
 		if ctx.Err() == nil {
-			return errors.Join(fmt.Errorf("the subscription did not reach offset %d", figures.NextOffset), err)
+			return errors.Join(fmt.Errorf("the subscription did not reach offset %d", stats.NextOffset), err)
 		}
 	}
 	var errs []error

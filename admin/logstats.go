@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Figures describe the log of one replica.
-type Figures struct {
+// LogStats describe the log of one replica.
+type LogStats struct {
 	FirstOffset uint64 `json:"first_offset"` // of the first readable record
 	NextOffset  uint64 `json:"next_offset"`  // of the next record to be committed, unless ContinuesAt is set
 	// ContinuesAt is the offset of the next record while the stream ends before a hole.
@@ -61,13 +61,13 @@ type History struct {
 }
 
 // UserBytes counts the messages on disk and in the bucket, as max-bytes does.
-func (f *Figures) UserBytes() uint64 { return f.Bytes.User + f.History.UserBytes }
+func (f *LogStats) UserBytes() uint64 { return f.Bytes.User + f.History.UserBytes }
 
 // Published counts the offsets that the stream has used.
-func (f *Figures) Published() uint64 { return f.NextOffset - f.SkippedOffsets }
+func (f *LogStats) Published() uint64 { return f.NextOffset - f.SkippedOffsets }
 
 // NextMessage returns the offset that the next message gets.
-func (f *Figures) NextMessage() uint64 { return max(f.NextOffset, f.ContinuesAt) }
+func (f *LogStats) NextMessage() uint64 { return max(f.NextOffset, f.ContinuesAt) }
 
 // continuesAt returns where the next message goes if a hole comes first, or else 0.
 func continuesAt(s *replication.Stats) uint64 {
@@ -146,18 +146,18 @@ func commitUnknown(s *replication.Stats) bool {
 	return false
 }
 
-// Figures returns the figures of a stream's replica on this node.
-func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
+// Stats returns the figures of a stream's replica on this node.
+func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	r, err := l.find(stream)
 	if err != nil {
-		return Figures{}, err
+		return LogStats{}, err
 	}
 	s := r.Stats()
 	if commitUnknown(&s) {
-		return Figures{}, errCommitUnknown
+		return LogStats{}, errCommitUnknown
 	}
 	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
-	out := Figures{
+	out := LogStats{
 		FirstOffset: uint64(s.First), NextOffset: uint64(s.Next), Messages: s.Messages,
 		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Holes.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,

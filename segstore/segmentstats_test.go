@@ -12,11 +12,11 @@ import (
 
 // What compaction could gain and has gained is told of each segment, and sums up
 // to what is told of the log.
-func TestSegmentFigures_tellWhatCompactionGains(t *testing.T) {
+func TestSegmentStats_tellWhatCompactionGains(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
 	sum := func() (droppable, dropped, index int64) {
-		for _, s := range k.log.SegmentFigures() {
+		for _, s := range k.log.DetailedSegmentStats() {
 			droppable += s.DroppableBytes
 			dropped += s.DroppedBytes
 			index += s.IndexBytes

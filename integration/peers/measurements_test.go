@@ -9,32 +9,32 @@ import (
 	"github.com/millrace/millrace/integration/speed"
 )
 
-// A figure is a measured quantity.
-type figure struct{ name, unit string }
+// A metric is a measured quantity.
+type metric struct{ name, unit string }
 
 var (
-	rate         = figure{"rate", "/s"}
-	written      = figure{"written by all nodes", " MB/s"}
-	cpu          = figure{"CPU per message", " µs"}
-	p50          = figure{"p50", " ms"}
-	p99          = figure{"p99", " ms"}
-	p999         = figure{"p99.9", " ms"}
-	confirmP50   = figure{"confirm p50", " ms"}
-	confirmP99   = figure{"confirm p99", " ms"}
-	slowdown     = figure{"confirm p50 against no consumers", " ×"}
-	readersP50   = figure{"delivery p50", " ms"}
-	messagesLeft = figure{"messages left", " %"}
-	startTime    = figure{"start", " ms"}
-	startCPU     = figure{"CPU of the start", " ms"}
-	idleMemory   = figure{"idle", " MB"}
-	peakMemory   = figure{"peak while publishing 100 B", " MB"}
+	rate         = metric{"rate", "/s"}
+	written      = metric{"written by all nodes", " MB/s"}
+	cpu          = metric{"CPU per message", " µs"}
+	p50          = metric{"p50", " ms"}
+	p99          = metric{"p99", " ms"}
+	p999         = metric{"p99.9", " ms"}
+	confirmP50   = metric{"confirm p50", " ms"}
+	confirmP99   = metric{"confirm p99", " ms"}
+	slowdown     = metric{"confirm p50 against no consumers", " ×"}
+	readersP50   = metric{"delivery p50", " ms"}
+	messagesLeft = metric{"messages left", " %"}
+	startTime    = metric{"start", " ms"}
+	startCPU     = metric{"CPU of the start", " ms"}
+	idleMemory   = metric{"idle", " MB"}
+	peakMemory   = metric{"peak while publishing 100 B", " MB"}
 )
 
-// figures are the values of one round.
-type figures map[figure]float64
+// measurements are the values of one round.
+type measurements map[metric]float64
 
 // better reports whether a is a better value than b.
-func (f figure) better(a, b float64) bool {
+func (f metric) better(a, b float64) bool {
 	if f == rate || f.unit == written.unit || f.unit == messagesLeft.unit {
 		return a > b
 	}
@@ -42,7 +42,7 @@ func (f figure) better(a, b float64) bool {
 }
 
 // format writes a value with three significant digits and its unit.
-func (f figure) format(value float64) string {
+func (f metric) format(value float64) string {
 	switch {
 	case f == rate && value >= 1e6:
 		return number(value/1e6) + "M" + f.unit
@@ -59,7 +59,7 @@ func number(value float64) string {
 	return fmt.Sprintf("%.3g", value)
 }
 
-func (all figures) String() string {
+func (all measurements) String() string {
 	var parts []string
 	for f, value := range all {
 		parts = append(parts, f.name+" "+f.format(value))
@@ -70,7 +70,7 @@ func (all figures) String() string {
 
 // A goal judges Millrace's rounds of a figure, perhaps against a peer's.
 type goal struct {
-	text func(figure) string
+	text func(metric) string
 	met  func(ours, theirs []float64) bool
 }
 
@@ -78,14 +78,14 @@ var noGoal goal
 
 func atMost(bound float64) goal {
 	return goal{
-		func(f figure) string { return "≤ " + f.format(bound) },
+		func(f metric) string { return "≤ " + f.format(bound) },
 		func(ours, _ []float64) bool { return speed.Median(ours) <= bound },
 	}
 }
 
 func atLeast(bound float64) goal {
 	return goal{
-		func(f figure) string { return "≥ " + f.format(bound) },
+		func(f metric) string { return "≥ " + f.format(bound) },
 		func(ours, _ []float64) bool { return speed.Median(ours) >= bound },
 	}
 }
@@ -94,14 +94,14 @@ func ratio(ours, theirs []float64) float64 { return speed.Median(ours) / speed.M
 
 func ratioAtLeast(bound float64) goal {
 	return goal{
-		func(figure) string { return "ratio ≥ " + number(bound) },
+		func(metric) string { return "ratio ≥ " + number(bound) },
 		func(ours, theirs []float64) bool { return ratio(ours, theirs) >= bound },
 	}
 }
 
 func ratioAtMost(bound float64) goal {
 	return goal{
-		func(figure) string { return "ratio ≤ " + number(bound) },
+		func(metric) string { return "ratio ≤ " + number(bound) },
 		func(ours, theirs []float64) bool { return ratio(ours, theirs) <= bound },
 	}
 }
@@ -109,6 +109,6 @@ func ratioAtMost(bound float64) goal {
 // withinNoise is missed if the upper quartile of our rates lies below the peer's lower one. With
 // three rounds, that means that every round of ours was slower than every one of the peer.
 var withinNoise = goal{
-	func(figure) string { return "as fast, within the noise" },
+	func(metric) string { return "as fast, within the noise" },
 	func(ours, theirs []float64) bool { return speed.Quantile(ours, 0.75) >= speed.Quantile(theirs, 0.25) },
 }
