@@ -13,7 +13,7 @@
 // An administrator may make every call. Permissions don't apply, because an administrator
 // could grant them anyway, and a backup must cover all virtual hosts.
 //
-// room.go keeps a restore from filling a disk. routes.go runs on the node that receives a
+// freespace.go keeps a restore from filling a disk. routes.go runs on the node that receives a
 // call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
 // stream that has no leader.
 package backup

@@ -27,9 +27,9 @@ const (
 	// ChunkBytesMax bounds the record of such a chunk.
 	ChunkBytesMax = bodyBytesMax - 1<<10
 
-	leaderPrefix = "/leader"
-	copyPrefix   = "/copy"
-	ownRoomPath  = "/peer" + Path + "room"
+	leaderPrefix     = "/leader"
+	copyPrefix       = "/copy"
+	ownFreeSpacePath = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
 	// forwardedRestorePointBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
@@ -97,7 +97,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("GET", Path+"ready", func(*admin.Request) (any, error) { return nil, nil }),
 		route("GET", Path+"catalog", s.catalog),
 		route("GET", Path+"stream", s.lookUp),
-		route("GET", Path+"room", s.room),
+		route("GET", Path+"room", s.freeSpace),
 		route("GET", Path+"source", s.source),
 		route("POST", Path+"probe", probe),
 		route("POST", Path+"begin", s.begin),
@@ -107,7 +107,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("POST", Path+"finish", s.forward),
 	)
 	server.ExtendPeers(
-		route("GET", ownRoomPath, s.ownRoom),
+		route("GET", ownFreeSpacePath, s.ownFreeSpace),
 		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.restorePoint)),
 		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
 		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),

@@ -261,7 +261,7 @@ func (b *Broker) SetDiskAlarm(on bool) {
 
 // alarmChanged wakes waiting publishers for a new alarm too, so that they can tell their clients.
 func (b *Broker) alarmChanged(on bool) {
-	b.flow.room.Announce()
+	b.flow.capacity.Announce()
 	if !on {
 		b.server.AlarmEnded()
 	}

@@ -67,7 +67,7 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 	b.catalogChanged.Announce()
 	if b.flow.diskAlarm.Load() {
-		b.flow.room.Announce() // another node may lead a blocked publisher's stream now
+		b.flow.capacity.Announce() // another node may lead a blocked publisher's stream now
 	}
 	if accessChanged {
 		for _, s := range b.openSessions() {

@@ -18,7 +18,7 @@ type nodeFlow struct {
 	unconfirmed atomic.Int64   // bytes of all connections
 	alarm       atomic.Bool    // reasons is not empty
 	diskAlarm   atomic.Bool    // only the streams that this node leads are blocked
-	room        wait.Broadcast // unconfirmed fell below its limit, an alarm changed, or a leader moved during the disk alarm
+	capacity    wait.Broadcast // unconfirmed fell below its limit, an alarm changed, or a leader moved during the disk alarm
 
 	mu      sync.Mutex // guards reasons
 	reasons []string   // why publishers are blocked, such as a lack of memory
@@ -51,7 +51,7 @@ type flow struct {
 	config      *Config
 	waiter      *wait.Waiter
 	unconfirmed atomic.Int64  // bytes
-	room        chan struct{} // gets a token when a batch is released or a publisher is closed while the connection is blocked
+	capacity    chan struct{} // gets a token when a batch is released or a publisher is closed while the connection is blocked
 	waitsSince  atomic.Int64  // the uptime at which await has blocked, or 0
 }
 
@@ -96,7 +96,7 @@ func (f *flow) freeOnNode(size int64) {
 	f.config.Memory.Add(-size)
 	most := f.config.UnconfirmedBytesNode
 	if left := f.node.unconfirmed.Add(-size); left < most && left+size >= most {
-		f.node.room.Announce()
+		f.node.capacity.Announce()
 	}
 }
 
@@ -118,7 +118,7 @@ func (f *flow) told(b *replication.Batch) {
 func (f *flow) freeOnConnection(size int64) {
 	f.unconfirmed.Add(-size)
 	if f.waiter.Blocked.Load() {
-		wait.Signal(f.room)
+		wait.Signal(f.capacity)
 	}
 }
 
@@ -142,19 +142,19 @@ func (f *flow) belowLimits(bytes int) bool {
 	return own < f.config.UnconfirmedBytes && all < most || own == 0 && all+int64(bytes) <= most+most/sparePart
 }
 
-// hasRoom lets a closed publisher pass, because its batch fails at once. The client may be asking
+// hasCapacity lets a closed publisher pass, because its batch fails at once. The client may be asking
 // for the new leader on this connection.
-func (f *flow) hasRoom(p *publisher, bytes int) bool {
+func (f *flow) hasCapacity(p *publisher, bytes int) bool {
 	return f.belowLimits(bytes) && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
 }
 
-// awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
-func (f *flow) awaitRoom(p *publisher, bytes int) error {
-	return f.await(func() bool { return f.hasRoom(p, bytes) })
+// awaitCapacity blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
+func (f *flow) awaitCapacity(p *publisher, bytes int) error {
+	return f.await(func() bool { return f.hasCapacity(p, bytes) })
 }
 
-func (f *flow) await(hasRoom func() bool) error {
-	if hasRoom() {
+func (f *flow) await(hasCapacity func() bool) error {
+	if hasCapacity() {
 		return nil
 	}
 	f.waiter.Block()
@@ -162,12 +162,12 @@ func (f *flow) await(hasRoom func() bool) error {
 	f.waitsSince.Store(int64(uptime()))
 	defer f.waitsSince.Store(0)
 	for {
-		changed := f.node.room.Next()
-		if hasRoom() {
+		changed := f.node.capacity.Next()
+		if hasCapacity() {
 			return nil
 		}
 		select {
-		case <-f.room:
+		case <-f.capacity:
 		case <-changed:
 		case <-f.waiter.Stopping:
 			return wait.ErrStopping
@@ -184,7 +184,7 @@ func (f *flow) awaitConfirms(limit time.Duration) {
 	defer timeout.Stop()
 	for f.unconfirmed.Load() > 0 {
 		select {
-		case <-f.room:
+		case <-f.capacity:
 		case <-timeout.C:
 			return
 		case <-f.waiter.Closed:

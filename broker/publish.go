@@ -30,7 +30,7 @@ func (s *session) publish(payload []byte) error {
 		return nil
 	}
 	received := uptime()
-	if err := s.flow.awaitRoom(p, len(payload)); err != nil {
+	if err := s.flow.awaitCapacity(p, len(payload)); err != nil {
 		return err
 	}
 	if frame.Accepted > 0 {

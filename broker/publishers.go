@@ -38,7 +38,7 @@ type publisher struct {
 func (p *publisher) close() {
 	p.closed.Store(true)
 	p.leader.Close()
-	wait.Signal(p.flow.room)
+	wait.Signal(p.flow.capacity)
 	p.slot.free()
 }
 

@@ -20,7 +20,7 @@ func (s *fakeServer) client() *Client {
 	return c
 }
 
-func TestClient_closeRefusesASendThatWaitsForRoom(t *testing.T) {
+func TestClient_closeRefusesASendThatWaitsForCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox("s")
 		o.waiting, o.bytes = []awaited{{&Confirmation{}, outboxBytesMax}}, outboxBytesMax

@@ -61,7 +61,7 @@ func (c *Cluster) firstMoves(ctx context.Context, view *catalog.State, moves []c
 	for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
 		refused[r.stream] = true
 	}
-	now, waiting := view.Room(slices.DeleteFunc(moves, func(m catalog.Move) bool { return refused[m.Stream] }))
+	now, waiting := view.AdmitMoves(slices.DeleteFunc(moves, func(m catalog.Move) bool { return refused[m.Stream] }))
 	return now, len(waiting) + len(refused)
 }
 

@@ -48,7 +48,7 @@ func (y *yard) join(names ...protocol.NodeID) {
 }
 
 func (y *yard) usageOf(node protocol.NodeID) (planner.Usage, error) {
-	u := planner.Usage{Room: diskBytes}
+	u := planner.Usage{FreeSpace: diskBytes}
 	for s := range y.view.Load().Streams() {
 		size := planner.Size{Stream: s.Incarnation, Bytes: smallBytes}
 		if s.Name == "growing" {
@@ -56,7 +56,7 @@ func (y *yard) usageOf(node protocol.NodeID) (planner.Usage, error) {
 		}
 		if s.HasReplica(node) {
 			u.Replicas = append(u.Replicas, size)
-			u.Room -= int64(size.Bytes)
+			u.FreeSpace -= int64(size.Bytes)
 		}
 	}
 	return u, nil
@@ -156,7 +156,7 @@ func TestBalance_aGrowingStreamStopsNoSmallOne(t *testing.T) {
 		}
 		growing, _ := y.view.Load().Stream("/", "growing")
 		for s := range y.view.Load().Streams() {
-			if roomy := slices.DeleteFunc(s.Voters(), growing.HasReplica); s != growing && len(roomy) < 2 {
+			if spacious := slices.DeleteFunc(s.Voters(), growing.HasReplica); s != growing && len(spacious) < 2 {
 				t.Errorf("%s is on %v, and the full disks are %v", s.Name, s.Voters(), growing.Voters())
 			}
 		}

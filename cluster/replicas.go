@@ -18,7 +18,7 @@ import (
 // it has caught up (D2, D3).
 func (c *Cluster) AddReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
-		if err := cmp.Or(view.CanAdd(s, node, c.Up), c.checkRoom(node)); err != nil {
+		if err := cmp.Or(view.CanAdd(s, node, c.Up), c.checkFreeSpace(node)); err != nil {
 			return err
 		}
 		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: node}}})
@@ -43,7 +43,7 @@ func (c *Cluster) RemoveReplica(ctx context.Context, stream chunk.Incarnation, n
 // MoveReplica adds a replica on one node, and removes the one on another once the new one votes.
 func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, from, to protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
-		if err := cmp.Or(view.CanMove(s, from, to, c.Up), c.checkRoom(to)); err != nil {
+		if err := cmp.Or(view.CanMove(s, from, to, c.Up), c.checkFreeSpace(to)); err != nil {
 			return err
 		}
 		body := &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}}
@@ -116,10 +116,10 @@ func (c *Cluster) refusals(ctx context.Context, bodies ...catalog.Body) (list []
 	return list
 }
 
-// checkRoom refuses a copy that the coordinator would give up at once, or that could not begin.
-func (c *Cluster) checkRoom(node protocol.NodeID) error {
+// checkFreeSpace refuses a copy that the coordinator would give up at once, or that could not begin.
+func (c *Cluster) checkFreeSpace(node protocol.NodeID) error {
 	switch disk := c.Disks()[node]; {
-	case !disk.HasRoom():
+	case !disk.HasFreeSpace():
 		return fmt.Errorf("%w: the disk of node %q has too little room for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
 	case disk.Is(disks.Stalled):
 		return fmt.Errorf("%w: the disk of node %q has stalled; choose another node", catalog.ErrUnsafe, node)

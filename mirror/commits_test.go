@@ -35,7 +35,7 @@ func TestCommits_boundWhatANodeIsAhead(t *testing.T) {
 				unanswered(&m, c.others)
 				q, finish := unanswered(&m, c.own...)
 				result, answers := make(chan error, 1), 0
-				go func() { result <- q.awaitRoom(t.Context(), &m) }()
+				go func() { result <- q.awaitCapacity(t.Context(), &m) }()
 				for synctest.Wait(); len(result) == 0; synctest.Wait() {
 					finish[answers](nil)
 					answers++
@@ -59,12 +59,12 @@ func TestCommits_reportTheOldestFailure(t *testing.T) {
 	}
 }
 
-func TestCommits_reportAFailureAlthoughThereIsRoom(t *testing.T) {
+func TestCommits_reportAFailureAlthoughThereIsCapacity(t *testing.T) {
 	var m memory
 	q, finish := unanswered(&m, 1, 1, 1)
 	finish[0](nil)
 	finish[1](replication.ErrBacklog)
-	if err := q.awaitRoom(t.Context(), &m); !errors.Is(err, replication.ErrBacklog) {
+	if err := q.awaitCapacity(t.Context(), &m); !errors.Is(err, replication.ErrBacklog) {
 		t.Errorf("got %v, want the second batch's failure", err)
 	}
 }

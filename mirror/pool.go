@@ -228,8 +228,8 @@ func (p *pool) share(w wish) (found *client.Conn) {
 	defer p.mu.Unlock()
 	for conn, c := range p.conns {
 		reaches := conn.Err() == nil && (w.addr == "" || conn.Server.AdvertisedAddr == w.addr) && (w.node == "" || c.node == w.node)
-		room := c.users == 0 || c.lane == w.lane && w.lane != alone && (w.addr+w.node == "" || c.users < usersMax)
-		if reaches && room && (found == nil || c.users > p.conns[found].users) {
+		capacity := c.users == 0 || c.lane == w.lane && w.lane != alone && (w.addr+w.node == "" || c.users < usersMax)
+		if reaches && capacity && (found == nil || c.users > p.conns[found].users) {
 			found = conn
 		}
 	}

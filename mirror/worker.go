@@ -219,7 +219,7 @@ func (w *worker) append(ctx context.Context, t *tail) error {
 	}
 	t.committing = append(t.committing, w.apply(batch, bytes))
 	t.chunks += len(batch.Chunks)
-	return t.committing.awaitRoom(ctx, w.source.memory)
+	return t.committing.awaitCapacity(ctx, w.source.memory)
 }
 
 // write commits what the tail has collected, and then stores the source's offsets and the position.

@@ -88,12 +88,12 @@ func (s *storage) diskChanged(disk replication.DiskStatus) {
 	}
 }
 
-// roomCheckEvery is short beside the second between two measurements, so that it adds little delay.
-const roomCheckEvery = 250 * time.Millisecond
+// freeSpaceCheckEvery is short beside the second between two measurements, so that it adds little delay.
+const freeSpaceCheckEvery = 250 * time.Millisecond
 
-// watchRoom tells the other nodes whether the disk has room for more replicas, until ctx ends.
-func (s *storage) watchRoom(ctx context.Context) {
-	for was := false; sleep(ctx, roomCheckEvery); {
+// watchFreeSpace tells the other nodes whether the disk has room for more replicas, until ctx ends.
+func (s *storage) watchFreeSpace(ctx context.Context) {
+	for was := false; sleep(ctx, freeSpaceCheckEvery); {
 		disk, _ := s.replicas.Disk() // without limits it is all zero, which is not tight
 		tight := disks.IsTight(disk.Free, disk.Total, disk.Limits.Low)
 		if tight == was {

@@ -22,14 +22,14 @@ func (f forwarder) Ask(
 
 // AskInto implements broker.Peers.
 func (f forwarder) AskInto(
-	node string, method broker.Method, body, room []byte, deadline time.Time, done func(broker.Status, []byte, error),
+	node string, method broker.Method, body, space []byte, deadline time.Time, done func(broker.Status, []byte, error),
 ) error {
 	links := f.transport.opened()
 	if links == nil {
 		return link.ErrUnreachable
 	}
 	to := protocol.NodeID(node)
-	err := links.AskInto(to, groupForward<<8+uint16(method), body, room, deadline, func(r link.Response, err error) {
+	err := links.AskInto(to, groupForward<<8+uint16(method), body, space, deadline, func(r link.Response, err error) {
 		done(broker.Status(r.Status), r.Body, peerError(err))
 	})
 	if errors.Is(err, link.ErrUnreachable) {

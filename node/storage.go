@@ -53,7 +53,7 @@ type storage struct {
 	repairer *hosting.Repairer
 	comparer hosting.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, checkpoints, watchRoom and followFormat
+	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, checkpoints, watchFreeSpace and followFormat
 
 	times     vfs.Watch     // of all writes and syncs, the metadata's too
 	state     atomic.Uint32 // the disks.State that follows from them
@@ -125,7 +125,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 			s.log.Warn("the shared log keeps its records, and streams sync their own files once it is full", "error", err)
 		})
 	})
-	s.checks.Go(func() { s.watchRoom(ctx) })
+	s.checks.Go(func() { s.watchFreeSpace(ctx) })
 	return nil
 }
 

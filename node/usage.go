@@ -15,7 +15,7 @@ func (s *storage) usage() (planner.Usage, error) {
 	if disk.Error != "" {
 		return planner.Usage{}, errors.New(disk.Error)
 	}
-	u := planner.Usage{Room: int64(disk.FreeBytes) - int64(disks.TightBelow(disk.TotalBytes, disk.LowBelowBytes))}
+	u := planner.Usage{FreeSpace: int64(disk.FreeBytes) - int64(disks.TightBelow(disk.TotalBytes, disk.LowBelowBytes))}
 	s.replicas.Replicas(func(r *replication.Replica) {
 		stats := r.Stats()
 		u.Replicas = append(u.Replicas, planner.Size{

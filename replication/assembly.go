@@ -124,7 +124,7 @@ func (a *assembly) take(b *Batch) {
 			}
 			continue
 		}
-		a.makeRoom(int(b.Ends[j-1] - b.start(i)))
+		a.ensureSpace(int(b.Ends[j-1] - b.start(i)))
 		a.draft.append(b, i, j)
 		placed = true
 		i = j
@@ -161,10 +161,10 @@ func (a *assembly) refusal(p *Publisher) error {
 	return nil
 }
 
-// makeRoom gives the open chunk a buffer with room for more bytes. The first buffer is
+// ensureSpace gives the open chunk a buffer with room for more bytes. The first buffer is
 // sized like recent chunks: one that is too small costs a copy, and one that is too
 // large wastes cache.
-func (a *assembly) makeRoom(bytes int) {
+func (a *assembly) ensureSpace(bytes int) {
 	if !a.draft.open {
 		a.growing = segstore.NewChunk(max(bytes, a.dataGuess))
 		a.draft.begin(a.growing.Head, a.growing.Data)
@@ -239,13 +239,13 @@ func (a *assembly) finishChunk() bool {
 	built := a.growing
 	a.growing = nil
 	a.sequences = a.draft.sequences(a.sequences[:0])
-	meta, room := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
+	meta, space := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
 	if end := a.core.stream.Settings.Holes.End(); meta.BaseOffset < end {
 		meta.Hole = end - meta.BaseOffset
 		meta.BaseOffset = end
-		room -= chunk.HoleLength
+		space -= chunk.HoleLength
 	}
-	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, room)
+	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, space)
 	meta.Filter, meta.Trailer = a.draft.filter.Bytes(), trailer
 	built.Head, built.Data, built.Header = a.draft.builder.Finish(&meta)
 	dataLength := len(built.Data)

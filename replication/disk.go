@@ -49,9 +49,9 @@ type diskWatch struct {
 	reclaim func(uint64)
 	watched bool
 
-	// room is the number of bytes left above the floor. exhausted is set once a replica has
+	// freeSpace is the number of bytes left above the floor. exhausted is set once a replica has
 	// found none.
-	room      atomic.Int64
+	freeSpace atomic.Int64
 	exhausted atomic.Bool
 
 	checking sync.Mutex // held by the goroutine that measures
@@ -78,7 +78,7 @@ func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
 	d.watched = c.Rule.FreeMin > 0 || c.Rule.FreeMinPercent > 0
 	if d.watched {
 		d.status.Since = n.config.Clock.Now()
-		d.room.Store(1) // allows writes until the first measurement
+		d.freeSpace.Store(1) // allows writes until the first measurement
 	}
 	return d
 }
@@ -94,7 +94,7 @@ func (n *Node) Disk() (status DiskStatus, ok bool) {
 // full reports whether the disk is at its floor. If so, all replicas are woken when there
 // is space again.
 func (d *diskWatch) full() bool {
-	if !d.watched || d.room.Load() > 0 {
+	if !d.watched || d.freeSpace.Load() > 0 {
 		return false
 	}
 	if !d.exhausted.Swap(true) {
@@ -104,12 +104,12 @@ func (d *diskWatch) full() bool {
 }
 
 // fits reports whether the disk stays above its floor if that many more bytes are written.
-func (d *diskWatch) fits(bytes int) bool { return !d.watched || d.room.Load() > int64(bytes) }
+func (d *diskWatch) fits(bytes int) bool { return !d.watched || d.freeSpace.Load() > int64(bytes) }
 
 // wrote subtracts a chunk's length from room.
 func (d *diskWatch) wrote(bytes int) {
 	if d.watched {
-		d.room.Add(-int64(bytes))
+		d.freeSpace.Add(-int64(bytes))
 	}
 }
 
@@ -176,7 +176,7 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	if level != s.Level {
 		s.Level, s.Since = level, now
 	}
-	if level == disks.LevelRoomy {
+	if level == disks.LevelOK {
 		d.round.began = time.Time{}
 		return false
 	}
@@ -190,9 +190,9 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 
 // refill resets room from a measurement, and wakes replicas that wait for space.
 func (d *diskWatch) refill(s *DiskStatus) {
-	room := max(int64(min(s.Free, 1<<62))-int64(min(s.Limits.Floor, 1<<62)), 0)
-	d.room.Store(room)
-	if room > 0 && d.exhausted.Swap(false) {
+	space := max(int64(min(s.Free, 1<<62))-int64(min(s.Limits.Floor, 1<<62)), 0)
+	d.freeSpace.Store(space)
+	if space > 0 && d.exhausted.Swap(false) {
 		d.node.DisksChanged()
 	}
 }

@@ -93,7 +93,7 @@ func TestDisk_retentionComesBeforeTheAlarm(t *testing.T) {
 				}
 				d.leave(c.free)
 				d.wait()
-				d.wantLevels(disks.LevelLow, disks.LevelRoomy)
+				d.wantLevels(disks.LevelLow, disks.LevelOK)
 				if n := len(d.records()); n != 0 {
 					t.Fatalf("%d records are left", n)
 				}
@@ -122,7 +122,7 @@ func TestDisk_alarmComesAndGoesWithAMargin(t *testing.T) {
 		d.wantLevels(disks.LevelLow, disks.LevelAlarm)
 		d.leave(3 << 19)
 		d.wait()
-		d.wantLevels(disks.LevelLow, disks.LevelAlarm, disks.LevelRoomy)
+		d.wantLevels(disks.LevelLow, disks.LevelAlarm, disks.LevelOK)
 	})
 }
 
@@ -260,7 +260,7 @@ func TestDisk_lowAtTheStart(t *testing.T) {
 		d.start(false)
 		d.lead(2)
 		d.wait()
-		d.wantLevels(disks.LevelLow, disks.LevelRoomy)
+		d.wantLevels(disks.LevelLow, disks.LevelOK)
 		if n := len(d.records()); n != 0 {
 			t.Fatalf("%d records are left", n)
 		}

@@ -162,10 +162,10 @@ func (p *pacing) dueInTrailer() bool {
 
 // userTrailer encodes the trailer of a user chunk: the publishers' sequences and, if
 // they are due, up to room bytes of pending offsets.
-func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, room int) (trailer []byte, offsetBytes int) {
+func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, space int) (trailer []byte, offsetBytes int) {
 	p.updates = p.updates[:0]
 	if p.dueInTrailer() {
-		p.updates = p.pending.Take(p.updates, room)
+		p.updates = p.pending.Take(p.updates, space)
 	}
 	p.trailer = p.core.run.log.Tracking().EncodeTrailer(p.trailer[:0], false, sequences, nil)
 	sequenceBytes := len(p.trailer)

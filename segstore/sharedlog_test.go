@@ -196,7 +196,7 @@ func TestSharedLog_fullLogFallsBack(t *testing.T) {
 	f.wantAfterPowerLoss(126)
 }
 
-func TestSharedLog_checkpointsKeepRoom(t *testing.T) {
+func TestSharedLog_checkpointsKeepFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := sharedFixture(t)
 		f.reopenOn(nil)

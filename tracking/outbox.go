@@ -336,7 +336,7 @@ func (r *route) follow(leader Leader) {
 func (r *route) concerns(s *waitingStore) bool { return s.cleared < r.to.Epoch }
 
 // parcel packs the stores that concern the route's leader: the late ones, or else the fresh ones.
-func (r *route) parcel(now Nanos, late, room bool) (p Parcel, ok bool) {
+func (r *route) parcel(now Nanos, late, capacity bool) (p Parcel, ok bool) {
 	if now < r.retryAt {
 		return p, false
 	}
@@ -350,7 +350,7 @@ func (r *route) parcel(now Nanos, late, room bool) (p Parcel, ok bool) {
 			r.sent = append(r.sent, sentStore{s, s.serial, s.freshIn})
 		}
 	}
-	if len(r.sent) == 0 || p.Late && !room {
+	if len(r.sent) == 0 || p.Late && !capacity {
 		return p, false
 	}
 	if p.Late && (r.reading == 0 || now-r.readAt > readingFor) {

@@ -301,10 +301,10 @@ func (p *Pending) cover(ref []byte, epoch chunk.Epoch, version uint64) {
 // lacks. If they exceed one chunk, the oldest are dropped.
 func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	var out []Update
-	room := chunk.TrailerLengthMax
+	capacity := chunk.TrailerLengthMax
 	for e := p.updates.back(); e != nil; e = p.updates.back() {
 		if writes(s, tail, e) {
-			if room -= UpdateLengthMax(len(e.ref)); room >= 0 {
+			if capacity -= UpdateLengthMax(len(e.ref)); capacity >= 0 {
 				out = append(out, updateOf(e))
 			} else {
 				p.dropped++

@@ -18,9 +18,9 @@ const (
 	// readsPerLimit keeps the buffer small while the limit is.
 	readsPerLimit = 2
 	spaceIdle     = 64 << 10 // an empty buffer above this is given back in time
-	// roomyReads is how many reads in a row may use less than a quarter of a large
+	// underusedReads is how many reads in a row may use less than a quarter of a large
 	// buffer before it is released.
-	roomyReads = 64
+	underusedReads = 64
 )
 
 // Splitter cuts a stream of bytes into frames. Its owner reads into Space,
@@ -41,7 +41,7 @@ type Splitter struct {
 	// Invariant: 0 <= start <= end <= len(buf); buf[start:end] is not yet taken.
 	start, end int
 	limit      uint32
-	roomy      int // reads in a row that used less than a quarter
+	underused  int // reads in a row that used less than a quarter
 }
 
 // NewSplitter returns a Splitter with a limit as SetLimit takes it.
@@ -73,7 +73,7 @@ func (s *Splitter) Space() []byte {
 		s.buf = make([]byte, spaceFirst)
 	}
 	if s.end == len(s.buf) {
-		s.makeRoom()
+		s.ensureSpace()
 	}
 	return s.buf[s.end:]
 }
@@ -83,9 +83,9 @@ func (s *Splitter) Received(n int) {
 	filled := n == len(s.buf)-s.end
 	s.end += n
 	if s.end-s.start < len(s.buf)/4 {
-		s.roomy++
+		s.underused++
 	} else {
-		s.roomy = 0
+		s.underused = 0
 	}
 	// More is waiting than fits: larger reads mean fewer of them.
 	if filled && !s.Frugal && len(s.buf) < min(spaceReads, readsPerLimit*int(s.limit)) {
@@ -155,8 +155,8 @@ func (s *Splitter) Attach(buf []byte) {
 	}
 }
 
-// makeRoom frees space in a full buffer, and keeps the bytes that are still needed.
-func (s *Splitter) makeRoom() {
+// ensureSpace frees space in a full buffer, and keeps the bytes that are still needed.
+func (s *Splitter) ensureSpace() {
 	if s.start >= len(s.buf)/4 {
 		s.end = copy(s.buf, s.buf[s.start:s.end])
 		s.start = 0
@@ -176,7 +176,7 @@ func (s *Splitter) Move(buf []byte) {
 
 // giveBack drops an empty buffer that has been far too large for a while.
 func (s *Splitter) giveBack() {
-	if len(s.buf) > spaceIdle && s.roomy >= roomyReads {
-		s.buf, s.roomy = nil, 0
+	if len(s.buf) > spaceIdle && s.underused >= underusedReads {
+		s.buf, s.underused = nil, 0
 	}
 }

@@ -153,13 +153,13 @@ func TestSplitter_givesALargeBufferBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	small := Append(nil, &Heartbeat{})
-	for range roomyReads + 1 {
+	for range underusedReads + 1 {
 		if _, err := feed(s, small, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if len(s.Space()) > spaceIdle {
-		t.Errorf("buffer of %d bytes after %d small frames", len(s.buf), roomyReads+1)
+		t.Errorf("buffer of %d bytes after %d small frames", len(s.buf), underusedReads+1)
 	}
 }
 

@@ -26,8 +26,8 @@ func (c checks) routes() []admin.Route {
 		get(admin.Tenant, verdict(c.localAlarms), "health/checks/local-alarms"),
 		get(admin.Tenant, verdict(c.ready), "aliveness-test/{vhost}", "health/checks/virtual-hosts"),
 		get(admin.Tenant, verdict(c.ready, c.undrained), "health/checks/is-in-service"),
-		get(admin.Tenant, verdict(c.hasRoom), "health/checks/below-node-connection-limit"),
-		get(admin.Tenant, verdict(c.ready, c.undrained, c.hasRoom), "health/checks/ready-to-serve-clients"),
+		get(admin.Tenant, verdict(c.hasFreeSpace), "health/checks/below-node-connection-limit"),
+		get(admin.Tenant, verdict(c.ready, c.undrained, c.hasFreeSpace), "health/checks/ready-to-serve-clients"),
 		get(admin.Tenant, verdict(c.listensOn), "health/checks/port-listener/{port}"),
 		get(admin.Tenant, verdict(c.speaks), "health/checks/protocol-listener/{protocol}"),
 		get(admin.Monitor, verdict(c.mayStop), "health/checks/node-is-quorum-critical"),
@@ -76,7 +76,7 @@ func (c checks) undrained(r *admin.Request) (string, error) {
 	return failsIf(member && node.Draining, "the node is drained")
 }
 
-func (c checks) hasRoom(*admin.Request) (string, error) {
+func (c checks) hasFreeSpace(*admin.Request) (string, error) {
 	most := c.Config.Broker.Connections
 	return failsIf(most > 0 && c.Broker.Stats().Connections >= most, "the node has as many connections as stream.connections allows")
 }

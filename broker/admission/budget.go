@@ -13,7 +13,7 @@ import (
 // A connection holds memory while the node waits for its client: incomplete requests and unread
 // responses. A Budget bounds the total. When it is exceeded, the Budget closes connections of the tenant
 // that holds most, first those that have held the most for the longest. Prompt clients hold little,
-// briefly, and so are spared. Large amounts are reserved first, and counted apart; see room.go.
+// briefly, and so are spared. Large amounts are reserved first, and counted apart; see pool.go.
 //
 // Patience is the write timeout for a client that stops reading.
 //
@@ -27,7 +27,7 @@ type Budget struct {
 	held        atomic.Int64
 	disconnects atomic.Uint64
 
-	requests, answers, lists *room
+	requests, answers, lists *memoryPool
 	// relieving is true while a caller chooses connections to close. Other callers don't wait for
 	// it.
 	relieving atomic.Bool
@@ -55,9 +55,9 @@ const (
 // NewBudget returns a budget of the given size.
 func NewBudget(bytes int64) *Budget {
 	b := &Budget{max: bytes, began: time.Now(), accounts: map[*Account]struct{}{}}
-	b.requests = newRoom(b)
-	b.answers = newRoom(b)
-	b.lists = newRoom(b)
+	b.requests = newMemoryPool(b)
+	b.answers = newMemoryPool(b)
+	b.lists = newMemoryPool(b)
 	return b
 }
 

@@ -89,7 +89,7 @@ func TestAdmission_aCrowdWaitsForPlaces(t *testing.T) {
 
 // Only a client that keeps the node waiting loses its place, and sooner where many of
 // its address do.
-func TestAdmission_silenceMakesRoom(t *testing.T) {
+func TestAdmission_silenceFreesASlot(t *testing.T) {
 	for _, row := range []struct {
 		name  string
 		crowd int
@@ -136,7 +136,7 @@ func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 	})
 }
 
-func TestAdmission_aRefusedLoginMakesRoomAtOnce(t *testing.T) {
+func TestAdmission_aRefusedLoginFreesItsSlotAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newControl(func(c *ConnectionLimits) { c.Unopened = 1 })
 		begin, dropped := time.Now(), false

@@ -41,8 +41,8 @@ func ReserveForList(ctx context.Context, user string, bytes int) (*Claim, error)
 		return nil, nil
 	}
 	c.account.SetTenant(user, "")
-	claim := &Claim{room: c.guard.memory.lists, account: c.account, granted: make(chan struct{}, 1)}
-	for !claim.Reserve(nil, max(bytes, int(claim.room.size/lightPart))) {
+	claim := &Claim{pool: c.guard.memory.lists, account: c.account, granted: make(chan struct{}, 1)}
+	for !claim.Reserve(nil, max(bytes, int(claim.pool.size/lightPart))) {
 		select {
 		case <-claim.granted:
 		case <-ctx.Done():

@@ -76,9 +76,9 @@ func (c *courier) has(stream chunk.Incarnation, reference string) bool {
 func (c *courier) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
 	c.mu.Lock()
 	for c.outbox.Crowded() {
-		room := c.progress.Next()
+		capacity := c.progress.Next()
 		c.mu.Unlock()
-		if err := w.Pause(room, nil); err != nil {
+		if err := w.Pause(capacity, nil); err != nil {
 			return err
 		}
 		c.mu.Lock()

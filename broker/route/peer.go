@@ -17,7 +17,7 @@ type Peers interface {
 	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
 	// AskInto is Ask for a large answer, which it reads into room if that fits. After an error it may
 	// still write there.
-	AskInto(node string, method Method, body, room []byte, deadline time.Time, done func(Status, []byte, error)) error
+	AskInto(node string, method Method, body, capacity []byte, deadline time.Time, done func(Status, []byte, error)) error
 }
 
 // busyPause is the time between two attempts while the link is full.
@@ -53,7 +53,7 @@ func (r *Router) peer(node string) *peer {
 func (r *Router) PeerGone(node string) {
 	p := r.peer(node)
 	p.publishers.loseAll()
-	p.window.room.Announce()
+	p.window.capacity.Announce()
 	r.relays.peerGone(node)
 }
 

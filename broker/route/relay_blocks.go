@@ -183,7 +183,7 @@ func (r *Relay) readAhead(b *block, count int) {
 		}
 		after := r.blocks.find(b.next)
 		if after == nil {
-			if b.next >= next || !r.all.memory.roomy() {
+			if b.next >= next || !r.all.memory.hasSpare() {
 				return
 			}
 			after = r.fetch(b.next, b.readBytes(readBytesFull), false)

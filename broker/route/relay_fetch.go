@@ -215,9 +215,9 @@ func (f *fetch) ask() {
 		q.part = true
 		q.position = f.got
 	}
-	room := f.data.Data[f.got:][:q.bytes]
+	capacity := f.data.Data[f.got:][:q.bytes]
 	done := func(status Status, answer []byte, err error) {
-		if err = failureOf(status, err); err == nil && (len(answer) > len(room) || f.inParts && len(answer) < len(room)) {
+		if err = failureOf(status, err); err == nil && (len(answer) > len(capacity) || f.inParts && len(answer) < len(capacity)) {
 			err = errBadAnswer
 		}
 		if err != nil {
@@ -229,7 +229,7 @@ func (f *fetch) ask() {
 		f.answered()
 	}
 	deadline := time.Now().Add(config.RequestTimeout / readPart)
-	if err := config.Peers.AskInto(f.supplier.node, MethodRead, q.append(nil), room, deadline, done); err != nil {
+	if err := config.Peers.AskInto(f.supplier.node, MethodRead, q.append(nil), capacity, deadline, done); err != nil {
 		go done(0, nil, err)
 	}
 }

@@ -61,9 +61,9 @@ func frontOf(l *list.List) *block {
 	return nil
 }
 
-// roomy reports whether reading ahead would take nothing from other Readers. Blocks of stalled Readers
+// hasSpare reports whether reading ahead would take nothing from other Readers. Blocks of stalled Readers
 // count as room.
-func (m *blockMemory) roomy() bool {
+func (m *blockMemory) hasSpare() bool {
 	oldest := frontOf(&m.unread)
 	return m.used-m.spentBytes < m.max/2 || oldest != nil && time.Since(oldest.used) >= briskWithin
 }

@@ -64,7 +64,7 @@ func (p *remotePublisher) publish(b *replication.Batch, frame []byte, pause func
 	window := p.all.window
 	for {
 		var retry <-chan time.Time
-		room := window.room.Next()
+		capacity := window.capacity.Next()
 		if window.reserve(p.stream, len(body)) {
 			err := p.all.caller.ask(methodPublish, body, publishTimeout, func(status Status, answer []byte, err error) {
 				window.release(p.stream, len(body))
@@ -80,9 +80,9 @@ func (p *remotePublisher) publish(b *replication.Batch, frame []byte, pause func
 				p.finish(b, 0, err)
 				return nil
 			}
-			room, retry = nil, time.After(busyPause)
+			capacity, retry = nil, time.After(busyPause)
 		}
-		if err := pause(room, retry); err != nil {
+		if err := pause(capacity, retry); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func (p *remotePublisher) Close() { p.all.close(p) }
 
 // frameWindow counts the unanswered Publish frames to one node.
 type frameWindow struct {
-	room wait.Broadcast // a frame was answered
+	capacity wait.Broadcast // a frame was answered
 
 	mu            sync.Mutex // guards the fields below
 	frames, bytes int
@@ -139,7 +139,7 @@ func (w *frameWindow) release(stream chunk.Incarnation, bytes int) {
 		delete(w.byStream, stream)
 	}
 	w.mu.Unlock()
-	w.room.Announce()
+	w.capacity.Announce()
 }
 
 // remotePublishers are the publishers that this node has declared on one other node.

@@ -30,15 +30,15 @@ type Reader struct {
 	raw    syscall.RawConn // nil unless conn is a plain socket
 	socket socketReader
 
-	room     readerRoom // see reader_room.go
-	splitter wire.Splitter
-	buffer   *buffer   // the splitter's memory; nil while it has none
-	want     int       // size of the next buffer
-	begun    time.Time // when the incomplete frame began; zero if there is none
-	passed   int       // bytes that have left Assembled since the last progress
-	stopped  atomic.Bool
-	received uint64   // bytes
-	peek     [16]byte // see readPortable
+	reservation readerReservation // see reader_reservation.go
+	splitter    wire.Splitter
+	buffer      *buffer   // the splitter's memory; nil while it has none
+	want        int       // size of the next buffer
+	begun       time.Time // when the incomplete frame began; zero if there is none
+	passed      int       // bytes that have left Assembled since the last progress
+	stopped     atomic.Bool
+	received    uint64   // bytes
+	peek        [16]byte // see readPortable
 }
 
 // NewReader returns a Reader for frames of at most limit bytes.
@@ -60,8 +60,8 @@ func (r *Reader) Next() ([]byte, error) {
 		payload, err := r.splitter.Next()
 		if payload != nil || err != nil {
 			r.begun = time.Time{}
-			if r.room.inBuffer {
-				r.room.claim.Excuse()
+			if r.reservation.inBuffer {
+				r.reservation.claim.Excuse()
 			}
 			return payload, err
 		}
@@ -169,7 +169,7 @@ func (r *Reader) replaceBuffer(next *buffer) {
 // between two successful reads, so a busy connection changes no shared counter.
 func (r *Reader) charge() {
 	bytes := r.Assembled
-	if !r.room.inBuffer {
+	if !r.reservation.inBuffer {
 		bytes += r.splitter.Size()
 	}
 	r.Account.Hold(admission.Received, bytes)
@@ -178,7 +178,7 @@ func (r *Reader) charge() {
 // fill waits for more bytes and appends them to the buffer.
 func (r *Reader) fill() error {
 	r.releaseIfEmpty()
-	r.splitter.Frugal = r.room.inBuffer || r.Account.Tight()
+	r.splitter.Frugal = r.reservation.inBuffer || r.Account.Tight()
 	// The last frame was whole. But whole frames are no progress while most of what they began stays.
 	if r.begun.IsZero() && r.passed >= r.Assembled {
 		r.passed = 0
@@ -232,7 +232,7 @@ func (r *Reader) deadline(now time.Time) time.Time {
 
 // space returns the memory to read into. It takes a buffer if there is none.
 func (r *Reader) space() []byte {
-	tight := r.splitter.Frugal && !r.room.inBuffer
+	tight := r.splitter.Frugal && !r.reservation.inBuffer
 	if r.buffer == nil {
 		if tight {
 			r.want = min(r.want, admission.TightBytes)
@@ -270,8 +270,8 @@ func (r *Reader) count(n int) {
 	if r.Counter != nil {
 		r.Counter.Add(uint64(n))
 	}
-	if r.room.inBuffer {
-		r.room.claim.Progress()
+	if r.reservation.inBuffer {
+		r.reservation.claim.Progress()
 	}
 	r.charge()
 }

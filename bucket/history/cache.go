@@ -26,8 +26,8 @@ const (
 	loadBytesMin = 64 << 10
 	// guardedFor lets a reader that was woken get its block.
 	guardedFor = time.Second
-	// roomPause is how often the first load in the queue looks for memory.
-	roomPause = 10 * time.Millisecond
+	// memoryPollEvery is how often the first load in the queue looks for memory.
+	memoryPollEvery = 10 * time.Millisecond
 	// unusedFor is the time after which an unused block goes.
 	unusedFor = 2 * time.Minute
 	// censusEvery is the time for which a reader counts.
@@ -167,8 +167,8 @@ func (c *cache) reserve(bytes int) (*segstore.Chunk, error) {
 		return nil, err
 	}
 	defer func() { <-c.turn }()
-	for !c.makeRoom(int64(segstore.BlockBytes(bytes)) + blockOverhead) {
-		if !sleep(c.context, roomPause) {
+	for !c.evictFor(int64(segstore.BlockBytes(bytes)) + blockOverhead) {
+		if !sleep(c.context, memoryPollEvery) {
 			return nil, c.context.Err()
 		}
 	}
@@ -185,7 +185,7 @@ func enter(ctx context.Context, tokens chan struct{}) error {
 	}
 }
 
-func (c *cache) makeRoom(bytes int64) bool {
+func (c *cache) evictFor(bytes int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.bytes > 0 && c.bytes+bytes > c.bytesMax {

@@ -135,14 +135,14 @@ func (l *load) read(d *download) error {
 		case found && end > stop && stop-l.at.Position <= l.bytes/8:
 			return nil // fetching its start again costs less than another request
 		}
-		room, err := l.room(length+headGrowth, stop-l.at.Position)
+		space, err := l.freeSpace(length+headGrowth, stop-l.at.Position)
 		if err != nil {
 			return err
 		}
-		if err := d.read(room[copy(room, head[:]):length]); err != nil {
+		if err := d.read(space[copy(space, head[:]):length]); err != nil {
 			return err
 		}
-		c, next, err := l.at.Chunk(room[:length])
+		c, next, err := l.at.Chunk(space[:length])
 		switch {
 		case err != nil:
 			return err
@@ -156,7 +156,7 @@ func (l *load) read(d *download) error {
 			l.remember()
 		}
 		if found {
-			l.add(&c, room)
+			l.add(&c, space)
 		}
 		l.at = place{next, c.Next(), c.Timestamp}
 	}
@@ -169,9 +169,9 @@ func (l *load) remember() {
 	l.part.remember(l.at)
 }
 
-// room returns the free end of a block, of at least so many bytes. left is what remains of the range.
+// freeSpace returns the free end of a block, of at least so many bytes. left is what remains of the range.
 // A load holds no memory while it waits for some.
-func (l *load) room(bytes int, left int64) ([]byte, error) {
+func (l *load) freeSpace(bytes int, left int64) ([]byte, error) {
 	if l.filling == nil || len(l.filling.data.Data)-l.filled < bytes {
 		l.publish()
 		size := blockBytes
@@ -189,7 +189,7 @@ func (l *load) room(bytes int, left int64) ([]byte, error) {
 
 // add builds a chunk in the room in which its record lies. A part does not keep epochs and digests. It keeps
 // the LSNs and the publishers' marks, which a backup needs.
-func (l *load) add(c *archive.Chunk, room []byte) {
+func (l *load) add(c *archive.Chunk, space []byte) {
 	if b := l.filling; l.filled == 0 {
 		b.from = l.at.offset
 		b.before = l.at.before
@@ -205,14 +205,14 @@ func (l *load) add(c *archive.Chunk, room []byte) {
 	if c.Hole > 0 {
 		head += chunk.HoleLength
 	}
-	if l.encodeMarks(c) && len(l.trailer) <= min(len(room)-head-len(c.Data), chunk.TrailerLengthMax-chunk.HoleLength) {
+	if l.encodeMarks(c) && len(l.trailer) <= min(len(space)-head-len(c.Data), chunk.TrailerLengthMax-chunk.HoleLength) {
 		meta.Trailer = l.trailer
 		head += len(l.trailer)
 	} else {
 		meta.Flags = chunk.FlagStripped
 	}
 	var builder chunk.Builder
-	builder.Reset(room[:0:head], room[head:head])
+	builder.Reset(space[:0:head], space[head:head])
 	builder.AppendContent(&c.Content)
 	builder.Finish(&meta)
 	l.filled += head + len(c.Data)

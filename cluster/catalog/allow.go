@@ -106,9 +106,9 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 // LearnersMax learners may be catching up on one node at the same time.
 const LearnersMax = 8
 
-// Room splits moves into those that can start now and those that must wait. At most
+// AdmitMoves splits moves into those that can start now and those that must wait. At most
 // LearnersMax learners may catch up on one node.
-func (s *State) Room(moves []Move) (now, later []Move) {
+func (s *State) AdmitMoves(moves []Move) (now, later []Move) {
 	taken := map[protocol.NodeID]int{}
 	for _, m := range moves {
 		if s.Load(m.To).Learners+taken[m.To] >= LearnersMax {

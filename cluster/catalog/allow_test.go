@@ -70,7 +70,7 @@ func TestCanAddRemoveMove(t *testing.T) {
 	}
 }
 
-func TestRoom(t *testing.T) {
+func TestAdmitMoves(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	var moves []Move
 	for i := range 2*LearnersMax + 1 {
@@ -80,7 +80,7 @@ func TestRoom(t *testing.T) {
 		}
 		moves = append(moves, Move{To: to})
 	}
-	now, later := w.state.Room(moves)
+	now, later := w.state.AdmitMoves(moves)
 	if len(now) != 2*LearnersMax || len(later) != 1 {
 		t.Errorf("%d now, %d later", len(now), len(later))
 	}

@@ -124,8 +124,8 @@ func (e *edit) host(vhost string, more int) {
 	}
 }
 
-// roomIn refuses another stream in a virtual host that has as many as it may have.
-func (e *edit) roomIn(v *VHost) *Refusal {
+// checkStreamQuota refuses another stream in a virtual host that has as many as it may have.
+func (e *edit) checkStreamQuota(v *VHost) *Refusal {
 	most, limited := v.Limits.Most(MaxQueues)
 	if !limited || int64(e.StreamCountIn(v.Name)) < most {
 		return nil

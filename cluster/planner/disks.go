@@ -21,14 +21,14 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	if !d.elections.Disk(s.Leader.Node).Is(disks.Full) || d.state.Agreed() < catalog.Release03 {
 		return false
 	}
-	roomy := slices.DeleteFunc(d.preference(s), func(id protocol.NodeID) bool {
+	spacious := slices.DeleteFunc(d.preference(s), func(id protocol.NodeID) bool {
 		r, _ := s.Replica(id)
 		return r.Aside || d.elections.Present(id) == Gone || !d.elections.Disk(id).Stores()
 	})
-	if len(roomy) < s.Configuration().Quorum() {
+	if len(spacious) < s.Configuration().Quorum() {
 		return false
 	}
-	heirs := slices.DeleteFunc(roomy, func(id protocol.NodeID) bool { return d.draining(id) != 0 || !s.MayLead(id) })
+	heirs := slices.DeleteFunc(spacious, func(id protocol.NodeID) bool { return d.draining(id) != 0 || !s.MayLead(id) })
 	switch {
 	case len(heirs) == 0:
 		return false
@@ -67,7 +67,7 @@ func diskRank(disk disks.State) int {
 	switch {
 	case disk.Is(disks.Full | disks.Stalled | disks.Withdrawn):
 		return rankUseless
-	case !disk.HasRoom():
+	case !disk.HasFreeSpace():
 		return rankTight
 	case disk.Shunned():
 		return rankSlow

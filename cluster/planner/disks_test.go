@@ -60,7 +60,7 @@ func TestNextSteps_tiesGoToSoundDisks(t *testing.T) {
 	g.expect("s", "elect n3")
 }
 
-func TestNextSteps_leavingNodeCopiesToRoom(t *testing.T) {
+func TestNextSteps_leavingNodeCopiesToFreeSpace(t *testing.T) {
 	for tight, want := range map[protocol.NodeID]protocol.NodeID{"n4": "n5", "n5": "n4"} {
 		g := newStage(t, "n1", "n2", "n3", "n4", "n5")
 		g.settle("s", "n1", "n2", "n3")

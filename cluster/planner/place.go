@@ -106,7 +106,7 @@ func asksForLocal(a catalog.Arguments) bool { return a.LeaderLocator == catalog.
 // cluster and that of its rack.
 func (p *Placer) holdsAboutTheMean(id protocol.NodeID) bool {
 	at := slices.IndexFunc(p.nodes, func(n *catalog.Node) bool { return n.ID == id })
-	if at < 0 || p.fill(p.nodes[at]) > fillRoomy {
+	if at < 0 || p.fill(p.nodes[at]) > fillPreferredMax {
 		return false
 	}
 	var all, rack mean
@@ -144,7 +144,7 @@ func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64
 			float64(p.health(n, p.disks[n.ID])),
 			float64(distance(n, local)),
 			float64(sharing(n, chosen)),
-			max(fill, fillRoomy),
+			max(fill, fillPreferredMax),
 			float64(p.loads[n.ID].Replicas),
 			math.Floor(10 * fill), // in tenths, so that the salt still spreads ties
 			float64(mix(salt, n.ID)),

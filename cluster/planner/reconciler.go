@@ -78,13 +78,13 @@ type rest struct {
 }
 
 // after returns the rest of a node that is seen in the given state.
-func (r rest) after(hasRoom, copying bool, now protocol.Tick) rest {
+func (r rest) after(hasFreeSpace, copying bool, now protocol.Tick) rest {
 	switch {
-	case copying && !hasRoom:
+	case copying && !hasFreeSpace:
 		return r.renewed(now)
 	case copying && now >= r.until:
 		r.retrying = true
-	case r.retrying && hasRoom: // the copies did fit
+	case r.retrying && hasFreeSpace: // the copies did fit
 		return rest{}
 	}
 	return r
@@ -121,7 +121,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 			s.up, s.since = is, now
 		}
 		disk := r.disks[n.ID]
-		s.rest = s.rest.after(disk.HasRoom(), view.Load(n.ID).Learners > 0, now)
+		s.rest = s.rest.after(disk.HasFreeSpace(), view.Load(n.ID).Learners > 0, now)
 		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, now)
 	}
 	r.nodes = nodes
@@ -210,7 +210,7 @@ func standingNow(up bool, disk disks.State) Standing {
 	switch {
 	case !up:
 		return NodeDown
-	case !disk.HasRoom():
+	case !disk.HasFreeSpace():
 		return NodeFull
 	case disk.Shunned():
 		return NodeUnfit

@@ -192,7 +192,7 @@ func (e *evener) relieve(from *load) bool {
 	if from.fill() <= fillHigh {
 		return false
 	}
-	limit := min(from.fill()-(fillHigh-fillRoomy), 1)
+	limit := min(from.fill()-(fillHigh-fillPreferredMax), 1)
 	for _, to := range e.nodes {
 		if e.moveBest(from, to, func(o offer) float64 {
 			if to.fillWith(o.bytes) > limit {
@@ -216,7 +216,7 @@ func (e *evener) spreader(allowed func(from, to *load, x excess) bool) func(from
 			}
 			if e.moveBest(from, to, func(o offer) float64 {
 				switch gain := e.gain(from, to, excess, o.bytes); {
-				case to.fillWith(o.bytes) > fillRoomy:
+				case to.fillWith(o.bytes) > fillPreferredMax:
 					return 0
 				case !o.leads:
 					return gain

@@ -102,12 +102,12 @@ func (f *fleet) up(n protocol.NodeID) bool { return n != f.down }
 func (f *fleet) reports() map[protocol.NodeID]Usage {
 	reports := map[protocol.NodeID]Usage{}
 	for n := range f.state.Nodes() {
-		reports[n.ID] = Usage{Room: int64(f.capacity[n.ID])}
+		reports[n.ID] = Usage{FreeSpace: int64(f.capacity[n.ID])}
 	}
 	for s := range f.state.Streams() {
 		for _, r := range s.Replicas {
 			u := reports[r.Node]
-			u.Room -= int64(f.bytes[s.Incarnation])
+			u.FreeSpace -= int64(f.bytes[s.Incarnation])
 			u.Replicas = append(u.Replicas, Size{Stream: s.Incarnation, Bytes: uint64(f.bytes[s.Incarnation])})
 			reports[r.Node] = u
 		}
@@ -192,7 +192,7 @@ func (f *fleet) settle() int {
 func (f *fleet) held() map[protocol.NodeID]float64 {
 	held := map[protocol.NodeID]float64{}
 	for node, u := range f.reports() {
-		held[node] = f.capacity[node] - float64(u.Room)
+		held[node] = f.capacity[node] - float64(u.FreeSpace)
 	}
 	return held
 }
@@ -480,12 +480,12 @@ func TestEven_sparesDamagedStreams(t *testing.T) {
 
 // An absurd report causes no panic, and a node without room gets nothing.
 func TestEven_bearsAbsurdReports(t *testing.T) {
-	for _, report := range []Usage{{Room: math.MinInt64}, {Room: -1, Replicas: []Size{{Stream: 99, Bytes: 1}}}, {Room: math.MaxInt64, Replicas: []Size{{Stream: 1, Bytes: math.MaxUint64}}}} {
+	for _, report := range []Usage{{FreeSpace: math.MinInt64}, {FreeSpace: -1, Replicas: []Size{{Stream: 99, Bytes: 1}}}, {FreeSpace: math.MaxInt64, Replicas: []Size{{Stream: 1, Bytes: math.MaxUint64}}}} {
 		f := newFleet(t, racks(4, "")...)
 		f.create("n1 n2 n3", times(12, gigabyte)...)
 		reports := f.reports()
 		reports["n4"] = report
-		if f.begin(NewSizes(0, reports)) && report.Room < 0 {
+		if f.begin(NewSizes(0, reports)) && report.FreeSpace < 0 {
 			t.Errorf("%+v: replicas move to a node without room", report)
 		}
 	}

@@ -26,8 +26,8 @@ const (
 	// fillLeast is the mean fill below which bytes matter less and less. Nearly empty disks
 	// differ widely, and that harms nobody.
 	fillLeast = 0.125
-	// fillRoomy is the fill up to which a node gets replicas that could as well be elsewhere.
-	fillRoomy = 0.8
+	// fillPreferredMax is the fill up to which a node gets replicas that could as well be elsewhere.
+	fillPreferredMax = 0.8
 	// fillHigh is the fill from which a node gives replicas away to protect their streams.
 	fillHigh = 0.9
 )

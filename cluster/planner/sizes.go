@@ -7,8 +7,8 @@ import (
 
 // Usage is what one node reports about its disk.
 type Usage struct {
-	// Room is the number of bytes that the disk can take before it is tight. It is negative then.
-	Room int64 `json:"room"`
+	// FreeSpace is the number of bytes that the disk can take before it is tight. It is negative then.
+	FreeSpace int64 `json:"room"`
 	// Replicas lists those that run.
 	Replicas []Size `json:"replicas"`
 }
@@ -59,7 +59,7 @@ func NewSizes(version uint64, reports map[protocol.NodeID]Usage) *Sizes {
 			}
 			z.streams[replica.Stream] = size
 		}
-		z.nodes[node] = space{capacity: max(held+float64(report.Room), 0), bytes: held}
+		z.nodes[node] = space{capacity: max(held+float64(report.FreeSpace), 0), bytes: held}
 	}
 	return z
 }

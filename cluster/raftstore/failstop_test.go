@@ -83,15 +83,15 @@ func TestFailStop_closesForGood(t *testing.T) {
 // A write that did not take place for want of space is tried again until there
 // is some; nothing else is.
 func TestFailStop_waitsForSpace(t *testing.T) {
-	noRoom := func(op string) error { return &fs.PathError{Op: op, Path: "raft.db", Err: syscall.ENOSPC} }
+	noFreeSpace := func(op string) error { return &fs.PathError{Op: op, Path: "raft.db", Err: syscall.ENOSPC} }
 	tests := map[string]struct {
 		full  error
 		alone bool
 		waits bool
 	}{
-		"one voter":             {noRoom("write"), true, true},
+		"one voter":             {noFreeSpace("write"), true, true},
 		"over its quota":        {&fs.PathError{Op: "write", Err: syscall.EDQUOT}, true, true},
-		"one of several voters": {noRoom("write"), false, false},
+		"one of several voters": {noFreeSpace("write"), false, false},
 		"at the sync":           {syscall.ENOSPC, true, false},
 		"another failure":       {&fs.PathError{Op: "write", Err: syscall.EIO}, true, false},
 	}

@@ -71,9 +71,9 @@ func (r *metaReign) measure() *planner.Sizes {
 	w := r.m.w
 	reports := map[protocol.NodeID]planner.Usage{}
 	for _, n := range w.nodes {
-		u := planner.Usage{Room: 100 * streamBytes}
+		u := planner.Usage{FreeSpace: 100 * streamBytes}
 		if !w.calm && int(w.now/fullFor)%len(w.nodes) == n.index {
-			u.Room = 0
+			u.FreeSpace = 0
 		}
 		for _, i := range r.n.view.Held(n.id) {
 			u.Replicas = append(u.Replicas, planner.Size{Stream: i, Bytes: streamBytes})

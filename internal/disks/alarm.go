@@ -41,8 +41,8 @@ type Level uint8
 
 // The levels.
 const (
-	// LevelRoomy: there is enough room.
-	LevelRoomy Level = iota
+	// LevelOK: there is enough room.
+	LevelOK Level = iota
 	// LevelLow: retention should make some.
 	LevelLow
 	// LevelAlarm: publishers are stopped.
@@ -57,7 +57,7 @@ func (l Level) String() string { return [...]string{"ok", "low", "alarm"}[l] }
 func (d Limits) Next(level Level, free uint64, retained bool) Level {
 	switch {
 	case free >= d.Low:
-		return LevelRoomy
+		return LevelOK
 	case free < d.Alarm && (retained || free < d.Floor):
 		return LevelAlarm
 	case level == LevelAlarm:

@@ -35,24 +35,24 @@ func TestDiskLimits_Next(t *testing.T) {
 		retained bool
 		want     Level
 	}{
-		{LevelRoomy, 100, false, LevelRoomy},
-		{LevelRoomy, 99, false, LevelLow},
-		{LevelRoomy, 79, false, LevelLow}, // retention first
+		{LevelOK, 100, false, LevelOK},
+		{LevelOK, 99, false, LevelLow},
+		{LevelOK, 79, false, LevelLow}, // retention first
 		{LevelLow, 79, false, LevelLow},
 		{LevelLow, 79, true, LevelAlarm},
 		{LevelLow, 80, true, LevelLow},
-		{LevelRoomy, 19, false, LevelAlarm}, // there is no time for it
+		{LevelOK, 19, false, LevelAlarm}, // there is no time for it
 		{LevelAlarm, 81, true, LevelAlarm},
 		{LevelAlarm, 99, true, LevelAlarm},
-		{LevelAlarm, 100, true, LevelRoomy},
+		{LevelAlarm, 100, true, LevelOK},
 		{LevelAlarm, 50, false, LevelAlarm},
-		{LevelLow, 100, true, LevelRoomy},
+		{LevelLow, 100, true, LevelOK},
 	} {
 		if got := limits.Next(c.level, c.free, c.retained); got != c.want {
 			t.Errorf("%s with %d bytes free, retained %v: %s, want %s", c.level, c.free, c.retained, got, c.want)
 		}
 	}
-	if got := (Limits{}).Next(LevelRoomy, 0, true); got != LevelRoomy {
+	if got := (Limits{}).Next(LevelOK, 0, true); got != LevelOK {
 		t.Errorf("a disk that is not watched is %s", got)
 	}
 }

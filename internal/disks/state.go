@@ -39,8 +39,8 @@ func (s State) Stores() bool { return !s.Is(Full | Late | Stalled | Withdrawn | 
 // Shunned tells whether leaders should go to other nodes if there is a choice.
 func (s State) Shunned() bool { return s.Is(Full | Slow | Stalled | Recovering) }
 
-// HasRoom tells whether replicas may be copied to the disk.
-func (s State) HasRoom() bool { return !s.Is(Full | Tight) }
+// HasFreeSpace tells whether replicas may be copied to the disk.
+func (s State) HasFreeSpace() bool { return !s.Is(Full | Tight) }
 
 // IsTight tells whether a disk is Tight. All figures are bytes, and low is the free space below
 // which the disk counts as low. Copies leave as much again for publishers. On a small disk they

@@ -21,7 +21,7 @@ func TestIsTight(t *testing.T) {
 }
 
 func TestTight_onlyKeepsCopiesAway(t *testing.T) {
-	if Tight.HasRoom() || Tight.Shunned() || !Tight.Stores() {
+	if Tight.HasFreeSpace() || Tight.Shunned() || !Tight.Stores() {
 		t.Error("a tight disk must serve, and take no copy")
 	}
 	voters := []Voter{{Self: true}, {Linked: true, Disk: Tight}}

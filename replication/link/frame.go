@@ -124,6 +124,6 @@ const (
 	pendingMax = 2 << 20
 	// bodyMax holds the largest frame of a client that is forwarded.
 	bodyMax = 17 << 20
-	// headerRoom holds length and fields of every frame without a gap.
-	headerRoom = 96
+	// headerSpace holds length and fields of every frame without a gap.
+	headerSpace = 96
 )

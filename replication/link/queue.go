@@ -39,8 +39,8 @@ type line struct {
 
 // item is a frame that waits.
 type item struct {
-	header     [headerRoom]byte // length and fields
-	size       int              // bytes used in header, or 0 if large holds the frame
+	header     [headerSpace]byte // length and fields
+	size       int               // bytes used in header, or 0 if large holds the frame
 	large      []byte
 	head, data []byte // the payload
 	held       Held
@@ -78,7 +78,7 @@ func (q *queue) push(f *Frame) bool {
 		return false
 	}
 	it.size, it.cost = len(fields), cost
-	if len(fields) > headerRoom || len(f.Pending) > 0 {
+	if len(fields) > headerSpace || len(f.Pending) > 0 {
 		it.large, it.size = append(fields[:len(fields):len(fields)], f.Pending...), 0
 	}
 	it.head, it.data, it.held = f.Head, f.Data, f.Held

@@ -62,12 +62,12 @@ func (r *Request) ReplyHeld(status uint16, body []byte, held Held) {
 
 // asks are the requests of both directions that wait for an answer.
 type asks struct {
-	last    uint64
-	waiting map[uint64]*ask     // sent by this node
-	bytes   int                 // the size of their bodies
-	serving map[uint64]*Request // sent by the peer
-	served  int                 // bytes of their bodies
-	room    chan struct{}       // closed and replaced whenever an answer arrives
+	last     uint64
+	waiting  map[uint64]*ask     // sent by this node
+	bytes    int                 // the size of their bodies
+	serving  map[uint64]*Request // sent by the peer
+	served   int                 // bytes of their bodies
+	capacity chan struct{}       // closed and replaced whenever an answer arrives
 }
 
 type ask struct {
@@ -78,7 +78,7 @@ type ask struct {
 }
 
 func (a *asks) init() {
-	a.waiting, a.serving, a.room = map[uint64]*ask{}, map[uint64]*Request{}, make(chan struct{})
+	a.waiting, a.serving, a.capacity = map[uint64]*ask{}, map[uint64]*Request{}, make(chan struct{})
 }
 
 // Ask sends a request without waiting. Requests to one node arrive in the order sent. done
@@ -95,7 +95,7 @@ func (l *Links) AskInto(to protocol.NodeID, method uint16, body, into []byte, de
 	return err
 }
 
-func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadline time.Time, done func(Response, error)) (room chan struct{}, err error) {
+func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadline time.Time, done func(Response, error)) (capacity chan struct{}, err error) {
 	if len(body) > bodyMax {
 		return nil, fmt.Errorf("request of %d bytes: %w", len(body), ErrTooLarge)
 	}
@@ -119,7 +119,7 @@ func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadli
 	case c.closed:
 		return nil, ErrUnreachable
 	case len(a.waiting) >= l.config.Requests || a.bytes > 0 && a.bytes+len(body) > l.config.RequestBytes:
-		return a.room, ErrBacklog
+		return a.capacity, ErrBacklog
 	}
 	a.last++
 	a.waiting[a.last] = &ask{done, len(body), deadline, into}
@@ -146,7 +146,7 @@ func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, 
 	}
 	came := make(chan outcome, 1)
 	for {
-		room, err := l.ask(to, method, body, nil, deadline, func(r Response, err error) { came <- outcome{r, err} })
+		capacity, err := l.ask(to, method, body, nil, deadline, func(r Response, err error) { came <- outcome{r, err} })
 		if err == nil {
 			break
 		}
@@ -154,7 +154,7 @@ func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, 
 			return Response{}, err
 		}
 		select {
-		case <-room:
+		case <-capacity:
 		case <-ctx.Done():
 			return Response{}, fmt.Errorf("%w: %w", ErrBacklog, ctx.Err())
 		}
@@ -187,8 +187,8 @@ func (c *conn) answered(ctl *control) error {
 	}
 	delete(c.asks.waiting, ctl.id)
 	c.asks.bytes -= a.bytes
-	close(c.asks.room)
-	c.asks.room = make(chan struct{})
+	close(c.asks.capacity)
+	c.asks.capacity = make(chan struct{})
 	done := a.done
 	c.mu.Unlock()
 	if done == nil {
@@ -278,8 +278,8 @@ func (c *conn) failAsks(err error) {
 	c.mu.Lock()
 	waiting := c.asks.waiting
 	c.asks.waiting, c.asks.serving = map[uint64]*ask{}, map[uint64]*Request{}
-	close(c.asks.room)
-	c.asks.room = make(chan struct{})
+	close(c.asks.capacity)
+	c.asks.capacity = make(chan struct{})
 	c.mu.Unlock()
 	for _, a := range waiting {
 		if a.done != nil {

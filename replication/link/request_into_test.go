@@ -17,14 +17,14 @@ func TestRequests_inPooledMemory(t *testing.T) {
 		b.mu.Lock()
 		b.serve = func(_ protocol.NodeID, r *Request) { r.ReplyHeld(0, answer, held) }
 		b.mu.Unlock()
-		for _, room := range []int{len(answer) + 1, len(answer), len(answer) - 1} {
-			into, came := make([]byte, room), make(chan []byte, 1)
+		for _, capacity := range []int{len(answer) + 1, len(answer), len(answer) - 1} {
+			into, came := make([]byte, capacity), make(chan []byte, 1)
 			err := a.links.AskInto(b.name, 1, nil, into, time.Now().Add(time.Second), func(r Response, _ error) { came <- r.Body })
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := <-came; !bytes.Equal(got, answer) || (&got[0] == &into[0]) != (room >= len(answer)) {
-				t.Errorf("with room for %d bytes, %d arrived", room, len(got))
+			if got := <-came; !bytes.Equal(got, answer) || (&got[0] == &into[0]) != (capacity >= len(answer)) {
+				t.Errorf("with room for %d bytes, %d arrived", capacity, len(got))
 			}
 			if synctest.Wait(); held.count() != 0 {
 				t.Errorf("the link keeps %d references", held.count())

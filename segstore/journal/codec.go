@@ -92,8 +92,8 @@ func AppendBegin(dst []byte, f Format, id chunk.Incarnation) []byte {
 // AppendState appends a record with a stream's state.
 func AppendState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamState) []byte {
 	be := binary.BigEndian
-	var room [stateLength]byte
-	b := append(room[:0], kindState, byte(s.Aside), 0, 0)
+	var space [stateLength]byte
+	b := append(space[:0], kindState, byte(s.Aside), 0, 0)
 	b = be.AppendUint64(b, uint64(inc))
 	b = be.AppendUint64(b, uint64(synced))
 	b = be.AppendUint64(b, uint64(s.Promise))

@@ -205,8 +205,10 @@ func compactable(in *CompactInput) (n int, until chunk.LSN) {
 
 func (in *CompactInput) readable(i int) bool { return len(in.Unreadable) == 0 || !in.Unreadable[i] }
 
-// room reports whether the disk has twice the space that a job's new file needs.
-func (in *CompactInput) room(kept int64) bool { return uint64(kept)*freeForEachKeptMin <= in.FreeBytes }
+// hasFreeSpace reports whether the disk has twice the space that a job's new file needs.
+func (in *CompactInput) hasFreeSpace(kept int64) bool {
+	return uint64(kept)*freeForEachKeptMin <= in.FreeBytes
+}
 
 // kept returns the bytes of a segment that stay: user chunks without trailers.
 func kept(s *manifest.Summary) int64 {
@@ -225,7 +227,7 @@ func bestDrop(in *CompactInput, n int) (best Compaction) {
 	for i := range n {
 		s := &in.Segments[i]
 		drop, keep := droppable(s), kept(s)
-		if drop == 0 || !in.readable(i) || !in.room(keep) {
+		if drop == 0 || !in.readable(i) || !in.hasFreeSpace(keep) {
 			continue
 		}
 		worth := 2*drop >= s.Size || drop >= dropBytesMin ||
@@ -262,7 +264,7 @@ func nextRun(in *CompactInput, n int, fit func(*manifest.Summary) bool) (from, t
 			most = max(most, s.UserBytes)
 			keep += kept(s)
 			lines += len(s.Lines)
-			if i > from && s.UnitStart || !in.readable(i) || !fit(s) || user > in.SegmentBytes || lines > mergeLinesMax || !in.room(keep) {
+			if i > from && s.UnitStart || !in.readable(i) || !fit(s) || user > in.SegmentBytes || lines > mergeLinesMax || !in.hasFreeSpace(keep) {
 				break
 			}
 			count := i - from + 1

@@ -41,28 +41,28 @@ func Search(x Index, ok func(IndexEntry) bool) (i int, position int64) {
 
 // Sparse is the index of an active segment. One goroutine adds, any may read.
 type Sparse struct {
-	// room holds the entries in its first n places. It is replaced by a larger copy before n grows
+	// backing holds the entries in its first n places. It is replaced by a larger copy before n grows
 	// beyond it, so a quiet stream needs only one entry's memory.
-	room  atomic.Pointer[[]IndexEntry]
-	n     atomic.Int64
-	holes uint64 // of all noted chunks; only the adding goroutine uses it
+	backing atomic.Pointer[[]IndexEntry]
+	n       atomic.Int64
+	holes   uint64 // of all noted chunks; only the adding goroutine uses it
 }
 
 func (x *Sparse) Len() int { return int(x.n.Load()) }
 
-func (x *Sparse) At(i int) IndexEntry { return (*x.room.Load())[i] }
+func (x *Sparse) At(i int) IndexEntry { return (*x.backing.Load())[i] }
 
 func (x *Sparse) Add(e IndexEntry) {
-	i, room := x.Len(), x.room.Load()
-	if room == nil || i == len(*room) {
+	i, backing := x.Len(), x.backing.Load()
+	if backing == nil || i == len(*backing) {
 		larger := make([]IndexEntry, 2*i+1)
-		if room != nil {
-			copy(larger, *room)
+		if backing != nil {
+			copy(larger, *backing)
 		}
-		room = &larger
-		x.room.Store(room)
+		backing = &larger
+		x.backing.Store(backing)
 	}
-	(*room)[i] = e
+	(*backing)[i] = e
 	x.n.Store(int64(i) + 1)
 }
 

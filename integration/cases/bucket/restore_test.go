@@ -396,10 +396,10 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 		store.ServeHTTP(w, r)
 	})
 	// The stream has 48 MiB, and the node says that it has room for 44.
-	rooms := rig.GetJSON[[]backup.Room](t, target.Node, backup.Path+"room")
-	rooms[0].Bytes = 44 << 20
+	spaces := rig.GetJSON[[]backup.FreeSpace](t, target.Node, backup.Path+"room")
+	spaces[0].Bytes = 44 << 20
 	addr := target.proxy("room", func(w http.ResponseWriter) {
-		_ = json.NewEncoder(w).Encode(rooms)
+		_ = json.NewEncoder(w).Encode(spaces)
 	})
 	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not save it to its own bucket")
 	if sent := target.Describe("orders").NextOffset * messageBytes; sent < 32<<20 || sent > 36<<20 {

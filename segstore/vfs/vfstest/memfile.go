@@ -182,21 +182,21 @@ func (f *memFile) WriteVAt(bufs [][]byte, off int64) (int, error) {
 		return 0, f.fail(OpWrite, syscall.EINVAL)
 	}
 	joined := slices.Concat(bufs...)
-	room := f.mem.room(f.node, off)
-	if int64(len(joined)) <= room {
+	space := f.mem.freeSpace(f.node, off)
+	if int64(len(joined)) <= space {
 		if len(joined) > 0 {
 			f.mem.write(f.node, joined, off)
 		}
 		return len(joined), nil
 	}
-	if room > 0 {
-		f.mem.write(f.node, joined[:room], off)
+	if space > 0 {
+		f.mem.write(f.node, joined[:space], off)
 	}
-	return int(room), f.fail(OpWrite, syscall.ENOSPC)
+	return int(space), f.fail(OpWrite, syscall.ENOSPC)
 }
 
-// room returns how many bytes may be written from a position of a file.
-func (m *Mem) room(n *node, off int64) int64 {
+// freeSpace returns how many bytes may be written from a position of a file.
+func (m *Mem) freeSpace(n *node, off int64) int64 {
 	if m.capacity == 0 {
 		return 1 << 62
 	}

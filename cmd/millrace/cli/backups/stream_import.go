@@ -403,7 +403,7 @@ func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, wan
 	for _, o := range held.Offsets {
 		delete(offsets, o)
 	}
-	return noRoomForReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
+	return tooManyReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
 }
 
 // liveOffsets leaves out the offsets of deleted messages, which a cluster may drop at once; see

@@ -16,21 +16,21 @@ func TestNeed_onDisk(t *testing.T) {
 	for i := range 100 {
 		n.steps = append(n.steps, step{newest: chunk.Timestamp((i + 1) * hour), bytes: 100 * mib})
 	}
-	limited := func(l backup.LocalLimits) backup.Room { return backup.Room{Known: true, Local: &l} }
+	limited := func(l backup.LocalLimits) backup.FreeSpace { return backup.FreeSpace{Known: true, Local: &l} }
 	small := limited(backup.LocalLimits{MaxBytes: mib})
 	for _, row := range []struct {
 		name           string
-		rooms          []backup.Room
+		freeSpaces     []backup.FreeSpace
 		bytes, unsaved uint64
 	}{
-		{"a small limit", []backup.Room{small, {}}, 52, 32},
-		{"the highest limit counts", []backup.Room{limited(backup.LocalLimits{MaxBytes: 1000 * mib}), small}, 1020, 256},
-		{"an age", []backup.Room{limited(backup.LocalLimits{MaxAgeMillis: 5*hour - 1})}, 520, 256},
-		{"one node has no limit", []backup.Room{small, {Known: true}}, 10_000, 0},
-		{"the stream is not saved", []backup.Room{limited(backup.LocalLimits{Streams: "^other", MaxBytes: mib})}, 10_000, 0},
-		{"no node is known", []backup.Room{{}}, 10_000, 0},
+		{"a small limit", []backup.FreeSpace{small, {}}, 52, 32},
+		{"the highest limit counts", []backup.FreeSpace{limited(backup.LocalLimits{MaxBytes: 1000 * mib}), small}, 1020, 256},
+		{"an age", []backup.FreeSpace{limited(backup.LocalLimits{MaxAgeMillis: 5*hour - 1})}, 520, 256},
+		{"one node has no limit", []backup.FreeSpace{small, {Known: true}}, 10_000, 0},
+		{"the stream is not saved", []backup.FreeSpace{limited(backup.LocalLimits{Streams: "^other", MaxBytes: mib})}, 10_000, 0},
+		{"no node is known", []backup.FreeSpace{{}}, 10_000, 0},
 	} {
-		if bytes, unsaved := n.onDisk("orders", row.rooms, now); bytes/mib != row.bytes || unsaved/mib != row.unsaved {
+		if bytes, unsaved := n.onDisk("orders", row.freeSpaces, now); bytes/mib != row.bytes || unsaved/mib != row.unsaved {
 			t.Errorf("%s: %d MiB with %d unsaved, want %d with %d", row.name, bytes/mib, unsaved/mib, row.bytes, row.unsaved)
 		}
 	}

@@ -73,14 +73,14 @@ func (l *Listing) tableColumns(wide bool) (columns []*tableColumn) {
 }
 
 // narrow shrinks the widest column to its next shorter cell, until the table fits into room.
-func narrow(columns []*tableColumn, room int) {
+func narrow(columns []*tableColumn, space int) {
 	for {
 		total := -gap
 		for _, c := range columns {
 			total += c.width + gap
 		}
 		widest := slices.MaxFunc(columns, func(a, b *tableColumn) int { return a.width - b.width })
-		if total <= room || widest.width <= narrowest {
+		if total <= space || widest.width <= narrowest {
 			return
 		}
 		next := 0

@@ -21,8 +21,8 @@ import (
 // claims wait in lanes of their own, and each lane may use the kept quarter.
 
 const (
-	// A room has 1/roomPart of the budget's size.
-	roomPart = 2
+	// A room has 1/poolPart of the budget's size.
+	poolPart = 2
 	// lightPart says which part of a room is kept for tenants that use no more than that.
 	lightPart = 4
 	// waitMax is how long a claim waits before the room closes connections for it.
@@ -35,8 +35,8 @@ const (
 	evictEvery = 250 * time.Millisecond
 )
 
-// room is the memory for one kind of large things.
-type room struct {
+// memoryPool is the memory for one kind of large things.
+type memoryPool struct {
 	budget  *Budget
 	size    int64
 	used    atomic.Int64 // changes under mu
@@ -61,7 +61,7 @@ type lane struct {
 // laneStep is the factor between the room and its largest medium claim, and between that and its largest small one.
 const laneStep = 16
 
-func (r *room) laneOf(a *Account, bytes int64) lane {
+func (r *memoryPool) laneOf(a *Account, bytes int64) lane {
 	l := lane{tenant: a.tenantName()}
 	for most := r.size / laneStep / laneStep; l.size < 2 && bytes > most; most *= laneStep {
 		l.size++
@@ -76,26 +76,26 @@ type share struct {
 	holders int
 }
 
-func newRoom(b *Budget) *room {
-	return &room{
-		budget: b, size: b.max / roomPart,
+func newMemoryPool(b *Budget) *memoryPool {
+	return &memoryPool{
+		budget: b, size: b.max / poolPart,
 		lanes: map[lane]int64{}, waiting: map[lane][]*Claim{}, holders: map[*Claim]struct{}{}, shares: map[any]share{},
 	}
 }
 
 // fits reports whether a lane may have more bytes now.
-func (r *room) fits(l lane, bytes int64) bool {
+func (r *memoryPool) fits(l lane, bytes int64) bool {
 	free, has := r.size-r.used.Load()-bytes, r.lanes[l]
 	return free >= r.size/lightPart || free >= 0 && (has == 0 || has+bytes <= r.size/lightPart)
 }
 
 // total returns what a tenant holds in its three lanes.
-func (r *room) total(tenant string) int64 {
+func (r *memoryPool) total(tenant string) int64 {
 	return r.lanes[lane{tenant, 0}] + r.lanes[lane{tenant, 1}] + r.lanes[lane{tenant, 2}]
 }
 
 // next returns the waiting claim whose tenant would have least, or nil.
-func (r *room) next() (first *Claim) {
+func (r *memoryPool) next() (first *Claim) {
 	after := func(c *Claim) int64 { return r.total(c.lane.tenant) + c.bytes }
 	for _, queue := range r.waiting {
 		if c := queue[0]; first == nil || cmp.Or(cmp.Compare(after(c), after(first)), cmp.Compare(c.ticket, first.ticket)) < 0 {
@@ -105,7 +105,7 @@ func (r *room) next() (first *Claim) {
 	return first
 }
 
-func (r *room) enqueue(c *Claim) {
+func (r *memoryPool) enqueue(c *Claim) {
 	r.tickets++
 	c.state = waiting
 	c.ticket = r.tickets
@@ -115,7 +115,7 @@ func (r *room) enqueue(c *Claim) {
 }
 
 // grant serves waiting claims for as long as the next one fits.
-func (r *room) grant() {
+func (r *memoryPool) grant() {
 	for c := r.next(); c != nil; c = r.next() {
 		if !r.fits(c.lane, c.bytes) {
 			r.watch()
@@ -128,7 +128,7 @@ func (r *room) grant() {
 }
 
 // hold gives memory to a claim that has none. shared may be nil.
-func (r *room) hold(c *Claim, shared any, bytes int64) {
+func (r *memoryPool) hold(c *Claim, shared any, bytes int64) {
 	c.state = holding
 	c.shared = shared
 	c.bytes = bytes
@@ -149,7 +149,7 @@ func (r *room) hold(c *Claim, shared any, bytes int64) {
 }
 
 // remove takes a claim's memory, or its place in the queue.
-func (r *room) remove(c *Claim) {
+func (r *memoryPool) remove(c *Claim) {
 	switch c.state {
 	case waiting:
 		queue := r.waiting[c.lane]
@@ -175,14 +175,14 @@ func (r *room) remove(c *Claim) {
 	c.shared = nil
 }
 
-func (r *room) shareOf(c *Claim) share {
+func (r *memoryPool) shareOf(c *Claim) share {
 	if c.shared == nil {
 		return share{c.bytes, c.lane, 1}
 	}
 	return r.shares[c.shared]
 }
 
-func (r *room) count(l lane, bytes int64) {
+func (r *memoryPool) count(l lane, bytes int64) {
 	r.used.Add(bytes)
 	r.lanes[l] += bytes
 	if r.lanes[l] == 0 {
@@ -190,7 +190,7 @@ func (r *room) count(l lane, bytes int64) {
 	}
 }
 
-func (r *room) watch() {
+func (r *memoryPool) watch() {
 	if !r.watching {
 		r.watching = true
 		time.AfterFunc(evictEvery, r.evict)
@@ -198,7 +198,7 @@ func (r *room) watch() {
 }
 
 // evict closes connections for the next claim, if that has waited long enough.
-func (r *room) evict() {
+func (r *memoryPool) evict() {
 	var victims []*Account
 	r.mu.Lock()
 	r.watching = false
@@ -213,7 +213,7 @@ func (r *room) evict() {
 // victims returns the connections to close for a waiting claim. Those of the tenant with the most memory
 // go first, and among them the ones that have made no progress for longest. A tenant's only claim goes
 // only if it has stalled. Otherwise many slow tenants would close each other, and none would finish.
-func (r *room) victims(waiter *Claim, now int64) (accounts []*Account) {
+func (r *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
 	if now-waiter.since < int64(waitMax) {
 		return nil
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// Claim is one goroutine's reservation of memory; see room.go. It can be used again after Release.
+// Claim is one goroutine's reservation of memory; see pool.go. It can be used again after Release.
 // A nil Claim has nothing, and ignores Release, Progress and Excuse.
 type Claim struct {
-	room    *room
+	pool    *memoryPool
 	account *Account
 	granted chan struct{}
 	active  bool // it waits or holds; only its goroutine uses this
@@ -37,7 +37,7 @@ const (
 // ClaimForRequests returns a Claim on the memory for large requests. The channel must have a
 // capacity of one. It gets a token when a call of Reserve that has failed is worth repeating.
 func (a *Account) ClaimForRequests(granted chan struct{}) *Claim {
-	return &Claim{room: a.budget.requests, account: a, granted: granted}
+	return &Claim{pool: a.budget.requests, account: a, granted: granted}
 }
 
 // ClaimForAnswers is ClaimForRequests for large deliveries. A nil Account needs none.
@@ -45,7 +45,7 @@ func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
 	if a == nil {
 		return nil
 	}
-	return &Claim{room: a.budget.answers, account: a, granted: granted}
+	return &Claim{pool: a.budget.answers, account: a, granted: granted}
 }
 
 // Reserve replaces what the claim holds by so many bytes. If it returns false, the claim holds nothing
@@ -54,7 +54,7 @@ func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
 // Claims that name the same shared object use the same memory. shared may be nil. An amount above half of the
 // room counts as half, so that every amount can be served.
 func (c *Claim) Reserve(shared any, bytes int) bool {
-	r := c.room
+	r := c.pool
 	wanted := min(int64(bytes), r.size/2)
 	c.active = true
 	r.mu.Lock()
@@ -84,7 +84,7 @@ func (c *Claim) Reserve(shared any, bytes int) bool {
 
 // covers reports whether the memory is reserved already, by this claim or by one that shares it.
 func (c *Claim) covers(shared any, bytes int64) bool {
-	_, known := c.room.shares[shared]
+	_, known := c.pool.shares[shared]
 	return known || c.state == holding && c.shared == nil && c.bytes >= bytes
 }
 
@@ -96,7 +96,7 @@ func (c *Claim) Release() {
 		return
 	}
 	c.active = false
-	r := c.room
+	r := c.pool
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.remove(c)
@@ -107,14 +107,14 @@ func (c *Claim) Release() {
 const crowdedFrom = 64
 
 // Crowded reports whether many claims hold memory of the same kind.
-func (c *Claim) Crowded() bool { return c.room.holding.Load() >= crowdedFrom }
+func (c *Claim) Crowded() bool { return c.pool.holding.Load() >= crowdedFrom }
 
 // Progress records that the client has sent or read a part of what the memory is for.
 func (c *Claim) Progress() {
 	if c == nil {
 		return
 	}
-	c.moved.Store(c.room.budget.now())
+	c.moved.Store(c.pool.budget.now())
 	c.excused.Store(false)
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// readerRoom is a Reader's reservation of memory. It is for one frame, or for one message of the owner.
-type readerRoom struct {
+// readerReservation is a Reader's reservation of memory. It is for one frame, or for one message of the owner.
+type readerReservation struct {
 	claim    *admission.Claim // nil before the login, when frames are small
 	granted  chan struct{}
 	waiter   *wait.Waiter
@@ -20,33 +20,33 @@ type readerRoom struct {
 // ReserveLargeFrames makes Next wait for the memory of a large frame before it reads that.
 func (r *Reader) ReserveLargeFrames(waiter *wait.Waiter) {
 	granted := make(chan struct{}, 1)
-	r.room = readerRoom{claim: r.Account.ClaimForRequests(granted), granted: granted, waiter: waiter}
+	r.reservation = readerReservation{claim: r.Account.ClaimForRequests(granted), granted: granted, waiter: waiter}
 }
 
 // Reserve waits for the memory of a message that the owner assembles from frames. It fails only if the
 // connection ends. It makes the bytes that Peek has returned invalid.
 func (r *Reader) Reserve(bytes int) (*admission.Claim, error) {
-	room := &r.room
-	for !room.claim.Reserve(nil, bytes) {
+	reservation := &r.reservation
+	for !reservation.claim.Reserve(nil, bytes) {
 		r.shrink()
-		if err := room.waiter.Pause(room.granted, nil); err != nil {
-			room.claim.Release()
+		if err := reservation.waiter.Pause(reservation.granted, nil); err != nil {
+			reservation.claim.Release()
 			return nil, err
 		}
 		r.begun = time.Time{} // the wait is not the client's fault
 	}
-	room.reserved = true
-	return room.claim, nil
+	reservation.reserved = true
+	return reservation.claim, nil
 }
 
 // Reserved reports whether Reserve has succeeded since the last Unreserve.
-func (r *Reader) Reserved() bool { return r.room.reserved }
+func (r *Reader) Reserved() bool { return r.reservation.reserved }
 
 // Unreserve undoes Reserve.
 func (r *Reader) Unreserve() {
-	r.room.reserved = false
-	r.room.inBuffer = false
-	r.room.claim.Release()
+	r.reservation.reserved = false
+	r.reservation.inBuffer = false
+	r.reservation.claim.Release()
 }
 
 // shrink moves the held bytes to the smallest buffer that fits, because thousands of connections may wait.
@@ -62,13 +62,13 @@ func (r *Reader) shrink() {
 
 // fitFrame gives a large frame that has begun a buffer of its own, and ends that of the last one.
 func (r *Reader) fitFrame() error {
-	if r.room.inBuffer && r.splitter.Buffered() == 0 {
+	if r.reservation.inBuffer && r.splitter.Buffered() == 0 {
 		r.splitter.Detach()
 		r.replaceBuffer(nil)
 		r.Unreserve()
 		r.want = 0 // the next frame is probably large too, so only its size is of use
 	}
-	if r.room.claim == nil || r.splitter.Buffered() < wire.SizeSize {
+	if r.reservation.claim == nil || r.splitter.Buffered() < wire.SizeSize {
 		return nil
 	}
 	size := wire.SizeSize + int(r.NextSize())
@@ -81,6 +81,6 @@ func (r *Reader) fitFrame() error {
 	whole := buffers.take(size)
 	r.splitter.Move(whole.bytes[:size])
 	r.replaceBuffer(whole)
-	r.room.inBuffer = true
+	r.reservation.inBuffer = true
 	return nil
 }

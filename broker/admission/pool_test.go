@@ -38,7 +38,7 @@ func (b *tenancy) wantClosedAfter(t *testing.T, wait time.Duration, names ...str
 	}
 }
 
-func TestRoom_tenantWithLeastGoesFirst(t *testing.T) {
+func TestPool_tenantWithLeastGoesFirst(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		a1 := b.claim(t, "a1", nil, 3, true)
 		b.claim(t, "a2", nil, 3, true)
@@ -58,7 +58,7 @@ func TestRoom_tenantWithLeastGoesFirst(t *testing.T) {
 }
 
 // Most clusters have one tenant, so its stalled large frames must not stop its ordinary ones.
-func TestRoom_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
+func TestPool_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		b.claim(t, "a1", nil, 3, true)
 		b.claim(t, "a2", nil, 3, true)
@@ -75,7 +75,7 @@ func TestRoom_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
 	})
 }
 
-func TestRoom_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
+func TestPool_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		b.claim(t, "a large", nil, 4, true)
 		for range 4 {
@@ -93,7 +93,7 @@ func TestRoom_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
 	})
 }
 
-func TestRoom_sharedMemoryCountsOnce(t *testing.T) {
+func TestPool_sharedMemoryCountsOnce(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the room
 		b.claim(t, "a2", nil, 4, false).Release()
@@ -107,7 +107,7 @@ func TestRoom_sharedMemoryCountsOnce(t *testing.T) {
 	})
 }
 
-func TestRoom_closesForAnotherTenant(t *testing.T) {
+func TestPool_closesForAnotherTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		b.claim(t, "a alarm", nil, 2, true).Excuse()
 		b.claim(t, "b slow", nil, 2, true)
@@ -119,7 +119,7 @@ func TestRoom_closesForAnotherTenant(t *testing.T) {
 	})
 }
 
-func TestRoom_sparesTheOnlyClaimOfASlowTenant(t *testing.T) {
+func TestPool_sparesTheOnlyClaimOfASlowTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		b.claim(t, "a", nil, 4, true)
 		b.claim(t, "b", nil, 4, true)
@@ -128,7 +128,7 @@ func TestRoom_sparesTheOnlyClaimOfASlowTenant(t *testing.T) {
 	})
 }
 
-func TestRoom_excusesNoClientThatDoesNotRead(t *testing.T) {
+func TestPool_excusesNoClientThatDoesNotRead(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		b.claim(t, "a alarm", nil, 3, true).Excuse()
 		deaf := b.claim(t, "a deaf", nil, 3, true)
@@ -139,7 +139,7 @@ func TestRoom_excusesNoClientThatDoesNotRead(t *testing.T) {
 	})
 }
 
-func TestRoom_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
+func TestPool_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
 		slow := b.claim(t, "a slow", nil, 3, true)
 		b.claim(t, "a stalled", nil, 3, true)

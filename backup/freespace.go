@@ -15,11 +15,11 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// roomTimeout bounds the wait for a node's figures. A restore goes on without them.
-const roomTimeout = time.Second
+// freeSpaceTimeout bounds the wait for a node's figures. A restore goes on without them.
+const freeSpaceTimeout = time.Second
 
-// Room tells how much a restore may put on a node.
-type Room struct {
+// FreeSpace tells how much a restore may put on a node.
+type FreeSpace struct {
 	Node string `json:"node"`
 	// Known is false for a node that does not answer, or runs release 0.2. The figures are then 0.
 	Known bool `json:"known"`
@@ -42,8 +42,8 @@ type LocalLimits struct {
 	MaxAgeMillis int64  `json:"max_age_ms,omitempty"`
 }
 
-// ownRoom measures the disk, because a restore can outrun the watcher's figure.
-func (s *service) ownRoom(r *admin.Request) (any, error) {
+// ownFreeSpace measures the disk, because a restore can outrun the watcher's figure.
+func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
 	free, err := vfs.OS{}.FreeSpace(s.Replicas.DataDir)
 	disk, watched := s.Replicas.Running.Disk()
 	low := disk.Limits.Low
@@ -52,7 +52,7 @@ func (s *service) ownRoom(r *admin.Request) (any, error) {
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking
-	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, s.localLimits(r.View)}, err
+	return FreeSpace{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, s.localLimits(r.View)}, err
 }
 
 // localLimits returns nil unless they apply.
@@ -64,40 +64,40 @@ func (s *service) localLimits(view *catalog.State) *LocalLimits {
 	return &LocalLimits{c.Streams, c.LocalMaxBytes, c.LocalMaxAge.Milliseconds()}
 }
 
-// room answers with the Room of each node that can get new replicas.
-func (s *service) room(r *admin.Request) (any, error) {
+// freeSpace answers with the FreeSpace of each node that can get new replicas.
+func (s *service) freeSpace(r *admin.Request) (any, error) {
 	var nodes []string
 	for n := range r.View.Nodes() {
 		if !n.Leaving {
 			nodes = append(nodes, string(n.ID))
 		}
 	}
-	return s.roomOf(r, nodes), nil
+	return s.freeSpaceOf(r, nodes), nil
 }
 
-func (s *service) roomOf(r *admin.Request, nodes []string) []Room {
-	ctx, cancel := context.WithTimeout(r.Context(), roomTimeout)
+func (s *service) freeSpaceOf(r *admin.Request, nodes []string) []FreeSpace {
+	ctx, cancel := context.WithTimeout(r.Context(), freeSpaceTimeout)
 	defer cancel()
-	rooms := make([]Room, len(nodes))
+	spaces := make([]FreeSpace, len(nodes))
 	var asking sync.WaitGroup
 	for i, node := range nodes {
 		asking.Go(func() {
 			if s.Cluster.Up(protocol.NodeID(node)) {
-				request := &admin.PeerRequest{Method: http.MethodGet, Target: ownRoomPath, User: r.User}
-				rooms[i], _ = admin.Ask[Room](ctx, s.peers, node, request) // an error leaves it unknown
+				request := &admin.PeerRequest{Method: http.MethodGet, Target: ownFreeSpacePath, User: r.User}
+				spaces[i], _ = admin.Ask[FreeSpace](ctx, s.peers, node, request) // an error leaves it unknown
 			}
-			rooms[i].Node = node
+			spaces[i].Node = node
 		})
 	}
 	asking.Wait()
-	return rooms
+	return spaces
 }
 
 // shortNode returns a node of the stream that has no room for so many bytes, or "".
 func (s *service) shortNode(r *admin.Request, stream *catalog.Stream, bytes int) string {
-	rooms := s.roomOf(r, nodesOf(stream))
-	if at := slices.IndexFunc(rooms, func(room Room) bool { return room.Known && room.Bytes < uint64(bytes) }); at >= 0 {
-		return rooms[at].Node
+	spaces := s.freeSpaceOf(r, nodesOf(stream))
+	if at := slices.IndexFunc(spaces, func(space FreeSpace) bool { return space.Known && space.Bytes < uint64(bytes) }); at >= 0 {
+		return spaces[at].Node
 	}
 	return ""
 }

@@ -61,22 +61,22 @@ func (n *need) complete(c *archive.Contents) {
 
 // spread returns the bytes that each node would get. It gives a stream that has no replicas yet
 // to the nodes with the most room, so the cluster's own choice may fit less well.
-func spread(needs []need, rooms []backup.Room) map[string]uint64 {
+func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
 	load := map[string]uint64{}
-	left := func(r backup.Room) int64 {
+	left := func(r backup.FreeSpace) int64 {
 		if !r.Known {
 			return math.MaxInt64
 		}
 		return int64(r.Bytes) - int64(load[r.Node])
 	}
-	needs, rooms = slices.Clone(needs), slices.Clone(rooms)
+	needs, spaces = slices.Clone(needs), slices.Clone(spaces)
 	slices.SortFunc(needs, func(a, b need) int { // placed streams first, then the largest
 		return cmp.Or(cmp.Compare(len(b.nodes), len(a.nodes)), cmp.Compare(b.bytes, a.bytes))
 	})
 	for _, n := range needs {
 		if n.nodes == nil {
-			slices.SortStableFunc(rooms, func(a, b backup.Room) int { return cmp.Compare(left(b), left(a)) })
-			for _, r := range rooms[:min(n.copies, len(rooms))] {
+			slices.SortStableFunc(spaces, func(a, b backup.FreeSpace) int { return cmp.Compare(left(b), left(a)) })
+			for _, r := range spaces[:min(n.copies, len(spaces))] {
 				n.nodes = append(n.nodes, r.Node)
 			}
 		}
@@ -97,12 +97,12 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	if jobs = unfinished(jobs); len(jobs) == 0 {
 		return nil
 	}
-	rooms, err := s.rooms(ctx)
+	spaces, err := s.freeSpaces(ctx)
 	if err != nil {
 		return err
 	}
-	var most backup.Room
-	for _, r := range rooms {
+	var most backup.FreeSpace
+	for _, r := range spaces {
 		if !r.Known {
 			s.note("the free space of %s is unknown, because it is down or older than release 0.3", r.Node)
 			r.StoredOffsets, r.Sequences = math.MaxInt, math.MaxInt
@@ -111,16 +111,16 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	}
 	requestBytes := 0
 	for _, j := range jobs {
-		if j.need.starts && !slices.ContainsFunc(rooms, func(r backup.Room) bool { return r.Starts }) {
+		if j.need.starts && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Starts }) {
 			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the place of a consumer that begins at offset 0").
 				Suggest("upgrade all nodes to release 0.4, and run the same command again"))
 		}
-		if err := noRoomForReferences(j.need.offsets-most.StoredOffsets, j.need.sequences-most.Sequences); err != nil {
+		if err := tooManyReferences(j.need.offsets-most.StoredOffsets, j.need.sequences-most.Sequences); err != nil {
 			return about(j.vhost, j.name, err)
 		}
 		requestBytes = max(requestBytes, j.need.requestBytes)
 	}
-	if err := s.checkSpace(jobs, rooms); err != nil {
+	if err := s.checkSpace(jobs, spaces); err != nil {
 		return err
 	}
 	return s.probe(ctx, requestBytes)
@@ -128,32 +128,32 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 
 // checkPlaces checks the disks again, now that the cluster has placed the replicas.
 func (s *session) checkPlaces(ctx context.Context, jobs []*importJob) error {
-	rooms, err := s.rooms(ctx)
+	spaces, err := s.freeSpaces(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.checkSpace(unfinished(jobs), rooms); err != nil {
+	if err := s.checkSpace(unfinished(jobs), spaces); err != nil {
 		return terminal.Explain(err).Suggest("millrace replica move STREAM FROM TO    the new streams exist now; then run the same command again")
 	}
 	return nil
 }
 
-func (s *session) rooms(ctx context.Context) (rooms []backup.Room, err error) {
-	if err = s.retry(ctx, "GET", backup.Path+"room", nil, &rooms); errors.Is(err, remote.ErrNoSuchCall) {
-		return []backup.Room{{Node: s.Addr}}, nil
+func (s *session) freeSpaces(ctx context.Context) (spaces []backup.FreeSpace, err error) {
+	if err = s.retry(ctx, "GET", backup.Path+"room", nil, &spaces); errors.Is(err, remote.ErrNoSuchCall) {
+		return []backup.FreeSpace{{Node: s.Addr}}, nil
 	}
-	return rooms, err
+	return spaces, err
 }
 
-func (s *session) checkSpace(jobs []*importJob, rooms []backup.Room) error {
+func (s *session) checkSpace(jobs []*importJob, spaces []backup.FreeSpace) error {
 	var needs []need
 	for _, j := range jobs {
 		n := j.need
-		n.bytes, j.unsavedMax = n.onDisk(j.name, rooms, time.Now())
+		n.bytes, j.unsavedMax = n.onDisk(j.name, spaces, time.Now())
 		needs = append(needs, n)
 	}
-	load := spread(needs, rooms)
-	for _, r := range rooms {
+	load := spread(needs, spaces)
+	for _, r := range spaces {
 		if r.Known && load[r.Node] > r.Bytes && !s.skipSpaceCheck {
 			return terminal.Fail(terminal.Unsafe, "the messages don't fit: they need %s on %s, which has room for %s", output.Size(load[r.Node]), r.Node, output.Size(r.Bytes)).
 				Because("on a low disk, a node gives up its deleted streams and soon stops all publishers").
@@ -163,7 +163,7 @@ func (s *session) checkSpace(jobs []*importJob, rooms []backup.Room) error {
 	return nil
 }
 
-func noRoomForReferences(offsets, sequences int) error {
+func tooManyReferences(offsets, sequences int) error {
 	if offsets <= 0 && sequences <= 0 {
 		return nil
 	}
