@@ -228,7 +228,7 @@ func (c *Cluster) countReplicas(s *catalog.Stream, up func(protocol.NodeID) bool
 		}
 		switch {
 		case !r.Voter:
-		case r.Aside || !up(r.Node):
+		case r.NonVoting || !up(r.Node):
 			short = true
 		case c.lagging.Has(r.Node, s.Incarnation):
 			short = true

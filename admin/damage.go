@@ -97,7 +97,7 @@ func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
 			}
 		case survey.Flaw(r) == "":
 			good = true
-		case r.Voter || !r.Aside:
+		case r.Voter || !r.NonVoting:
 			absent = append(absent, string(r.Node))
 		}
 	}

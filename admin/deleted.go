@@ -104,7 +104,7 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 			switch c, has := answers[node][d.Stream.Incarnation]; {
 			case answers[node] == nil:
 				s.Silent = append(s.Silent, string(node))
-			case has && (!c.Aside || s.CopiesNeeded == 1):
+			case has && (!c.NonVoting || s.CopiesNeeded == 1):
 				s.Copies, s.DiskBytes = append(s.Copies, string(node)), max(s.DiskBytes, c.Bytes)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 // A move takes no copy away from its stream, so it is no problem.
 func TestCluster_aMoveIsNotUnderReplicated(t *testing.T) {
 	leaving := catalog.Replica{Node: "n3", Voter: true, Leaving: true}
-	learner := catalog.Replica{Node: "n4", Aside: true}
+	learner := catalog.Replica{Node: "n4", NonVoting: true}
 	for name, row := range map[string]struct {
 		more          []catalog.Replica // beside voters on n1 and n2
 		down          protocol.NodeID

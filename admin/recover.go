@@ -153,7 +153,7 @@ func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (
 	}
 	switch {
 	case hosting.FolderMissing(err):
-		out.Aside = true // an empty copy
+		out.NonVoting = true // an empty copy
 		out.Damaged = true
 	case errors.Is(err, replication.ErrTrackingUnknown):
 		out.Unusable = "its log is incomplete"

@@ -137,7 +137,7 @@ func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *cata
 	return out
 }
 
-func catchingUp(r catalog.Replica) bool { return r.Aside || !r.Voter }
+func catchingUp(r catalog.Replica) bool { return r.NonVoting || !r.Voter }
 
 // add creates a replica. With ?instead=NODE it replaces the replica on that node.
 func (a replicasAPI) add(r *Request, stream *catalog.Stream) (_ any, err error) {

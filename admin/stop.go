@@ -106,7 +106,7 @@ func streamWithout(stream *catalog.Stream, node string, unfit map[string]string,
 	for _, r := range stream.Replicas {
 		if r.Voter {
 			voters = append(voters, string(r.Node))
-			flaws[string(r.Node)] = cmp.Or(when(r.Aside, "it is being filled"), survey.Flaw(r))
+			flaws[string(r.Node)] = cmp.Or(when(r.NonVoting, "it is being filled"), survey.Flaw(r))
 		}
 	}
 	return majorityWithout(voters, node, "replicas must be in sync", func(n string) string { return cmp.Or(unfit[n], flaws[n]) })

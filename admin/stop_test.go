@@ -11,10 +11,10 @@ import (
 // TestStop_decisions: what stands against stopping a node is said of each stream
 // and of the metadata.
 func TestStop_decisions(t *testing.T) {
-	stream := func(aside string, nodes ...protocol.NodeID) *catalog.Stream {
+	stream := func(nonVoting string, nodes ...protocol.NodeID) *catalog.Stream {
 		s := &catalog.Stream{}
 		for _, n := range nodes {
-			s.Replicas = append(s.Replicas, catalog.Replica{Node: n, Voter: true, Aside: string(n) == aside})
+			s.Replicas = append(s.Replicas, catalog.Replica{Node: n, Voter: true, NonVoting: string(n) == nonVoting})
 		}
 		return s
 	}

@@ -38,7 +38,7 @@ type Copy struct {
 	// Epoch and LSN are the tail.
 	Epoch      chunk.Epoch `json:"epoch"`
 	LSN        chunk.LSN   `json:"lsn"`
-	Aside      bool        `json:"aside,omitempty"`
+	NonVoting  bool        `json:"aside,omitempty"`
 	Damaged    bool        `json:"damaged,omitempty"`
 	NoTracking bool        `json:"no_tracking,omitempty"`
 }
@@ -102,7 +102,7 @@ func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
 		case !replica.Voter:
 		case c.Node == "":
 			s.Away = append(s.Away, string(replica.Node))
-		case !replica.Aside && !c.Aside:
+		case !replica.NonVoting && !c.NonVoting:
 			counting++
 		}
 	}
@@ -129,7 +129,7 @@ func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.
 // copyState answers with this node's Copy.
 func (l local) copyState(r *admin.Request) (any, error) {
 	own, _, err := l.ownCopy(r.Context(), false)
-	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.Aside, own.Damaged, !own.TrackingKnown}, err
+	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.NonVoting, own.Damaged, !own.TrackingKnown}, err
 }
 
 var errChanged = errors.New("the copy has changed while it was read")

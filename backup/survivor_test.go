@@ -9,7 +9,7 @@ import (
 
 func TestSourceOf(t *testing.T) {
 	stream := &catalog.Stream{Replicas: []catalog.Replica{
-		{Node: "a", Voter: true}, {Node: "b", Voter: true}, {Node: "c", Voter: true, Aside: true}, {Node: "d"},
+		{Node: "a", Voter: true}, {Node: "b", Voter: true}, {Node: "c", Voter: true, NonVoting: true}, {Node: "d"},
 	}}
 	a, b := Copy{Node: "a", Epoch: 1, LSN: 9}, Copy{Node: "b", Epoch: 1, LSN: 9}
 	for name, row := range map[string]struct {
@@ -20,7 +20,7 @@ func TestSourceOf(t *testing.T) {
 		"an election can end":      {[4]Copy{a, b}, "a false [c]"},
 		"a newer epoch wins":       {[4]Copy{a, {}, {Node: "c", Epoch: 2, LSN: 5}}, "c true [b]"},
 		"a learner may be best":    {[4]Copy{a, {}, {}, {Node: "d", Epoch: 1, LSN: 10}}, "d true [b c]"},
-		"damage loses a tie":       {[4]Copy{{Node: "a", Epoch: 1, LSN: 9, Aside: true, Damaged: true}, b}, "b true [c]"},
+		"damage loses a tie":       {[4]Copy{{Node: "a", Epoch: 1, LSN: 9, NonVoting: true, Damaged: true}, b}, "b true [c]"},
 		"an empty copy is no copy": {[4]Copy{{}, {}, {Node: "c"}}, " true [a b]"},
 	} {
 		s := sourceOf(stream, row.copies[:])

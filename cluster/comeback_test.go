@@ -58,7 +58,7 @@ func TestComeBack_oldDirectory(t *testing.T) {
 			after, _ := rest[0].View().Stream("/", "s")
 			was, _ := before.Replica(back.name)
 			is, ok := after.Replica(back.name)
-			if !ok || !is.Aside || is.Registration <= was.Registration {
+			if !ok || !is.NonVoting || is.Registration <= was.Registration {
 				t.Errorf("the replica was %+v, is %+v", was, is)
 			}
 			if n, _ := rest[0].View().Node(back.name); n.Disk == second.Disk || n.Disk != back.identity.Get().Disk || back.identity.Get().Stale {

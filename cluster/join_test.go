@@ -106,7 +106,7 @@ func TestJoin_emptiedMember(t *testing.T) {
 		after, _ := rest[0].View().Stream("/", "s")
 		was, _ := before.Replica(emptied.name)
 		is, ok := after.Replica(emptied.name)
-		if !ok || !is.Aside || is.Registration <= was.Registration {
+		if !ok || !is.NonVoting || is.Registration <= was.Registration {
 			t.Errorf("the replica was %+v, is %+v", was, is)
 		}
 		create(t, emptied.Cluster, "after")

@@ -49,14 +49,14 @@ func launch(t *testing.T, sites ...*site) (await func()) {
 	}
 }
 
-// asideOf returns the nodes whose replicas of "s" are set aside.
-func asideOf(t *testing.T, asked *site) (nodes string) {
+// nonVotingOf returns the nodes whose replicas of "s" are set aside.
+func nonVotingOf(t *testing.T, asked *site) (nodes string) {
 	if err := asked.Current(within(t)); err != nil {
 		t.Fatal(err)
 	}
 	stream, _ := asked.View().Stream("/", "s")
 	for _, r := range stream.Replicas {
-		if r.Aside {
+		if r.NonVoting {
 			nodes += string(r.Node)
 		}
 	}
@@ -91,8 +91,8 @@ func TestOutdated_waitsForTheNodeWithNewerData(t *testing.T) {
 		}
 		launch(t, n1)()
 		await()
-		if _, kept := n3.View().Stream("/", "late"); !kept || asideOf(t, n3) != "n3" {
-			t.Errorf("the newest stream is kept: %v; set aside are %q", kept, asideOf(t, n3))
+		if _, kept := n3.View().Stream("/", "late"); !kept || nonVotingOf(t, n3) != "n3" {
+			t.Errorf("the newest stream is kept: %v; set aside are %q", kept, nonVotingOf(t, n3))
 		}
 	})
 }
@@ -108,8 +108,8 @@ func TestOutdated_operatorGivesUpTheMissingNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		await()
-		if _, err := os.Stat(accept); err == nil || asideOf(t, n3) != "n3" {
-			t.Errorf("the file: %v; set aside are %q", err, asideOf(t, n3))
+		if _, err := os.Stat(accept); err == nil || nonVotingOf(t, n3) != "n3" {
+			t.Errorf("the file: %v; set aside are %q", err, nonVotingOf(t, n3))
 		}
 	})
 }
@@ -131,7 +131,7 @@ func TestOutdated_lateWitness(t *testing.T) {
 		time.Sleep(time.Second)
 		launch(t, n2, n3)()
 		launch(t, n1)()
-		until(t, "n3 is set aside", func() bool { return asideOf(t, n2) == "n3" })
+		until(t, "n3 is set aside", func() bool { return nonVotingOf(t, n2) == "n3" })
 		if !n3.lines.has("confirmed messages may be lost") {
 			t.Error("n3 does not say what may have happened")
 		}
@@ -150,8 +150,8 @@ func TestOutdated_notAfterAPowerLoss(t *testing.T) {
 		back.dir = left
 		launch(t, back)()
 		time.Sleep(6 * time.Second)
-		if aside := asideOf(t, back); aside != "" || back.lines.has("old copy") {
-			t.Errorf("the node is taken for outdated; set aside are %q", aside)
+		if nonVoting := nonVotingOf(t, back); nonVoting != "" || back.lines.has("old copy") {
+			t.Errorf("the node is taken for outdated; set aside are %q", nonVoting)
 		}
 	})
 }
@@ -173,8 +173,8 @@ func TestOutdated_snapshotsOfAllNodes(t *testing.T) {
 				s.dir = snapshots[i]
 			}
 			launch(t, sites...)()
-			if aside := asideOf(t, sites[0]); len(aside) > len("n1") || len(names) == 2 && aside != "" {
-				t.Errorf("%v: set aside are %q", names, aside)
+			if nonVoting := nonVotingOf(t, sites[0]); len(nonVoting) > len("n1") || len(names) == 2 && nonVoting != "" {
+				t.Errorf("%v: set aside are %q", names, nonVoting)
 			}
 			if _, kept := sites[0].View().Stream("/", "before-"+string(names[len(names)-1])); !kept {
 				t.Errorf("%v: the newest stream is lost", names)

@@ -48,7 +48,7 @@ func says(c *Cluster, kind protocol.ProposalKind, node protocol.NodeID) {
 func voter(c *Cluster, node protocol.NodeID) func(*catalog.State) bool {
 	return func(*catalog.State) bool {
 		r, ok := stream(c).Replica(node)
-		return ok && r.Voter && !r.Aside
+		return ok && r.Voter && !r.NonVoting
 	}
 }
 

@@ -131,7 +131,7 @@ func (v *surveyor) prove(view *catalog.State, s *catalog.Stream, found catalog.F
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, r := range view.LastCopies(s) {
-		if r.Aside || found[r.Node] != (catalog.Finding{}) {
+		if r.NonVoting || found[r.Node] != (catalog.Finding{}) {
 			continue
 		}
 		key := proofKey{s.Incarnation, r.Node, r.Registration}

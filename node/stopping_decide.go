@@ -56,7 +56,7 @@ func (s stopSituation) leading() string {
 func (s stopSituation) movable(stream *catalog.Stream) bool {
 	var live []protocol.NodeID
 	for _, r := range stream.Replicas {
-		if r.Voter && !r.Aside && s.up(r.Node) {
+		if r.Voter && !r.NonVoting && s.up(r.Node) {
 			live = append(live, r.Node)
 		}
 	}

@@ -171,7 +171,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	until(t, "n1 is no member, and its replicas are on n4", func() bool {
 		_, member := n2.View().Node("n1")
 		for s := range n2.View().Streams() {
-			if r, ok := s.Replica("n4"); !ok || !r.Voter || r.Aside || len(s.Replicas) != 3 {
+			if r, ok := s.Replica("n4"); !ok || !r.Voter || r.NonVoting || len(s.Replicas) != 3 {
 				return false
 			}
 		}

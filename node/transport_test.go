@@ -313,11 +313,11 @@ func TestResidents_lostFiles(t *testing.T) {
 	}
 	// The metadata enters it anew; it joins, is set aside, and is filled.
 	s.Replicas = append([]catalog.Replica(nil), s.Replicas...)
-	s.Replicas[2].Aside, s.Replicas[2].Registration = true, 2
+	s.Replicas[2].NonVoting, s.Replicas[2].Registration = true, 2
 	s.ConfigVersion, c.stream = 2, s
 	answers, err = c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(errors.Join(err, answers[0].Err))
-	if p := answers[0].Report; !p.Aside || p.Registration != 2 || p.Damaged || p.Tail.LSN != 0 {
+	if p := answers[0].Report; !p.NonVoting || p.Registration != 2 || p.Damaged || p.Tail.LSN != 0 {
 		t.Errorf("joined anew it reports %+v", p)
 	}
 	c.agree(c.elect(3, "n1", "n1", "n2", "n3"))

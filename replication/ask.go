@@ -169,7 +169,7 @@ func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Rep
 			return // it has joined before
 		}
 		state.Promise = max(state.Promise, epoch)
-		state.Registration, state.Aside = uint64(as), journal.AsideLearner
+		state.Registration, state.NonVoting = uint64(as), journal.NonVotingLearner
 	})
 	if err != nil {
 		return nil, err

@@ -282,21 +282,21 @@ func (c *core) persist(out *protocol.Output) {
 	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *journal.StreamState) {
 		s.Promise = max(s.Promise, keep.Promise)
 		s.Registration = uint64(keep.Registration)
-		s.Aside = asideReason(keep, s.Aside)
+		s.NonVoting = nonVotingReason(keep, s.NonVoting)
 	}, func(err error) {
 		c.inbox.post(event{kind: eventPersisted, run: run, id: id, err: err})
 	})
 }
 
-// asideReason returns why the journal excludes a replica from majorities, if it does.
-func asideReason(keep protocol.Journal, was journal.Aside) journal.Aside {
+// nonVotingReason returns why the journal excludes a replica from majorities, if it does.
+func nonVotingReason(keep protocol.Journal, was journal.NonVotingReason) journal.NonVotingReason {
 	switch {
-	case !keep.Aside:
-		return journal.NotAside
+	case !keep.NonVoting:
+		return journal.Voting
 	case keep.Mark != chunk.Tail{}:
-		return journal.AsideDamaged
-	case was == journal.NotAside:
-		return journal.AsideLearner
+		return journal.NonVotingDamaged
+	case was == journal.Voting:
+		return journal.NonVotingLearner
 	}
 	return was
 }

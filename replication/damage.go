@@ -29,10 +29,10 @@ type damage struct {
 func (d *damage) assessRecovery(found segstore.Recovery) {
 	u := d.core.run
 	d.suspect = false
-	if found.Aside == journal.AsideDamaged {
-		d.setAside(chunk.Tail{Epoch: found.Tail.Epoch, LSN: found.Mark})
+	if found.NonVoting == journal.NonVotingDamaged {
+		d.setNonVoting(chunk.Tail{Epoch: found.Tail.Epoch, LSN: found.Mark})
 	} else if u.log.Integrity.DamagedAbove(u.log.Commit()) != nil {
-		d.setAside(u.protocol.Durable()) // a sealed file is missing or has the wrong length
+		d.setNonVoting(u.protocol.Durable()) // a sealed file is missing or has the wrong length
 	}
 }
 
@@ -53,7 +53,7 @@ func (d *damage) assess() {
 		d.retention.rollCheck = true // only a sealed segment can be fetched from a peer
 		return
 	}
-	d.setAside(c.run.protocol.Durable())
+	d.setNonVoting(c.run.protocol.Durable())
 	c.fail(fmt.Errorf("%s is set aside, with damage above its known commit %d: %w", c.stream.Name, commit, found))
 }
 
@@ -77,7 +77,7 @@ func (d *damage) endsUnit() bool {
 	return damaged && used
 }
 
-func (d *damage) setAside(durable chunk.Tail) {
+func (d *damage) setNonVoting(durable chunk.Tail) {
 	if d.unproven.Compare(durable) < 0 {
 		d.unproven = durable
 	}

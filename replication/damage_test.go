@@ -111,7 +111,7 @@ func TestDamage_leaderAboveCommit(t *testing.T) {
 		}
 		until(t, "the reign is over", func() bool { return l.replica.Stats().Role == RoleFollowing })
 		reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
-		if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
+		if r := reports[0]; !r.Damaged || !r.NonVoting || r.Mark != tail {
 			t.Errorf("it reports %+v, durable was %v", r, tail)
 		}
 		if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
@@ -188,7 +188,7 @@ func TestDamage_unsealed(t *testing.T) {
 				}
 				until(t, "the next run is on", func() bool { return l.replica.Stats().Role == RoleFollowing && l.replica.log.Load() != nil })
 				reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
-				if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
+				if r := reports[0]; !r.Damaged || !r.NonVoting || r.Mark != tail {
 					t.Errorf("it reports %+v, durable was %v", r, tail)
 				}
 				if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
@@ -387,7 +387,7 @@ func TestDamage_sealedMissingAtStart(t *testing.T) {
 		crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 		before.must(crashed.Remove(before.segmentFile(last)))
 		f := before.on(crashed)
-		if r := f.fence(2); !r.Aside || !r.Damaged || r.Mark != tail {
+		if r := f.fence(2); !r.NonVoting || !r.Damaged || r.Mark != tail {
 			t.Errorf("it reports %+v, durable was %v", r, tail)
 		}
 		if st := f.replica.Stats(); st.Log.Tail != tail {

@@ -333,13 +333,13 @@ func TestJournalLost(t *testing.T) {
 	}
 	f.start(false)
 	report := f.fence(6)
-	if !report.Aside || report.Tail.Epoch != 5 {
+	if !report.NonVoting || report.Tail.Epoch != 5 {
 		t.Fatalf("report %+v", report)
 	}
 	f.lead(7)
 	f.wantRecords("x")
 	f.wantSequence("p", 1)
-	if state, _ := f.store.Journal().State(streamUnderTest); state.Aside != journal.NotAside || state.Promise != 7 {
+	if state, _ := f.store.Journal().State(streamUnderTest); state.NonVoting != journal.Voting || state.Promise != 7 {
 		t.Fatalf("journal %+v", state)
 	}
 }
@@ -362,7 +362,7 @@ func TestDamage(t *testing.T) {
 	result := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: 2}})[0]
 	f.must(result.Err)
 	report := result.Report
-	if !report.Damaged || !report.Aside || report.Mark.LSN <= report.Tail.LSN {
+	if !report.Damaged || !report.NonVoting || report.Mark.LSN <= report.Tail.LSN {
 		t.Fatalf("report %+v", report)
 	}
 	if d := protocol.SelectLeader(2, []protocol.Report{report}, alone); d.Kind != protocol.Lost {

@@ -74,13 +74,13 @@ func recovered(inc chunk.Incarnation, log *segstore.Log, j *journal.Journal) pro
 		Stream: inc,
 		Journal: protocol.Journal{
 			Promise: kept.Promise, Registration: protocol.Registration(kept.Registration),
-			Aside: kept.Aside != journal.NotAside,
+			NonVoting: kept.NonVoting != journal.Voting,
 		},
 		Start: logStart(log),
 		Tail:  log.Tail().LSN, Next: log.Next(), Digest: log.Digest(),
 		Commit: log.Commit(),
 	}
-	if kept.Aside == journal.AsideJournalLost {
+	if kept.NonVoting == journal.NonVotingJournalLost {
 		// The replica's promises are lost, so it must register again (D1).
 		from.Journal.Registration = protocol.Unregistered
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	learner      = protocol.Member{Node: "n3", Learner: true, Aside: true, Registration: 3}
+	learner      = protocol.Member{Node: "n3", Learner: true, NonVoting: true, Registration: 3}
 	learnerAdded = protocol.Configuration{Version: 3, Members: []protocol.Member{{Node: "n1"}, {Node: "n2"}, learner}}
 )
 

@@ -69,8 +69,8 @@ func (w *world) check() (*outcome, error) {
 func (w *world) checkClean() error {
 	r := &w.found
 	lost := w.store.Journal().Lost()
-	if w.log.Err() != nil || len(r.Damage) > 0 || r.Aside != journal.NotAside || lost != nil {
-		return fmt.Errorf("I25: a crash is called damage: %v, journal %v, aside %s, found %+v", w.log.Err(), lost, r.Aside, *r)
+	if w.log.Err() != nil || len(r.Damage) > 0 || r.NonVoting != journal.Voting || lost != nil {
+		return fmt.Errorf("I25: a crash is called damage: %v, journal %v, aside %s, found %+v", w.log.Err(), lost, r.NonVoting, *r)
 	}
 	if len(r.Quarantined)+len(r.Ignored) > 0 || r.ManifestRebuilt {
 		return fmt.Errorf("I25: own files are thought unknown: %+v", *r)
@@ -187,7 +187,7 @@ func (w *world) checkJournal(out *outcome) error {
 	case s.Commit > s.Mark:
 		return fmt.Errorf("B5: commit %d above the mark %d", s.Commit, s.Mark)
 	}
-	if other, ok := w.store.Journal().State(otherIncarnation); !ok || other.Promise != otherPromise || other.Aside != journal.NotAside {
+	if other, ok := w.store.Journal().State(otherIncarnation); !ok || other.Promise != otherPromise || other.NonVoting != journal.Voting {
 		return fmt.Errorf("A2: another stream's record is %+v, %v", other, ok)
 	}
 	return nil

@@ -75,7 +75,7 @@ func (w *world) checkRot(out *outcome, hit chunk.LSN) (proven []string, err erro
 		}
 		return proven, nil
 	}
-	return append(proven, "I27"), w.checkAside(out)
+	return append(proven, "I27"), w.checkNonVoting(out)
 }
 
 // rotBefore flips a bit in the unsealed file as a crash has left it, before any
@@ -125,7 +125,7 @@ func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err er
 	if hit < w.log.LogStart().LSN {
 		return false, nil // a file that was given up
 	}
-	if w.log.Tail().LSN < hit && hit <= proof && (w.log.Err() == nil || w.found.Aside != journal.AsideDamaged || w.found.Mark < proof) {
+	if w.log.Tail().LSN < hit && hit <= proof && (w.log.Err() == nil || w.found.NonVoting != journal.NonVotingDamaged || w.found.Mark < proof) {
 		return false, fmt.Errorf("I25: chunk %d of %s was damaged and is called torn, but %d is known durable: %+v", hit, file, proof, w.found)
 	}
 	met, err := w.readDamaged(&outcome{tail: g.now().tail(), start: w.log.LogStart()}, hit)
@@ -176,17 +176,17 @@ func (w *world) readDamaged(out *outcome, hit chunk.LSN) (met bool, err error) {
 	}
 }
 
-// checkAside: a log whose end is damaged reports no more than it can prove, takes
+// checkNonVoting: a log whose end is damaged reports no more than it can prove, takes
 // no chunk, and a restart does not make it forget why.
-func (w *world) checkAside(out *outcome) error {
+func (w *world) checkNonVoting(out *outcome) error {
 	whole := w.ghost.histories[out.histories]
 	w.epoch = out.tail.Epoch + 1
 	for range 2 {
-		if w.found.Aside != journal.AsideDamaged || w.found.Mark != out.tail.LSN {
-			return fmt.Errorf("I27: aside %s, mark %d, want that of chunk %d", w.found.Aside, w.found.Mark, out.tail.LSN)
+		if w.found.NonVoting != journal.NonVotingDamaged || w.found.Mark != out.tail.LSN {
+			return fmt.Errorf("I27: aside %s, mark %d, want that of chunk %d", w.found.NonVoting, w.found.Mark, out.tail.LSN)
 		}
-		if s, _ := w.store.Journal().State(crashIncarnation); s.Aside != journal.AsideDamaged {
-			return fmt.Errorf("I27: the journal says %s", s.Aside)
+		if s, _ := w.store.Journal().State(crashIncarnation); s.NonVoting != journal.NonVotingDamaged {
+			return fmt.Errorf("I27: the journal says %s", s.NonVoting)
 		}
 		if d := w.log.Durable(); d.LSN > out.tail.LSN || d != w.log.Tail() {
 			return fmt.Errorf("I27: reports %s as durable, its tail is %s", d, w.log.Tail())

@@ -170,7 +170,7 @@ func (w *crashWalk) recovered(mem *vfstest.Mem) (h history, err error) {
 	h = history{l.progress.tail, l.progress.next, l.writer.digest, string(b)}
 	state, _ := store.Journal().State(testIncarnation)
 	switch {
-	case l.Err() != nil || len(found.Damage) > 0 || found.Aside != journal.NotAside:
+	case l.Err() != nil || len(found.Damage) > 0 || found.NonVoting != journal.Voting:
 		return h, fmt.Errorf("found %+v, %w", found, errors.Join(l.Err(), found.errors()))
 	case l.progress.tail.LSN < w.durable:
 		return h, fmt.Errorf("tail %s, chunk %d was durable", l.progress.tail, w.durable)

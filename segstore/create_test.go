@@ -91,7 +91,7 @@ func wantNewLog(t *testing.T, mem *vfstest.Mem, finished bool) {
 	l, found, err := store.Open(testIncarnation, Config{})
 	must(t, err)
 	must(t, l.Err())
-	if len(found.Damage)+len(found.Quarantined) > 0 || found.Aside != journal.NotAside {
+	if len(found.Damage)+len(found.Quarantined) > 0 || found.NonVoting != journal.Voting {
 		t.Fatalf("the new log is not sound: %+v", found)
 	}
 	if finished && (found.ManifestRebuilt || state.Promise != 1) {

@@ -304,8 +304,8 @@ func (f *fixture) wantDamage(first chunk.LSN) {
 	if err := f.log.Err(); !errors.As(err, &d) || d.First != first {
 		f.t.Fatalf("log says %v, want damage from chunk %d on", err, first)
 	}
-	if f.found.Aside != journal.AsideDamaged {
-		f.t.Fatalf("replica is %s", f.found.Aside)
+	if f.found.NonVoting != journal.NonVotingDamaged {
+		f.t.Fatalf("replica is %s", f.found.NonVoting)
 	}
 }
 

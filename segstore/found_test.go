@@ -56,7 +56,7 @@ func TestGone_unsealedFile(t *testing.T) {
 			}
 			f.must(f.log.Close())
 			again(f)
-			if f.found.Mark != durable.LSN || f.found.Aside != journal.AsideDamaged || !errors.Is(f.log.Err(), ErrDamaged) {
+			if f.found.Mark != durable.LSN || f.found.NonVoting != journal.NonVotingDamaged || !errors.Is(f.log.Err(), ErrDamaged) {
 				t.Errorf("found %+v, log: %v", f.found, f.log.Err())
 			}
 		})

@@ -234,7 +234,7 @@ func TestGolden_checkpoint(t *testing.T) {
 func TestGolden_journal(t *testing.T) {
 	const id = 0x1122334455667788
 	b := journal.AppendBegin(nil, journal.Format1, id)
-	want := journal.StreamState{Promise: 3, Commit: 40, Mark: 42, Registration: 2, Aside: journal.AsideLearner}
+	want := journal.StreamState{Promise: 3, Commit: 40, Mark: 42, Registration: 2, NonVoting: journal.NonVotingLearner}
 	b = journal.AppendState(b, id, testIncarnation, 24, &want)
 	b = journal.AppendGone(b, id, testIncarnation+1, 24)
 	golden(t, "journal", "A node journal", b, []part{

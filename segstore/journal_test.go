@@ -27,7 +27,7 @@ func TestJournal_remembersOverRestarts(t *testing.T) {
 		func(done func(error)) { j.Promise(1, 5, done) }, // never goes down
 		func(done func(error)) { j.Progress(1, 20, 30, done) },
 		func(done func(error)) { j.Progress(1, 10, 3, done) },
-		func(done func(error)) { j.SetAside(2, journal.AsideLearner, done) },
+		func(done func(error)) { j.SetNonVoting(2, journal.NonVotingLearner, done) },
 		func(done func(error)) { j.Progress(3, 9, 9, done) },
 		func(done func(error)) { j.Lower(3, 4, done) },
 		func(done func(error)) { j.Promise(4, 1, done) },
@@ -38,7 +38,7 @@ func TestJournal_remembersOverRestarts(t *testing.T) {
 	f.powerOff()
 	for inc, want := range map[chunk.Incarnation]journal.StreamState{
 		1: {Promise: 7, Mark: 20, Commit: 20},
-		2: {Aside: journal.AsideLearner},
+		2: {NonVoting: journal.NonVotingLearner},
 		3: {Mark: 4, Commit: 4},
 	} {
 		if got, ok := f.store.Journal().State(inc); !ok || got != want {
@@ -177,17 +177,17 @@ func TestJournal_damage(t *testing.T) {
 			kept, err := f.fs.List("data/" + segfile.QuarantineDir)
 			f.must(err)
 			if c.lost {
-				if f.found.Aside != journal.AsideJournalLost || len(kept) != 1 {
-					t.Errorf("aside: %s, kept %v", f.found.Aside, kept)
+				if f.found.NonVoting != journal.NonVotingJournalLost || len(kept) != 1 {
+					t.Errorf("aside: %s, kept %v", f.found.NonVoting, kept)
 				}
 				f.restart()
-				if f.found.Aside != journal.AsideJournalLost || f.store.Journal().Lost() != nil {
-					t.Errorf("after a restart: %s, %v", f.found.Aside, f.store.Journal().Lost())
+				if f.found.NonVoting != journal.NonVotingJournalLost || f.store.Journal().Lost() != nil {
+					t.Errorf("after a restart: %s, %v", f.found.NonVoting, f.store.Journal().Lost())
 				}
 				return
 			}
-			if f.found.Aside != journal.NotAside || s.Promise < 2 || len(kept) != 0 {
-				t.Errorf("aside: %s, state %+v, kept %v", f.found.Aside, s, kept)
+			if f.found.NonVoting != journal.Voting || s.Promise < 2 || len(kept) != 0 {
+				t.Errorf("aside: %s, state %+v, kept %v", f.found.NonVoting, s, kept)
 			}
 		})
 	}
@@ -197,8 +197,8 @@ func TestJournal_damage(t *testing.T) {
 		f.must(f.fs.Remove(journalOf(t, f.store)))
 		f.open()
 		f.openLog()
-		if f.found.Aside != journal.AsideJournalLost {
-			t.Errorf("aside: %s", f.found.Aside)
+		if f.found.NonVoting != journal.NonVotingJournalLost {
+			t.Errorf("aside: %s", f.found.NonVoting)
 		}
 	})
 	t.Run("newer version", func(t *testing.T) {
@@ -379,8 +379,8 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 		s, err := NewStore(Options{FS: state, Dir: "data"})
 		must(t, err)
 		for _, inc := range []chunk.Incarnation{testIncarnation, testIncarnation + 1} {
-			if kept, _ := s.journal.State(inc); kept.Aside != journal.AsideJournalLost {
-				t.Errorf("state %d of %d: stream %s is %s", i, len(states), inc, kept.Aside)
+			if kept, _ := s.journal.State(inc); kept.NonVoting != journal.NonVotingJournalLost {
+				t.Errorf("state %d of %d: stream %s is %s", i, len(states), inc, kept.NonVoting)
 			}
 		}
 		must(t, s.Close())

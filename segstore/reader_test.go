@@ -403,7 +403,7 @@ func TestReader_missingSegment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)
 			f.stopped(func() { change(f) })
-			if f.log.Err() != nil || len(f.found.Damage) != 1 || f.found.Aside != journal.NotAside {
+			if f.log.Err() != nil || len(f.found.Damage) != 1 || f.found.NonVoting != journal.Voting {
 				t.Fatalf("found %+v, %v", f.found, f.log.Err())
 			}
 			r, err := f.log.Attach(Spec{Kind: AtOffset, Offset: 8}, f.log.Commit())

@@ -19,10 +19,10 @@ type Recovery struct {
 	// Mark is the highest LSN known to have been synced. A Mark above Tail means damage.
 	Mark chunk.LSN
 	// Damage lists unreadable sealed segments. Damage at the log's end comes first, and sets
-	// Aside to AsideDamaged.
+	// Aside to NonVotingDamaged.
 	Damage []*DamageError
-	// Aside is what the journal remembers after recovery.
-	Aside journal.Aside
+	// NonVoting is what the journal remembers after recovery.
+	NonVoting journal.NonVotingReason
 	// TornBytes were cut from the end of the unsealed file.
 	TornBytes int64
 	// Sealed counts the seals that MANIFEST lacked. TruncationDone means that an interrupted cut
@@ -106,7 +106,7 @@ func (r *recovery) run() error {
 		}
 	}
 	kept, _ := r.progress.journal.State(r.folder.inc)
-	r.mark, r.Aside = kept.Mark, kept.Aside
+	r.mark, r.NonVoting = kept.Mark, kept.NonVoting
 	r.progress.raiseCommit(kept.Commit)
 	if err := r.list(); err != nil {
 		return err
@@ -452,14 +452,14 @@ func (r *recovery) proveCommit() {
 func (r *recovery) updateJournal() error {
 	damage := r.progress.damage
 	if damage != nil {
-		r.Aside = journal.AsideDamaged
+		r.NonVoting = journal.NonVotingDamaged
 	} else if r.folder.unsynced && r.progress.tail.LSN == 0 {
 		return nil // the shared log has the new stream's state
 	}
 	return r.folder.syncer.Await(func(done func(error)) {
 		r.progress.journal.Change(r.folder.inc, func(s *journal.StreamState) {
 			if damage != nil {
-				s.Aside = journal.AsideDamaged
+				s.NonVoting = journal.NonVotingDamaged
 				s.Mark = max(s.Mark, r.Mark)
 			}
 			s.Mark = max(s.Mark, r.progress.tail.LSN)

@@ -222,7 +222,7 @@ func (r *recovery) foldTracking(segments []*segment) {
 	for _, s := range segments[min(from, len(segments)):] {
 		if err := r.foldSegment(state, s, position); err != nil {
 			r.damaged(s, err)
-			r.Aside = journal.AsideDamaged
+			r.NonVoting = journal.NonVotingDamaged
 			return
 		}
 		position = 0

@@ -504,7 +504,7 @@ func (w *repairWalk) judge(mem *vfstest.Mem, before string, policy int) (repaire
 	// good bytes: it is not removed.
 	half := manifest.Name{FirstLSN: w.target.FirstLSN, Generation: w.target.Generation + 1}
 	unknown := slices.DeleteFunc(slices.Clone(f.found.Quarantined), func(file string) bool { return file == segfile.SegmentFile(half) })
-	if f.log.Err() != nil || f.found.Aside != journal.NotAside || len(unknown) > 0 || f.found.ManifestRebuilt {
+	if f.log.Err() != nil || f.found.NonVoting != journal.Voting || len(unknown) > 0 || f.found.ManifestRebuilt {
 		bad("%v, found %+v", f.log.Err(), f.found)
 	}
 	name := f.log.Segments()[1].Name()

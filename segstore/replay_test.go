@@ -43,7 +43,7 @@ func wantManyReplayed(t *testing.T, disk vfs.FS) {
 	must(t, err)
 	for inc := chunk.Incarnation(1); inc <= syncTreeStreamsMin; inc++ {
 		_, found, err := store.Open(inc, Config{})
-		if err != nil || found.Tail.LSN != 1 || found.Aside != journal.NotAside || found.ManifestRebuilt {
+		if err != nil || found.Tail.LSN != 1 || found.NonVoting != journal.Voting || found.ManifestRebuilt {
 			t.Fatalf("stream %s is not whole: %+v, %v", inc, found, err)
 		}
 	}

@@ -127,7 +127,7 @@ func (s *Store) finishReplay(r replayed) error {
 	if s.sharedLost = lost; lost != nil {
 		// A folder that is away now may return.
 		for _, inc := range slices.Concat(s.journal.Streams(), s.present(r)) {
-			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
+			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.NonVoting = journal.NonVotingJournalLost }); err != nil {
 				return err
 			}
 		}

@@ -29,8 +29,8 @@ func TestSharedLog_recordsBeforeDamageFillZeros(t *testing.T) {
 			f.must(f.mem().Edit(segment, func([]byte) []byte { return written }))
 			f.flip(firstSharedFile, hit)
 			f.powerOff()
-			if f.store.SharedLogLost() == nil || f.found.Aside != journal.AsideJournalLost {
-				t.Errorf("lost %v, and the replica is %s", f.store.SharedLogLost(), f.found.Aside)
+			if f.store.SharedLogLost() == nil || f.found.NonVoting != journal.NonVotingJournalLost {
+				t.Errorf("lost %v, and the replica is %s", f.store.SharedLogLost(), f.found.NonVoting)
 			}
 			f.log.SetCommit(f.log.Tail().LSN)
 			f.wantAll(0, 12)
@@ -94,13 +94,13 @@ func TestSharedLog_damageSparesASealedSegment(t *testing.T) {
 	}
 }
 
-func TestSharedLog_lossSetsAsideAFolderThatIsAway(t *testing.T) {
+func TestSharedLog_lossMakesAnAbsentFolderNonVoting(t *testing.T) {
 	f := sharedFixture(t)
 	dir := f.streamDir()
 	f.must(f.store.Close())
 	f.must(f.fs.Rename(dir, "away"))
 	f.must(f.lose(firstSharedFile))
-	if state, _ := storeOn(t, f.fs).Journal().State(testIncarnation); state.Aside != journal.AsideJournalLost {
-		t.Errorf("the replica is %s", state.Aside)
+	if state, _ := storeOn(t, f.fs).Journal().State(testIncarnation); state.NonVoting != journal.NonVotingJournalLost {
+		t.Errorf("the replica is %s", state.NonVoting)
 	}
 }

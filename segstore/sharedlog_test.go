@@ -78,7 +78,7 @@ func (f *fixture) reopenOn(syncer *vfs.Syncer) *vfstest.Faulty {
 func (f *fixture) wantAfterPowerLoss(next chunk.Offset) {
 	f.t.Helper()
 	f.powerOff()
-	if f.store.SharedLogLost() != nil || f.found.Aside != journal.NotAside || len(f.found.Damage) > 0 {
+	if f.store.SharedLogLost() != nil || f.found.NonVoting != journal.Voting || len(f.found.Damage) > 0 {
 		f.t.Fatalf("a power loss is called damage: %v, %+v", f.store.SharedLogLost(), f.found)
 	}
 	f.log.SetCommit(f.log.Tail().LSN)
@@ -295,7 +295,7 @@ func TestSharedLog_rotWhileRunningIsNotWrittenBack(t *testing.T) {
 	f.wantAfterPowerLoss(6)
 }
 
-func TestSharedLog_lossSetsAllReplicasAside(t *testing.T) {
+func TestSharedLog_lossSetsAllReplicasNonVoting(t *testing.T) {
 	flip := func(at int) func(*fixture) error {
 		return func(f *fixture) error { f.flip(firstSharedFile, at); return nil }
 	}
@@ -315,7 +315,7 @@ func TestSharedLog_lossSetsAllReplicasAside(t *testing.T) {
 			f.losePower()
 			f.must(c.harm(f))
 			walkCrashes(f.mem(), func() { f.openSmall(f.fs, vfs.NewInlineSyncer()) }, func(after *vfstest.Mem) {
-				if state, _ := storeOn(t, after).Journal().State(testIncarnation); state.Aside == journal.NotAside {
+				if state, _ := storeOn(t, after).Journal().State(testIncarnation); state.NonVoting == journal.Voting {
 					t.Fatal("a second power loss has made the replica count again")
 				}
 			})
@@ -455,8 +455,8 @@ func TestSharedLog_isReplayedWithoutTheJournal(t *testing.T) {
 	f.losePower()
 	f.must(f.lose("data/journal/JOURNAL"))
 	f.powerOff()
-	if f.log.Next() != 6 || f.found.Aside != journal.AsideJournalLost {
-		t.Errorf("the log ends at offset %d and is %s, want 6 and set aside", f.log.Next(), f.found.Aside)
+	if f.log.Next() != 6 || f.found.NonVoting != journal.NonVotingJournalLost {
+		t.Errorf("the log ends at offset %d and is %s, want 6 and set aside", f.log.Next(), f.found.NonVoting)
 	}
 }
 
@@ -468,7 +468,7 @@ func TestSharedLog_revealsAFileThatWasLostWithThePower(t *testing.T) {
 	f.losePower()
 	f.must(f.lose(f.log.segments.active.path()))
 	f.powerOff()
-	if f.found.Aside != journal.AsideDamaged {
+	if f.found.NonVoting != journal.NonVotingDamaged {
 		t.Errorf("a lost segment went unnoticed: %+v", f.found)
 	}
 }

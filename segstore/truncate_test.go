@@ -361,8 +361,8 @@ func TestDropDamaged(t *testing.T) {
 			f.sync()
 			f.restart()
 			f.wantAll(0, c.next+2)
-			if f.log.Err() != nil || f.found.Aside != journal.AsideDamaged {
-				t.Errorf("%v, aside: %s", f.log.Err(), f.found.Aside)
+			if f.log.Err() != nil || f.found.NonVoting != journal.NonVotingDamaged {
+				t.Errorf("%v, aside: %s", f.log.Err(), f.found.NonVoting)
 			}
 			if _, err := f.log.DropDamaged(); err != nil {
 				t.Errorf("with nothing damaged: %v", err)

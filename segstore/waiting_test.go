@@ -44,7 +44,7 @@ func wantWhole(t *testing.T, store *Store, next chunk.Offset) {
 	for inc, name := range map[chunk.Incarnation]string{testIncarnation: testName, otherStream: "other"} {
 		must(t, store.Find(name, inc))
 		l, found, err := store.Open(inc, Config{})
-		if err != nil || found.Aside != journal.NotAside || found.Tail.LSN == 0 || inc == testIncarnation && l.Next() != next {
+		if err != nil || found.NonVoting != journal.Voting || found.Tail.LSN == 0 || inc == testIncarnation && l.Next() != next {
 			t.Fatalf("stream %s is not whole: %+v, %v", name, found, err)
 		}
 	}
@@ -237,7 +237,7 @@ func TestFind_waitsForACopyInProgress(t *testing.T) {
 }
 
 // The replica's promises are unknown, although it has no folder to show that it was here.
-func TestWaiting_lossSetsItAside(t *testing.T) {
+func TestWaiting_lossSetsItNonVoting(t *testing.T) {
 	for name, harm := range map[string]func(*fixture){
 		"the journal":            func(f *fixture) { f.must(f.lose("data/journal/JOURNAL")) },
 		"its record of creation": func(f *fixture) { f.flip(firstSharedFile, 100) },
@@ -247,8 +247,8 @@ func TestWaiting_lossSetsItAside(t *testing.T) {
 		harm(f)
 		disk := vfstest.NewFaulty(f.fs)
 		disk.Add(vfstest.Rule{Ops: vfstest.OpMkdir, Path: "data/streams/*", Fault: vfstest.Fault{Err: syscall.ENOSPC}})
-		if state, _ := storeOn(t, disk).Journal().State(testIncarnation); state.Aside != journal.AsideJournalLost {
-			t.Errorf("after the loss of %s, the replica is %s", name, state.Aside)
+		if state, _ := storeOn(t, disk).Journal().State(testIncarnation); state.NonVoting != journal.NonVotingJournalLost {
+			t.Errorf("after the loss of %s, the replica is %s", name, state.NonVoting)
 		}
 	}
 }

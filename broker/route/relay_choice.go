@@ -24,7 +24,7 @@ const (
 )
 
 func isSound(replica catalog.Replica, stream *catalog.Stream, behind replication.Behind) bool {
-	return replica.Voter && !replica.Aside && !behind.Has(replica.Node, stream.Incarnation)
+	return replica.Voter && !replica.NonVoting && !behind.Has(replica.Node, stream.Incarnation)
 }
 
 // candidate is a replica that a Relay could read.

@@ -75,7 +75,7 @@ func (s *Stream) moving() error {
 		switch {
 		case r.Leaving:
 			return refuse(ErrUnsafe, "the replica of %q on %q is on its way out; ask again once it is gone (millrace replica list %s)", s.Name, r.Node, s.Name)
-		case r.Aside || !r.Voter:
+		case r.NonVoting || !r.Voter:
 			return refuse(ErrUnsafe, "the replica of %q on %q is still catching up; ask again once it counts (millrace replica list %s), or remove it", s.Name, r.Node, s.Name)
 		}
 	}
@@ -91,7 +91,7 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 			continue
 		}
 		voters++
-		if r.Aside || !up(r.Node) {
+		if r.NonVoting || !up(r.Node) {
 			missing = append(missing, string(r.Node))
 			continue
 		}
@@ -159,7 +159,7 @@ func (s *State) LostWithout(node protocol.NodeID, up func(protocol.NodeID) bool)
 		for _, r := range stream.Replicas {
 			if r.Voter {
 				voters++
-				if !r.Aside && up(r.Node) {
+				if !r.NonVoting && up(r.Node) {
 					clean++
 					if r.Node != node {
 						spare++

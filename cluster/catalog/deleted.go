@@ -64,7 +64,7 @@ func (d *Deleted) Deletion() Deletion { return Deletion{d.Stream.Incarnation, d.
 func (d *Deleted) Counting() (nodes []protocol.NodeID) {
 	sole := len(d.Stream.Voters()) == 1 // a sole voter may lead even while set aside
 	for _, r := range d.Stream.Replicas {
-		if r.Voter && (!r.Aside || sole) && !slices.Contains(d.Lost, r.Node) {
+		if r.Voter && (!r.NonVoting || sole) && !slices.Contains(d.Lost, r.Node) {
 			nodes = append(nodes, r.Node)
 		}
 	}
@@ -352,7 +352,7 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	s.Replicas = slices.Clone(s.Replicas)
 	for at, r := range s.Replicas {
 		if slices.Contains(d.Lost, r.Node) {
-			s.setAside(at) // an empty replica must not vote (D1)
+			s.setNonVoting(at) // an empty replica must not vote (D1)
 		}
 	}
 	e.putStream(&s)

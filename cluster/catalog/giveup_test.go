@@ -17,7 +17,7 @@ func TestGiveUpNodes_keepsWhatTheNodeHas(t *testing.T) {
 		t.Errorf("the stream that needed nothing is at epoch %d", mine.Epoch)
 	}
 	s, _ := w.state.Stream("/", "shared")
-	if len(s.Replicas) != 1 || s.Replicas[0].Node != "n1" || !s.Replicas[0].Voter || s.Replicas[0].Aside || s.Led() || s.Epoch <= before.Epoch || s.ConfigVersion <= before.ConfigVersion {
+	if len(s.Replicas) != 1 || s.Replicas[0].Node != "n1" || !s.Replicas[0].Voter || s.Replicas[0].NonVoting || s.Led() || s.Epoch <= before.Epoch || s.ConfigVersion <= before.ConfigVersion {
 		t.Errorf("shared: %+v", s)
 	}
 	nodes := 0

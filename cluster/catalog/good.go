@@ -40,7 +40,7 @@ type Survey struct {
 // no known damage.
 func (v Survey) Flaw(r Replica) string {
 	switch found := v.Findings[r.Node]; {
-	case r.Aside || !r.Voter:
+	case r.NonVoting || !r.Voter:
 		return "catching up"
 	case !v.Up(r.Node):
 		return "does not answer"
@@ -164,7 +164,7 @@ func (s *Stream) KeepsMajority(c *VoterChange, v Survey) bool {
 	after := slices.Clone(s.Replicas)
 	if at := s.replica(c.Node); at >= 0 {
 		after[at].Voter = c.Voter
-		after[at].Aside = false
+		after[at].NonVoting = false
 	}
 	return v.GoodMajority(after)
 }

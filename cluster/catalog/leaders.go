@@ -104,7 +104,7 @@ func (s *Stream) electable(a Assign) *Refusal {
 	switch {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, a.Node)
-	case !r.Voter || r.Aside && len(s.Voters()) > 1: // a sole voter may lead even while set aside
+	case !r.Voter || r.NonVoting && len(s.Voters()) > 1: // a sole voter may lead even while set aside
 		return refuse(ErrUnsafe, "the replica of %q on %q counts for nothing and can't lead", s.Name, a.Node)
 	}
 	return nil
@@ -158,7 +158,7 @@ func (s *Stream) transferable(to protocol.NodeID) *Refusal {
 	switch {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, to)
-	case !r.Voter || r.Aside || r.Leaving:
+	case !r.Voter || r.NonVoting || r.Leaving:
 		return refuse(ErrUnsafe, "the replica of %q on %q can't lead: it is a learner, set aside or on its way out", s.Name, to)
 	}
 	return nil

@@ -54,7 +54,7 @@ func (e *edit) emptied(id protocol.NodeID) {
 	for old := range before.Streams() {
 		if at := old.replica(id); at >= 0 {
 			s, _ := e.modify(old.Incarnation)
-			s.setAside(at)
+			s.setNonVoting(at)
 			if r := &s.Replicas[at]; r.Voter && len(s.Voters()) == 1 && e.Agreed() >= Release04 {
 				r.Chosen = false
 				r.Replaced = true
@@ -174,7 +174,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 			continue
 		}
 		chosen := e.Agreed() >= Release04 // even a sole voter may have damage that the catalog does not know
-		if len(old.Replicas) == 1 && kept.Voter && !kept.Aside && !chosen {
+		if len(old.Replicas) == 1 && kept.Voter && !kept.NonVoting && !chosen {
 			continue
 		}
 		s, _ := e.modify(old.Incarnation)

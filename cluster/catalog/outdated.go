@@ -30,7 +30,7 @@ func (c *MarkOutdated) apply(e *edit) []Outcome {
 		if old.needsVote(at) {
 			s.unsettle() // this voter must not lead without the others (A8)
 		} else {
-			s.setAside(at)
+			s.setNonVoting(at)
 		}
 		e.putStream(s)
 	}
@@ -53,10 +53,10 @@ func (e *edit) outdateCopy(d Deleted, node protocol.NodeID) {
 func (s *Stream) needsVote(at int) bool {
 	counting := 0
 	for _, r := range s.Replicas {
-		if r.Voter && !r.Aside {
+		if r.Voter && !r.NonVoting {
 			counting++
 		}
 	}
 	r := s.Replicas[at]
-	return r.Voter && !r.Aside && counting <= s.Configuration().Quorum()
+	return r.Voter && !r.NonVoting && counting <= s.Configuration().Quorum()
 }

@@ -24,7 +24,7 @@ func TestMarkOutdated_leavesAMajority(t *testing.T) {
 	w.refused(&MarkOutdated{"n4"}, ErrNodeMissing)
 	for s := range w.state.Streams() {
 		for _, r := range s.Replicas {
-			if r.Aside != (s.Name == "three" && r.Node == "n1") {
+			if r.NonVoting != (s.Name == "three" && r.Node == "n1") {
 				t.Errorf("%s has the replica %+v", s.Name, r)
 			}
 		}

@@ -15,7 +15,7 @@ func (s *Stream) SelectLeader(reports []protocol.Report, prefer ...protocol.Node
 	reports = slices.Clone(reports)
 	for i := range reports {
 		r, _ := s.Replica(reports[i].Node)
-		reports[i].Aside = reports[i].Aside && !r.Chosen
+		reports[i].NonVoting = reports[i].NonVoting && !r.Chosen
 		reports[i].Damaged = reports[i].Damaged || r.Replaced
 	}
 	return protocol.SelectLeader(s.Epoch, reports, s.Configuration(), prefer...)
@@ -41,12 +41,12 @@ func (s *Stream) NeedsRecovery(answers []protocol.Remains) bool {
 
 // Stranded is NeedsRecovery as far as the catalog shows it. up tells which nodes answer.
 func (s *Stream) Stranded(up func(protocol.NodeID) bool) bool {
-	if !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Aside || !up(r.Node) }) {
+	if !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.NonVoting || !up(r.Node) }) {
 		return false
 	}
 	var answers []protocol.Remains
 	for _, r := range s.Replicas {
-		a := protocol.Remains{Report: protocol.Report{Node: r.Node, Registration: r.Registration, Aside: r.Aside}}
+		a := protocol.Remains{Report: protocol.Report{Node: r.Node, Registration: r.Registration, NonVoting: r.NonVoting}}
 		if r.Node == s.Leader.Node {
 			a.Leads = s.Epoch
 		}
@@ -77,7 +77,7 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 			continue
 		}
 		a := &answers[at]
-		whole := r.Voter && !r.Aside && !a.Aside && a.Registration == r.Registration
+		whole := r.Voter && !r.NonVoting && !a.NonVoting && a.Registration == r.Registration
 		plan.Complete = plan.Complete || s.paired() && whole && best.DamagedSegments == 0
 	}
 	return plan
@@ -149,7 +149,7 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 		var kept []Replica
 		for _, old := range s.Replicas {
 			if chosen := old.Node == x.From; !slices.Contains(x.GivenUp, old.Node) {
-				kept = append(kept, Replica{Node: old.Node, Voter: chosen, Chosen: chosen, Aside: true, Registration: protocol.Registration(x.Version + 1)})
+				kept = append(kept, Replica{Node: old.Node, Voter: chosen, Chosen: chosen, NonVoting: true, Registration: protocol.Registration(x.Version + 1)})
 			}
 		}
 		s.continueWith(kept, x.From)

@@ -26,7 +26,7 @@ func (w *world) replaceDisk(node protocol.NodeID) {
 // remainsOf is the answer of a replica that agrees with the catalog.
 func remainsOf(s *Stream, node protocol.NodeID, tail chunk.Tail) protocol.Remains {
 	r, _ := s.Replica(node)
-	return protocol.Remains{Report: protocol.Report{Node: node, Tail: tail, Registration: r.Registration, Aside: r.Aside}}
+	return protocol.Remains{Report: protocol.Report{Node: node, Tail: tail, Registration: r.Registration, NonVoting: r.NonVoting}}
 }
 
 func TestRecover_whichStreamsAreStranded(t *testing.T) {

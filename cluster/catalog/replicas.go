@@ -38,18 +38,18 @@ func (c *RegisterReplicas) apply(e *edit) []Outcome {
 			out[i].Refusal = r
 			continue
 		}
-		s.setAside(at)
+		s.setNonVoting(at)
 		e.putStream(s)
 		out[i].Epoch, out[i].Registration = s.Epoch, s.Replicas[at].Registration
 	}
 	return out
 }
 
-// setAside excludes a replica from majorities and gives it a new registration. That number
+// setNonVoting excludes a replica from majorities and gives it a new registration. That number
 // is the configuration version, which never repeats.
-func (s *Stream) setAside(at int) {
+func (s *Stream) setNonVoting(at int) {
 	s.ConfigVersion++
-	s.Replicas[at].Aside = true
+	s.Replicas[at].NonVoting = true
 	s.Replicas[at].Registration = protocol.Registration(s.ConfigVersion)
 	if s.Leader.Node == s.Replicas[at].Node {
 		s.Epoch++
@@ -90,8 +90,8 @@ func (c *ClearReplicas) apply(e *edit) []Outcome {
 			out[i].Refusal = r
 			continue
 		}
-		if s.Replicas[at].Aside || s.Replicas[at].Chosen {
-			s.Replicas[at].Aside = false
+		if s.Replicas[at].NonVoting || s.Replicas[at].Chosen {
+			s.Replicas[at].NonVoting = false
 			s.Replicas[at].Chosen = false
 			s.ConfigVersion++
 			e.putStream(s)
@@ -159,7 +159,7 @@ func (e *edit) add(s *Stream, a Added) *Refusal {
 		return nil
 	}
 	s.ConfigVersion++
-	s.Replicas = append(s.Replicas, Replica{Node: a.Node, Aside: true, Registration: protocol.Registration(s.ConfigVersion)})
+	s.Replicas = append(s.Replicas, Replica{Node: a.Node, NonVoting: true, Registration: protocol.Registration(s.ConfigVersion)})
 	sortReplicas(s.Replicas)
 	if !a.Automatic && !e.Leaving(a.Instead) {
 		e.placedByHand(s, before)
@@ -244,7 +244,7 @@ func (e *edit) changeVoter(c *VoterChange) *Refusal {
 	}
 	s.Replicas[at].Voter = c.Voter
 	if c.Voter {
-		s.Replicas[at].Aside = false
+		s.Replicas[at].NonVoting = false
 	}
 	s.unsettle()
 	e.putStream(s)
@@ -283,7 +283,7 @@ func count(replicas []Replica) (voters, clean int) {
 	for _, r := range replicas {
 		if r.Voter {
 			voters++
-			if !r.Aside {
+			if !r.NonVoting {
 				clean++
 			}
 		}

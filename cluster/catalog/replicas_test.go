@@ -62,7 +62,7 @@ func register(s *Stream, node protocol.NodeID) *RegisterReplicas {
 	return &RegisterReplicas{Node: node, Streams: []Registered{{Stream: s.Incarnation, From: r.Registration}}}
 }
 
-func TestRegisterReplicas_setsAside(t *testing.T) {
+func TestRegisterReplicas_setsNonVoting(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.led("s", "n1", "n2", "n3")
 	once := register(w.get("s"), "n2")

@@ -32,7 +32,7 @@ func (s *Stream) Residence(node protocol.NodeID, f Found) Residence {
 	switch {
 	case f.Files:
 		return OpenFiles
-	case f.Remembered && entry.Registration <= f.Registration, entry.Registration > 0 && !entry.Aside:
+	case f.Remembered && entry.Registration <= f.Registration, entry.Registration > 0 && !entry.NonVoting:
 		if entry.Voter && len(s.Voters()) == 1 {
 			return LostAlone
 		}
@@ -57,7 +57,7 @@ func (s *Stream) Entry(node protocol.NodeID, f Found) Entry {
 	entry, _ := s.Replica(node)
 	asks := f.Forgotten || f.Registration == protocol.Unregistered // the replica knows which one is new
 	switch {
-	case entry.Aside && (asks || entry.Registration > f.Registration):
+	case entry.NonVoting && (asks || entry.Registration > f.Registration):
 		return EntryIsNew
 	case asks, entry.Registration <= f.Registration:
 		return EntryKnown

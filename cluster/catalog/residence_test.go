@@ -16,12 +16,12 @@ func TestStream_residence(t *testing.T) {
 		want  Residence
 	}{
 		{"files", Replica{Voter: true}, Found{Files: true, Remembered: true}, OpenFiles},
-		{"files under an older entry", Replica{Aside: true, Registration: 5}, Found{Files: true, Remembered: true, Registration: 2}, OpenFiles},
+		{"files under an older entry", Replica{NonVoting: true, Registration: 5}, Found{Files: true, Remembered: true, Registration: 2}, OpenFiles},
 		{"never was here", Replica{Voter: true}, Found{}, MakeEmpty},
 		{"files gone", Replica{Voter: true}, Found{Remembered: true}, EnterAnew},
-		{"a learner is added", Replica{Aside: true, Registration: 2}, Found{}, JoinEmpty},
-		{"added again", Replica{Aside: true, Registration: 5}, Found{Remembered: true, Registration: 2}, JoinEmpty},
-		{"a learner's files gone", Replica{Aside: true, Registration: 2}, Found{Remembered: true, Registration: 2}, EnterAnew},
+		{"a learner is added", Replica{NonVoting: true, Registration: 2}, Found{}, JoinEmpty},
+		{"added again", Replica{NonVoting: true, Registration: 5}, Found{Remembered: true, Registration: 2}, JoinEmpty},
+		{"a learner's files gone", Replica{NonVoting: true, Registration: 2}, Found{Remembered: true, Registration: 2}, EnterAnew},
 		{"counts, but nothing is here", Replica{Voter: true, Registration: 2}, Found{}, EnterAnew},
 	} {
 		c.entry.Node = "n1"
@@ -44,10 +44,10 @@ func TestStream_entry(t *testing.T) {
 		want  Entry
 	}{
 		{"as it came", Replica{Voter: true}, Found{}, EntryKnown},
-		{"entered anew", Replica{Aside: true, Registration: 3}, Found{Registration: 1}, EntryIsNew},
-		{"heard already", Replica{Aside: true, Registration: 3}, Found{Registration: 3}, EntryKnown},
+		{"entered anew", Replica{NonVoting: true, Registration: 3}, Found{Registration: 1}, EntryIsNew},
+		{"heard already", Replica{NonVoting: true, Registration: 3}, Found{Registration: 3}, EntryKnown},
 		{"counts, of another", Replica{Voter: true, Registration: 3}, Found{Registration: 1}, EntryOfOther},
-		{"waits for its own", Replica{Aside: true, Registration: 3}, Found{Forgotten: true}, EntryIsNew},
+		{"waits for its own", Replica{NonVoting: true, Registration: 3}, Found{Forgotten: true}, EntryIsNew},
 		{"asks by itself", Replica{Voter: true, Registration: 3}, Found{Forgotten: true}, EntryKnown},
 	} {
 		c.entry.Node = "n1"

@@ -211,9 +211,9 @@ type Replica struct {
 	Voter bool `json:"voter,omitempty"`
 	// Leaving means that the replica is removed once the others can do without it.
 	Leaving bool `json:"leaving,omitempty"`
-	// Aside means that the replica is set aside: it receives chunks, but its votes and
+	// NonVoting means that the replica is set aside: it receives chunks, but its votes and
 	// acknowledgements don't count until it is cleared (D2).
-	Aside bool `json:"aside,omitempty"`
+	NonVoting bool `json:"aside,omitempty"`
 	// Registration is the configuration version at which the replica was last registered
 	// (D1). It is 0 for an original replica.
 	Registration protocol.Registration `json:"registration,omitempty"`
@@ -229,7 +229,7 @@ type Replica struct {
 func (r Replica) LeavingVoter() bool { return r.Voter && r.Leaving }
 
 // Demoted tells whether the replica has lost its vote, and may hold chunks that few others have.
-func (r Replica) Demoted() bool { return r.Leaving && !r.Voter && !r.Aside }
+func (r Replica) Demoted() bool { return r.Leaving && !r.Voter && !r.NonVoting }
 
 // Led says whether the newest epoch has a leader.
 func (s *Stream) Led() bool { return s.Leader.Node != "" }
@@ -253,14 +253,14 @@ func (s *Stream) HasReplica(node protocol.NodeID) bool { return s.replica(node) 
 
 // Stable tells whether no replica of the stream is joining, leaving or set aside.
 func (s *Stream) Stable() bool {
-	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.Aside })
+	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.NonVoting })
 }
 
 // Configuration returns the replicas as the protocol sees them.
 func (s *Stream) Configuration() protocol.Configuration {
 	c := protocol.Configuration{Version: s.ConfigVersion, Members: make([]protocol.Member, len(s.Replicas)), Paired: s.paired()}
 	for i, r := range s.Replicas {
-		c.Members[i] = protocol.Member{Node: r.Node, Learner: !r.Voter, Aside: r.Aside, Registration: r.Registration}
+		c.Members[i] = protocol.Member{Node: r.Node, Learner: !r.Voter, NonVoting: r.NonVoting, Registration: r.Registration}
 	}
 	return c
 }

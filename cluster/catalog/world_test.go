@@ -117,7 +117,7 @@ func shape(s *Stream) string {
 		if !r.Voter {
 			b = append(b, 'l')
 		}
-		if r.Aside {
+		if r.NonVoting {
 			b = append(b, '-')
 		}
 		if r.Leaving {

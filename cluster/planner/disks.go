@@ -23,7 +23,7 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	}
 	spacious := slices.DeleteFunc(d.preference(s), func(id protocol.NodeID) bool {
 		r, _ := s.Replica(id)
-		return r.Aside || d.elections.Present(id) == Gone || !d.elections.Disk(id).Stores()
+		return r.NonVoting || d.elections.Present(id) == Gone || !d.elections.Disk(id).Stores()
 	})
 	if len(spacious) < s.Configuration().Quorum() {
 		return false

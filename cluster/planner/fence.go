@@ -116,7 +116,7 @@ func DecodeFenceAnswers(b []byte) ([]FenceAnswer, error) {
 }
 
 const (
-	flagReportAside = 1 << iota
+	flagReportNonVoting = 1 << iota
 	flagReportDamaged
 )
 
@@ -129,7 +129,7 @@ func (w *fieldWriter) report(p *protocol.Report) {
 	w.tail(p.Tail)
 	w.u64(uint64(p.Commit))
 	w.u64(uint64(p.LogStart))
-	w.flags(p.Aside, p.Damaged)
+	w.flags(p.NonVoting, p.Damaged)
 	w.tail(p.Mark)
 	w.bytes(p.Pending)
 }
@@ -138,8 +138,8 @@ func (r *fieldReader) report(p *protocol.Report) {
 	p.Stream, p.Epoch, p.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
 	p.Run, p.Registration = protocol.RunID(r.U64()), protocol.Registration(r.U64())
 	p.Tail, p.Commit, p.LogStart = r.tail(), chunk.LSN(r.U64()), chunk.LSN(r.U64())
-	f := r.flags(flagReportAside | flagReportDamaged)
-	p.Aside, p.Damaged = f&flagReportAside != 0, f&flagReportDamaged != 0
+	f := r.flags(flagReportNonVoting | flagReportDamaged)
+	p.NonVoting, p.Damaged = f&flagReportNonVoting != 0, f&flagReportDamaged != 0
 	p.Mark, p.Pending = r.tail(), r.bytes()
 }
 
@@ -157,7 +157,7 @@ func EncodeInstalls(list []Installation) []byte {
 		w.u32(uint32(len(a.Replicas.Members)))
 		for _, m := range a.Replicas.Members {
 			w.name(m.Node)
-			w.flags(m.Learner, m.Aside)
+			w.flags(m.Learner, m.NonVoting)
 			w.u64(uint64(m.Registration))
 		}
 		w.u64(uint64(a.Inheritance.LogStart))
@@ -190,8 +190,8 @@ func DecodeInstalls(b []byte) ([]Installation, error) {
 		for k := range a.Replicas.Members {
 			m := &a.Replicas.Members[k]
 			m.Node = r.name()
-			f := r.flags(flagMemberLearner | flagMemberAside)
-			m.Learner, m.Aside = f&flagMemberLearner != 0, f&flagMemberAside != 0
+			f := r.flags(flagMemberLearner | flagMemberNonVoting)
+			m.Learner, m.NonVoting = f&flagMemberLearner != 0, f&flagMemberNonVoting != 0
 			m.Registration = protocol.Registration(r.U64())
 		}
 		a.Inheritance.LogStart = chunk.LSN(r.U64())
@@ -207,7 +207,7 @@ func DecodeInstalls(b []byte) ([]Installation, error) {
 
 const (
 	flagMemberLearner = 1 << iota
-	flagMemberAside
+	flagMemberNonVoting
 )
 
 // EncodeOutcomes encodes what became of each of many requests.

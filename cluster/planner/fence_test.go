@@ -31,7 +31,7 @@ var layouts = []layout{
 	{
 		"fences", []FenceRequest{{Stream: &catalog.Stream{
 			VHost: "/", Name: "orders", Incarnation: 0x1111, Epoch: 3, ConfigVersion: 2, Preferred: "n1",
-			Replicas: []catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true, Aside: true, Registration: 2}},
+			Replicas: []catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true, NonVoting: true, Registration: 2}},
 		}}},
 		func(v any) []byte {
 			b, err := EncodeFences(v.([]FenceRequest))
@@ -46,7 +46,7 @@ var layouts = []layout{
 		"fence-answers", []FenceAnswer{
 			{Report: protocol.Report{
 				Stream: 0x1111, Epoch: 3, Node: "n2", Run: 0x2222, Registration: 2, Tail: chunk.Tail{Epoch: 2, LSN: 9},
-				Commit: 8, LogStart: 1, Aside: true, Damaged: true, Mark: chunk.Tail{Epoch: 2, LSN: 10}, Pending: []byte("pending"),
+				Commit: 8, LogStart: 1, NonVoting: true, Damaged: true, Mark: chunk.Tail{Epoch: 2, LSN: 10}, Pending: []byte("pending"),
 			}},
 			{Err: &answeredError{text: "no such replica"}},
 		},
@@ -56,7 +56,7 @@ var layouts = []layout{
 	{
 		"installs", []Installation{{
 			Assignment: protocol.Assignment{Stream: 0x1111, Epoch: 3, Node: "n1", Run: 0x2222, Replicas: protocol.Configuration{
-				Version: 2, Members: []protocol.Member{{Node: "n1"}, {Node: "n2", Learner: true, Aside: true, Registration: 2}},
+				Version: 2, Members: []protocol.Member{{Node: "n1"}, {Node: "n2", Learner: true, NonVoting: true, Registration: 2}},
 			}},
 			Inheritance: protocol.Inheritance{LogStart: 5, Pending: [][]byte{[]byte("one"), []byte("two")}},
 		}},

@@ -131,7 +131,7 @@ func (b *balancer) examine(view *catalog.State, delay, now protocol.Tick) (leade
 func (b *balancer) steady(s *catalog.Stream) bool {
 	fit := 0
 	for _, r := range s.Replicas {
-		if !r.Voter || r.Leaving || r.Aside {
+		if !r.Voter || r.Leaving || r.NonVoting {
 			return false
 		}
 		if b.fit[r.Node] {

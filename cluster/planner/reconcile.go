@@ -182,7 +182,7 @@ func (r *reconciler) examine(s *catalog.Stream) (gap, bool) {
 	g := gap{stream: s, kind: shortage}
 	joining, cramped := false, protocol.NodeID("")
 	for _, x := range s.Replicas {
-		if x.Voter && !x.Aside && r.up(x.Node) {
+		if x.Voter && !x.NonVoting && r.up(x.Node) {
 			g.live++
 		}
 		switch {
@@ -267,7 +267,7 @@ func (r *reconciler) uselessness(x catalog.Replica, v catalog.Survey) int {
 		return 4
 	case !x.Voter:
 		return 3
-	case x.Aside || !r.up(x.Node):
+	case x.NonVoting || !r.up(x.Node):
 		return 2
 	case v.Flaw(x) != "":
 		return 1

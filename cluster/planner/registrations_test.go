@@ -22,11 +22,11 @@ func TestRegistrations_retryLeavesAHealthyReplicaAlone(t *testing.T) {
 	}
 	first, s := ask(0), g.get("s")
 	g.ok(&catalog.ClearReplicas{Replicas: []catalog.Cleared{{Stream: s.Incarnation, Node: "n2", Registration: first.Registration, Epoch: s.Epoch}}})
-	if r := ask(0); r.Aside || r.Registration != first.Registration {
+	if r := ask(0); r.NonVoting || r.Registration != first.Registration {
 		t.Fatalf("after the retry n2 is %+v", r)
 	}
 	// The replica is damaged again, and the old retry follows its request into the queue.
-	if r := ask(first.Registration, 0); !r.Aside || r.Registration <= first.Registration {
+	if r := ask(first.Registration, 0); !r.NonVoting || r.Registration <= first.Registration {
 		t.Errorf("after new damage n2 is %+v", r)
 	}
 }

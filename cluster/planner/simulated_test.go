@@ -81,7 +81,7 @@ func (c *simulatedCluster) fence(node protocol.NodeID, s *catalog.Stream) {
 	}
 	r, _ := s.Replica(node)
 	c.elections.Reported(protocol.Report{
-		Stream: s.Incarnation, Epoch: s.Epoch, Node: node, Run: c.runs[node], Registration: r.Registration, Aside: r.Aside,
+		Stream: s.Incarnation, Epoch: s.Epoch, Node: node, Run: c.runs[node], Registration: r.Registration, NonVoting: r.NonVoting,
 		Tail: chunk.Tail{Epoch: 1, LSN: chunk.LSN(c.IntN(1 + c.luck))}, // with luck 0 all are equal
 	})
 }
@@ -114,7 +114,7 @@ func (c *simulatedCluster) leaders() (changed bool) {
 			case c.elections.Present(r.Node) == Gone || r.Leaving:
 			case !r.Voter:
 				body = &catalog.ChangeVoters{Changes: []catalog.VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: r.Node, Registration: r.Registration, Voter: true}}}
-			case r.Aside:
+			case r.NonVoting:
 				body = &catalog.ClearReplicas{Replicas: []catalog.Cleared{{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration, Epoch: s.Epoch}}}
 			}
 		}
@@ -287,7 +287,7 @@ func TestSimulatedCluster_throughTroubles(t *testing.T) {
 func bearsLossOf(s *catalog.Stream, node protocol.NodeID) bool {
 	after := slices.Clone(s.Replicas)
 	if at := slices.IndexFunc(after, func(r catalog.Replica) bool { return r.Node == node }); at >= 0 {
-		after[at].Aside = true
+		after[at].NonVoting = true
 	}
 	voters, clean := count(after)
 	return 2*clean > voters

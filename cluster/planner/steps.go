@@ -160,7 +160,7 @@ func (d *decider) led(s *catalog.Stream) {
 
 // clearLeader lets a sole voter count again once it leads. No other replica can vouch for it (D2).
 func (d *decider) clearLeader(s *catalog.Stream) {
-	if r, _ := s.Replica(s.Leader.Node); r.Aside || r.Chosen {
+	if r, _ := s.Replica(s.Leader.Node); r.NonVoting || r.Chosen {
 		d.steps.Cleared = append(d.steps.Cleared, catalog.Cleared{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration, Epoch: s.Epoch})
 	}
 }
@@ -255,7 +255,7 @@ func unlike(a, b protocol.NodeID) int {
 func (d *decider) majorityUp(s *catalog.Stream) bool {
 	up := 0
 	for _, r := range s.Replicas {
-		if r.Voter && !r.Aside && d.elections.Present(r.Node) == Up {
+		if r.Voter && !r.NonVoting && d.elections.Present(r.Node) == Up {
 			up++
 		}
 	}

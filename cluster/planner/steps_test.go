@@ -249,7 +249,7 @@ func TestNextSteps_keepsALeaderWithoutAMajority(t *testing.T) {
 	g.expect("s", "grant 2")
 }
 
-func TestNextSteps_setAsideVoterIsNoMajority(t *testing.T) {
+func TestNextSteps_nonVotingReplicaIsNoMajority(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	g.ok(register(g.get("s"), "n2"))

@@ -113,7 +113,7 @@ func shape(s *catalog.Stream) string {
 		if !r.Voter {
 			b = append(b, 'l')
 		}
-		if r.Aside {
+		if r.NonVoting {
 			b = append(b, '-')
 		}
 		if r.Leaving {
@@ -169,7 +169,7 @@ func count(replicas []catalog.Replica) (voters, clean int) {
 		if r.Voter {
 			voters++
 		}
-		if r.Voter && !r.Aside {
+		if r.Voter && !r.NonVoting {
 			clean++
 		}
 	}

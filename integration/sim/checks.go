@@ -107,12 +107,12 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.Log, p *protocol.Replica) {
 	w := ck.w
 	tail := log.Tail().LSN
-	w.log("run", "%s s%d tail %v durable before %d promise %d aside %v", n.id, s.index, log.Tail(), g.durable, p.Promise(), p.Aside())
+	w.log("run", "%s s%d tail %v durable before %d promise %d aside %v", n.id, s.index, log.Tail(), g.durable, p.Promise(), p.NonVoting())
 	if p.Promise() < g.promise {
 		w.violate("I2", "%s has promised epoch %d of %s, and now knows of %d", n.id, g.promise, s, p.Promise())
 	}
-	aside := p.Aside() && w.faults.corruptible == n
-	if aside && tail < g.durable {
+	nonVoting := p.NonVoting() && w.faults.corruptible == n
+	if nonVoting && tail < g.durable {
 		w.reach(markRotEnd)
 	}
 	if g.torn {
@@ -122,10 +122,10 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 		w.reach(markKnownCommit)
 		ck.take(n, s, log, min(commit, g.lastCommit))
 	}
-	if tail < g.durable && !g.torn && !aside {
+	if tail < g.durable && !g.torn && !nonVoting {
 		w.violate("I25", "%s had %d durable of %s, and now ends at %d", n.id, g.durable, s, tail)
 	}
-	if !aside {
+	if !nonVoting {
 		ck.checkKept(n, s, g, tail, g.durable)
 	}
 	g.run, g.commit, g.torn = p, 0, false
@@ -194,7 +194,7 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 		w.stats.Truncations++
 		w.log("cut", "%s s%d %d to %d", n.id, s.index, seen, tail)
 		w.reach(markTruncatedTail)
-		if p := g.run; !p.Aside() || w.faults.corruptible != n {
+		if p := g.run; !p.NonVoting() || w.faults.corruptible != n {
 			ck.checkKept(n, s, g, tail, g.durable)
 		}
 		g.loses(s, tail)
@@ -270,8 +270,8 @@ func (ck *checker) checkMajority(n *node, s *stream, l *protocol.Leader, commit 
 	c := l.Adopted()
 	holds := 0
 	for _, m := range c.Members {
-		if !m.Learner && m.Aside {
-			w.reach(markAsideCommit)
+		if !m.Learner && m.NonVoting {
+			w.reach(markNonVotingCommit)
 		}
 		if (m.Counts() || c.Voters() == 1) && (ck.holds(m.Node, s, l.Epoch(), commit) || ck.rottedSince(m.Node, s, l, commit) ||
 			ck.heldBeforeRemoval(m, s, l.Epoch(), commit)) {
@@ -339,7 +339,7 @@ func (ck *checker) heldBeforeRemoval(m protocol.Member, s *stream, e chunk.Epoch
 func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
 	n := ck.w.node(id)
 	_, _, p := n.replica(s)
-	if ck.w.faults.corruptible != n || p == nil || !p.Aside() {
+	if ck.w.faults.corruptible != n || p == nil || !p.NonVoting() {
 		return false
 	}
 	ack := &n.remembered(s).ack
@@ -510,5 +510,5 @@ func (ck *checker) checkStored(c *consumer, sameLeader bool, offset chunk.Offset
 func (ck *checker) holdsAll(n *node, s *stream) bool {
 	_, log, p := n.replica(s)
 	c := s.ghost.commit
-	return p != nil && !p.Aside() && log.Durable().LSN >= c && (c == 0 || epochAt(p, c) == s.ghost.at[c-1].tail.Epoch)
+	return p != nil && !p.NonVoting() && log.Durable().LSN >= c && (c == 0 || epochAt(p, c) == s.ghost.at[c-1].tail.Epoch)
 }

@@ -195,7 +195,7 @@ func (r *metaReign) fence(n *node, q planner.FenceRequest) {
 		}
 		n.repl.BeginFence(n.host.local.Fence(q), func(f replication.FenceResult) {
 			if f.Err == nil {
-				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.Aside)
+				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.NonVoting)
 				r.m.w.checker.checkReport(n, s, &f.Report)
 			}
 			answer(planner.FenceAnswer{Report: f.Report, Err: f.Err})

@@ -42,7 +42,7 @@ const (
 	markRot
 	markRotEnd
 	markRotRepaired
-	markAsideCommit
+	markNonVotingCommit
 	markJournalLost
 	markSharedLogLost
 	markSharedLogReused
@@ -145,7 +145,7 @@ var markNames = [marks][2]string{
 	markRot:                 {"I26", "a bit rots"},
 	markRotEnd:              {"I26", "rot at the end of a log sets a replica aside"},
 	markRotRepaired:         {"I26", "a corrupt segment is repaired from another replica"},
-	markAsideCommit:         {"I27", "something is committed while a voter is set aside"},
+	markNonVotingCommit:     {"I27", "something is committed while a voter is set aside"},
 	markSharedLogLost:       {"I27", "a node starts without a file of its shared log"},
 	markSharedLogReused:     {"I25", "a file of the shared log is used again"},
 	markSharedLogFull:       {"I25", "the shared log refuses a record"},

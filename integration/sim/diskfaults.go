@@ -81,10 +81,10 @@ func (fl *faults) maySpareDisk(n *node) bool {
 			return false
 		}
 		for _, r := range c.Replicas {
-			if !r.Voter || r.Aside {
+			if !r.Voter || r.NonVoting {
 				return false
 			}
-			if _, _, p := w.node(r.Node).replica(s); r.Node != n.id && (p == nil || p.Aside()) {
+			if _, _, p := w.node(r.Node).replica(s); r.Node != n.id && (p == nil || p.NonVoting()) {
 				return false // what it holds does not count, though the metadata has not heard
 			}
 			if _, holds := c.Replica(n.id); holds && staying(c) < 3 {

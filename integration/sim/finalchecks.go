@@ -65,7 +65,7 @@ func (ck *checker) unequal(s *stream) string {
 			continue
 		case p == nil:
 			return fmt.Sprintf("%s does not run: %s", r.Node, ck.w.node(r.Node).whyNot(s))
-		case r.Aside || !r.Voter || r.Leaving:
+		case r.NonVoting || !r.Voter || r.Leaving:
 			return fmt.Sprintf("%s is not what it is to be: %+v", r.Node, r)
 		case log.Tail() != leaderLog.Tail() || log.Durable() != log.Tail():
 			return fmt.Sprintf("%s is at %v, durable %v, the leader %s at %v", r.Node, log.Tail(), log.Durable(), c.Leader.Node, leaderLog.Tail())

@@ -445,7 +445,7 @@ func (op *operators) misplaced() string {
 		}
 		if m, ok := truth.Node(c.Leader.Node); ok && m.Draining {
 			for _, r := range c.Replicas {
-				if other, ok := truth.Node(r.Node); ok && !other.Draining && r.Voter && !r.Aside && !w.vanished(r.Node) {
+				if other, ok := truth.Node(r.Node); ok && !other.Draining && r.Voter && !r.NonVoting && !w.vanished(r.Node) {
 					return fmt.Sprintf("%s is led from %s, which drains", s, c.Leader.Node)
 				}
 			}

@@ -396,7 +396,7 @@ func (ck *checker) checkChange(body catalog.Body, was, is *catalog.Stream) {
 			w.reach(markCalmElection)
 		}
 		r, ok := is.Replica(is.Leader.Node)
-		if !ok || !r.Voter || r.Aside && len(votes) > 1 || is.Leader.ConfigVersion != is.ConfigVersion {
+		if !ok || !r.Voter || r.NonVoting && len(votes) > 1 || is.Leader.ConfigVersion != is.ConfigVersion {
 			w.violate("A4", "%s is elected for %q by version %d, though it is %+v in version %d", is.Leader.Node, is.Name, is.Leader.ConfigVersion, r, is.ConfigVersion)
 		}
 	}

@@ -43,7 +43,7 @@ func (ck *checker) checkRemoval(s *stream, c *catalog.Stream, gone protocol.Node
 			continue
 		}
 		voters++
-		if holds(r.Node, last) || r.Aside || w.faults.corruptible == w.node(r.Node) {
+		if holds(r.Node, last) || r.NonVoting || w.faults.corruptible == w.node(r.Node) {
 			holders++
 		}
 	}

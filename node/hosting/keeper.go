@@ -153,8 +153,8 @@ func (k *Keeper) releaseHolds(ctx context.Context) error {
 type KeptCopy struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Bytes  uint64            `json:"bytes"`
-	// Aside means that the replica can't vote. The catalog may not know that.
-	Aside bool `json:"aside,omitempty"`
+	// NonVoting means that the replica can't vote. The catalog may not know that.
+	NonVoting bool `json:"aside,omitempty"`
 }
 
 // Copies returns the copies that this node has of the given streams. With hold, Reclaim
@@ -169,7 +169,7 @@ func (k *Keeper) Copies(streams []catalog.Deletion, hold bool) (copies []KeptCop
 		k.mu.Unlock()
 		if bytes, err := k.c.Store.FolderBytes(d.Stream); err == nil && bytes > 0 && !going {
 			state, _ := k.c.Store.Journal().State(d.Stream)
-			copies = append(copies, KeptCopy{d.Stream, bytes, state.Aside != journal.NotAside})
+			copies = append(copies, KeptCopy{d.Stream, bytes, state.NonVoting != journal.Voting})
 		}
 	}
 	return copies

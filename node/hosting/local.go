@@ -124,13 +124,13 @@ func (l *Local) Unjournaled(view *catalog.State) (streams []chunk.Incarnation) {
 
 // MarkJournalLost records that a replica's promises are unknown. Without this record, a
 // replica that has also lost its files would pass for a new one.
-func MarkJournalLost(s *journal.StreamState) { s.Aside = journal.AsideJournalLost }
+func MarkJournalLost(s *journal.StreamState) { s.NonVoting = journal.NonVotingJournalLost }
 
 func (l *Local) onDisk(i chunk.Incarnation) catalog.Found {
 	state, remembered := l.Store.Journal().State(i)
 	return catalog.Found{
 		Files: l.Store.Has(i), Remembered: remembered, Registration: protocol.Registration(state.Registration),
-		Forgotten: state.Aside == journal.AsideJournalLost,
+		Forgotten: state.NonVoting == journal.NonVotingJournalLost,
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // Any other replica that stops so has met a fault, and keeps its log (B6).
 func (h *Host) diverged(s *catalog.Stream) bool {
 	entry, _ := s.Replica(h.local.Node)
-	if s.Recovered == 0 || !entry.Aside {
+	if s.Recovered == 0 || !entry.NonVoting {
 		return false
 	}
 	replica, runs := h.local.Replicas.Replica(s.Incarnation)
@@ -35,7 +35,7 @@ func (h *Host) beginsTooEarly(s *catalog.Stream) bool {
 // mayBeginTooEarly is the part of beginsTooEarly that does not wait for the replica.
 func (h *Host) mayBeginTooEarly(s *catalog.Stream) bool {
 	entry, _ := s.Replica(h.local.Node)
-	return s.Recovered != 0 && s.Origin.FirstOffset != 0 && entry.Aside
+	return s.Recovered != 0 && s.Origin.FirstOffset != 0 && entry.NonVoting
 }
 
 // dispose deletes a replica that is no longer placed here, unless a recovery has given it up.

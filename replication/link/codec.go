@@ -76,8 +76,8 @@ func frameFlags(m *protocol.Message) (flags byte) {
 	if m.First {
 		flags |= flagFirst & may
 	}
-	if m.Aside {
-		flags |= flagAside & may
+	if m.NonVoting {
+		flags |= flagNonVoting & may
 	}
 	if m.Gap != nil {
 		flags |= flagGap & may
@@ -155,7 +155,7 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 	if m.Kind == 0 || flags&^flagsOf[kind] != 0 {
 		return b, fmt.Errorf("kind %#02x with flags %#02x: %w", kind, flags, ErrFrame)
 	}
-	m.First, m.Aside = flags&flagFirst != 0, flags&flagAside != 0
+	m.First, m.NonVoting = flags&flagFirst != 0, flags&flagNonVoting != 0
 	m.NoReaders = flags&flagNoReaders != 0
 	f.Stream = chunk.Incarnation(c.U64())
 	m.Epoch = chunk.Epoch(c.U64())

@@ -43,7 +43,7 @@ func samples() map[string]*Frame {
 		"pending":     base(protocol.Message{Kind: protocol.MsgPending, First: true, ID: 9}),
 		"commit":      base(protocol.Message{Kind: protocol.MsgCommit, Commit: 8, Start: protocol.LogStart{LSN: 3}}),
 		"check":       base(protocol.Message{Kind: protocol.MsgCheck, ID: 11}),
-		"welcome":     base(protocol.Message{Kind: protocol.MsgWelcome, Run: 12, Registration: 13, Aside: true}),
+		"welcome":     base(protocol.Message{Kind: protocol.MsgWelcome, Run: 12, Registration: 13, NonVoting: true}),
 		"find":        base(protocol.Message{Kind: protocol.MsgFind, Tail: chunk.Tail{Epoch: 5, LSN: 55}}),
 		"joined":      base(protocol.Message{Kind: protocol.MsgJoined, LSN: 56}),
 		"ack":         base(protocol.Message{Kind: protocol.MsgAck, LSN: 57}),

@@ -107,13 +107,13 @@ var messageKinds = func() (m [256]protocol.MessageKind) {
 // Bits of a frame's flags.
 const (
 	flagFirst = 1 << iota
-	flagAside
+	flagNonVoting
 	flagGap
 	flagNoReaders // since versionNoReaders
 )
 
 // flagsOf are the flags that a kind may have.
-var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, kindWelcome: flagAside, kindAck: flagNoReaders}
+var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, kindWelcome: flagNonVoting, kindAck: flagNoReaders}
 
 // Bounds of a frame, in bytes.
 const (

@@ -136,7 +136,7 @@ func (w *world) found(a args) {
 		w.add(string(id))
 	}
 	for _, id := range a.kv["others"] {
-		w.add(string(id)).d.journal = Journal{Registration: Unregistered, Aside: true}
+		w.add(string(id)).d.journal = Journal{Registration: Unregistered, NonVoting: true}
 	}
 	for _, p := range w.nodes {
 		w.boot(p)
@@ -378,7 +378,7 @@ func (w *world) harm(cmd string, p *peer, a args) {
 		p.d = newDisk()
 	case "wipe":
 		p.d = newDisk()
-		p.d.journal = Journal{Registration: Unregistered, Aside: true}
+		p.d.journal = Journal{Registration: Unregistered, NonVoting: true}
 	}
 	w.boot(p)
 	if cmd == "wipe" {

@@ -99,9 +99,9 @@ func counts(r *Report, m Member, c Configuration) bool {
 		return false
 	}
 	if c.Voters() == 1 {
-		return !r.Aside || r.Tail.LSN > 0
+		return !r.NonVoting || r.Tail.LSN > 0
 	}
-	return !r.Aside && m.Counts() && r.Registration == m.Registration
+	return !r.NonVoting && m.Counts() && r.Registration == m.Registration
 }
 
 // reportOf is the last report of a node for an epoch.

@@ -14,7 +14,7 @@ import (
 func voters(names ...string) Configuration {
 	c := Configuration{Version: 1}
 	for _, n := range names {
-		m := Member{Node: NodeID(strings.ToLower(n)), Aside: strings.ToLower(n) != n}
+		m := Member{Node: NodeID(strings.ToLower(n)), NonVoting: strings.ToLower(n) != n}
 		if n[0] == '-' {
 			m = Member{Node: NodeID(n[1:]), Learner: true}
 		}
@@ -30,9 +30,9 @@ func report(n string, e chunk.Epoch, lsn chunk.LSN) Report {
 func with(r Report, f func(*Report)) Report { f(&r); return r }
 
 func TestSelectLeader(t *testing.T) {
-	aside := func(r *Report) { r.Aside = true }
+	nonVoting := func(r *Report) { r.NonVoting = true }
 	damaged := func(e chunk.Epoch, n chunk.LSN) func(*Report) {
-		return func(r *Report) { r.Damaged, r.Aside, r.Mark = true, true, chunk.Tail{Epoch: e, LSN: n} }
+		return func(r *Report) { r.Damaged, r.NonVoting, r.Mark = true, true, chunk.Tail{Epoch: e, LSN: n} }
 	}
 	for _, c := range []struct {
 		name    string
@@ -55,7 +55,7 @@ func TestSelectLeader(t *testing.T) {
 		{"strangers and learners say nothing", voters("a", "b", "-l"),
 			[]Report{report("l", 9, 9), report("x", 9, 9), report("a", 2, 3)}, nil, "wait [b]"},
 		{"set aside by the metadata", voters("A", "b", "c"), []Report{report("a", 9, 9), report("b", 2, 3)}, nil, "wait [c]"},
-		{"set aside by itself", voters("a", "b", "c"), []Report{with(report("a", 9, 9), aside), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
+		{"set aside by itself", voters("a", "b", "c"), []Report{with(report("a", 9, 9), nonVoting), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
 		{"another registration", voters("a", "b", "c"),
 			[]Report{with(report("a", 9, 9), func(r *Report) { r.Registration = 1 }), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
 		{"stay in the denominator", voters("A", "B", "c"), []Report{report("a", 1, 1), report("b", 1, 1), report("c", 1, 1)}, nil, "lost []"},
@@ -66,8 +66,8 @@ func TestSelectLeader(t *testing.T) {
 		{"two damaged of three", voters("a", "b", "c"),
 			[]Report{with(report("a", 2, 3), damaged(2, 8)), with(report("b", 2, 6), damaged(2, 7)), report("c", 2, 7)}, nil, "lost [] 2/7 to 2/8"},
 		{"alone", voters("a"), []Report{report("a", 0, 0)}, nil, "elected a"},
-		{"alone without its journal", voters("a"), []Report{with(report("a", 3, 4), aside)}, nil, "elected a"},
-		{"alone and emptied", voters("a"), []Report{with(report("a", 0, 0), aside)}, nil, "lost []"},
+		{"alone without its journal", voters("a"), []Report{with(report("a", 3, 4), nonVoting)}, nil, "elected a"},
+		{"alone and emptied", voters("a"), []Report{with(report("a", 0, 0), nonVoting)}, nil, "lost []"},
 		{"alone and damaged", voters("a"), []Report{with(report("a", 3, 4), damaged(3, 9))}, nil, "lost [] 0/0 to 3/9"},
 	} {
 		d := SelectLeader(9, c.reports, c.config, c.prefer...)

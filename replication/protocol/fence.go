@@ -39,7 +39,7 @@ func (r *Replica) Describe() Report {
 	return Report{
 		Stream: r.stream, Node: r.self, Run: r.run, Registration: r.journal.Registration,
 		Tail: r.tailOf(r.reach()), Commit: r.commit, LogStart: r.start.LSN,
-		Aside: r.journal.Aside, Damaged: r.journal.Mark != chunk.Tail{}, Mark: r.journal.Mark,
+		NonVoting: r.journal.NonVoting, Damaged: r.journal.Mark != chunk.Tail{}, Mark: r.journal.Mark,
 	}
 }
 
@@ -58,9 +58,9 @@ func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	if !in.Known {
 		return r.stop(ReasonTrackingUnknown, out)
 	}
-	if r.journal.Aside { // an elected sole voter counts again
+	if r.journal.NonVoting { // an elected sole voter counts again
 		m, _ := a.Replicas.Find(r.self)
-		r.journal.Aside, r.journal.Registration = false, m.Registration
+		r.journal.NonVoting, r.journal.Registration = false, m.Registration
 		out = r.persist(out)
 	}
 	r.reported = Report{}
@@ -93,8 +93,8 @@ func (r *Replica) startCheck(a *Assignment) Reason {
 		return ReasonOtherRun
 	case a.Replicas.Version < r.config.Version:
 		return ReasonStaleConfig
-	case r.journal.Mark != chunk.Tail{}, r.journal.Aside && a.Replicas.Voters() != 1:
-		return ReasonAside
+	case r.journal.Mark != chunk.Tail{}, r.journal.NonVoting && a.Replicas.Voters() != 1:
+		return ReasonNonVoting
 	case r.tailOf(r.durable).Compare(r.reported.Tail) < 0:
 		return ReasonLostTail
 	}
@@ -115,8 +115,8 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	case r.journal.Registration == Unregistered:
 		r.spent = max(r.spent, m.Registration)
 		out = r.askRegistration(out)
-	case r.journal.Aside && m.Counts() && m.Registration == r.journal.Registration:
-		r.journal.Aside, r.journal.Mark = false, chunk.Tail{}
+	case r.journal.NonVoting && m.Counts() && m.Registration == r.journal.Registration:
+		r.journal.NonVoting, r.journal.Mark = false, chunk.Tail{}
 		out = r.persist(out)
 	}
 	return out
@@ -147,7 +147,7 @@ func (r *Replica) registered(in *Input, out []Output) []Output {
 	if !r.fresh(in.Registration) {
 		return out
 	}
-	r.journal.Registration, r.journal.Aside = in.Registration, true
+	r.journal.Registration, r.journal.NonVoting = in.Registration, true
 	if in.Epoch > r.journal.Promise {
 		r.journal.Promise = in.Epoch
 		out = r.follower.leave(ReasonPromised, r.stepDown(out))
@@ -157,16 +157,16 @@ func (r *Replica) registered(in *Input, out []Output) []Output {
 
 // damaged sets the replica aside and asks for a new registration.
 func (r *Replica) damaged(mark chunk.Tail, out []Output) []Output {
-	out = r.follower.leave(ReasonAside, r.stepDown(out))
-	r.setAside(mark)
+	out = r.follower.leave(ReasonNonVoting, r.stepDown(out))
+	r.setNonVoting(mark)
 	return r.askRegistration(r.persist(out))
 }
 
-func (r *Replica) setAside(mark chunk.Tail) {
+func (r *Replica) setNonVoting(mark chunk.Tail) {
 	if r.journal.Registration != Unregistered {
 		r.spent = max(r.spent, r.journal.Registration)
 	}
-	r.journal.Aside, r.journal.Registration = true, Unregistered
+	r.journal.NonVoting, r.journal.Registration = true, Unregistered
 	if mark.Compare(r.journal.Mark) > 0 {
 		r.journal.Mark = mark
 	}

@@ -84,7 +84,7 @@ func (f *Follower) hello(from NodeID, m *Message, out []Output) []Output {
 	case m.Epoch < f.journal.Promise:
 		return append(out, f.refusal(from, m, ReasonPromised))
 	case f.journal.Registration == Unregistered:
-		return append(out, f.refusal(from, m, ReasonAside))
+		return append(out, f.refusal(from, m, ReasonNonVoting))
 	case m.Epoch == f.epoch && f.leader != "" && from != f.leader:
 		f.stopReason = ReasonTwoLeaders
 		return out
@@ -113,7 +113,7 @@ func (f *Follower) promised(out []Output) []Output {
 		return out
 	}
 	if f.phase > followPromising {
-		if f.welcomed.Aside != f.journal.Aside || f.welcomed.Registration != f.journal.Registration {
+		if f.welcomed.NonVoting != f.journal.NonVoting || f.welcomed.Registration != f.journal.Registration {
 			return f.welcome(out)
 		}
 		return out
@@ -126,7 +126,7 @@ func (f *Follower) promised(out []Output) []Output {
 
 func (f *Follower) welcome(out []Output) []Output {
 	f.welcomed = f.journal
-	return f.post(Message{Kind: MsgWelcome, Run: f.run, Registration: f.journal.Registration, Aside: f.journal.Aside}, out)
+	return f.post(Message{Kind: MsgWelcome, Run: f.run, Registration: f.journal.Registration, NonVoting: f.journal.NonVoting}, out)
 }
 
 func (f *Follower) post(m Message, out []Output) []Output {

@@ -103,7 +103,7 @@ func TestFollower_refusesHello(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 	d.step(Input{Kind: InDamaged, Tail: chunk.Tail{Epoch: 1, LSN: 1}})
-	if m := d.want(hear(hello), "refuse>b")[0].Message; m.Reason != ReasonAside {
+	if m := d.want(hear(hello), "refuse>b")[0].Message; m.Reason != ReasonNonVoting {
 		t.Errorf("%+v", m)
 	}
 }
@@ -238,7 +238,7 @@ func TestNew_refusesContradictions(t *testing.T) {
 		}
 	}
 	r, err := New("a", 1, Limits{}, Recovered{Tail: 5, Next: 7, Lines: one, Commit: 8})
-	if err != nil || !r.Aside() || r.journal.Mark.LSN != 8 || r.commit != 5 {
+	if err != nil || !r.NonVoting() || r.journal.Mark.LSN != 8 || r.commit != 5 {
 		t.Errorf("a commit above the tail is damage: %+v, %v", r, err)
 	}
 	r, err = New("a", 1, Limits{}, Recovered{Tail: 5, Next: 7, Lines: one, Proof: 4})

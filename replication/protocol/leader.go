@@ -153,7 +153,7 @@ func (l *Leader) tally() {
 	}
 	for i := range l.peers {
 		p := &l.peers[i]
-		if l.counts(p.Member, p.aside, p.registration) && p.phase == phaseStreaming {
+		if l.counts(p.Member, p.nonVoting, p.registration) && p.phase == phaseStreaming {
 			l.count.Count(p.acked)
 		}
 	}
@@ -161,8 +161,8 @@ func (l *Leader) tally() {
 
 // counts reports whether neither the metadata nor the replica has set it aside, and both
 // agree on its registration.
-func (l *Leader) counts(m Member, aside bool, r Registration) bool {
-	return m.Counts() && !aside && r == m.Registration
+func (l *Leader) counts(m Member, nonVoting bool, r Registration) bool {
+	return m.Counts() && !nonVoting && r == m.Registration
 }
 
 // countsItself applies counts to the leader. An elected sole voter always counts, even if
@@ -171,7 +171,7 @@ func (l *Leader) countsItself() bool {
 	if l.member && !l.me.Learner && l.adopted.Voters() == 1 {
 		return true
 	}
-	return l.member && l.counts(l.me, l.journal.Aside, l.journal.Registration)
+	return l.member && l.counts(l.me, l.journal.NonVoting, l.journal.Registration)
 }
 
 // post sends a message of p's session.

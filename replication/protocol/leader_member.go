@@ -50,7 +50,7 @@ func (l *Leader) proposeChanges(now Tick, out []Output) []Output {
 		switch {
 		case p.Member.Learner:
 			out = append(out, l.proposal(ProposePromote, p.Member))
-		case p.Member.Aside:
+		case p.Member.NonVoting:
 			out = append(out, l.proposal(ProposeClear, p.Member))
 		default:
 			continue
@@ -97,7 +97,7 @@ func (l *Leader) handOver(now Tick, in *Input, out []Output) []Output {
 	switch p := l.peer(target); {
 	case l.transfer.on || !l.ready:
 		why = ReasonBusy
-	case p == nil || p.phase != phaseStreaming || !l.counts(p.Member, p.aside, p.registration):
+	case p == nil || p.phase != phaseStreaming || !l.counts(p.Member, p.nonVoting, p.registration):
 		why = ReasonTarget
 	}
 	if why != 0 {
@@ -122,7 +122,7 @@ func (l *Leader) successor() NodeID {
 	var far chunk.LSN
 	for i := range l.peers {
 		p := &l.peers[i]
-		if p.phase == phaseStreaming && l.counts(p.Member, p.aside, p.registration) && (best == "" || p.acked > far) {
+		if p.phase == phaseStreaming && l.counts(p.Member, p.nonVoting, p.registration) && (best == "" || p.acked > far) {
 			best, far = p.Member.Node, p.acked
 		}
 	}

@@ -97,7 +97,7 @@ func (l *Leader) confirmed() bool {
 	}
 	for i := range l.peers {
 		p := &l.peers[i]
-		if p.phase == phaseStreaming && p.checked >= l.round && l.counts(p.Member, p.aside, p.registration) {
+		if p.phase == phaseStreaming && p.checked >= l.round && l.counts(p.Member, p.nonVoting, p.registration) {
 			n++
 		}
 	}

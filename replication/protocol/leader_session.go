@@ -74,7 +74,7 @@ func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Out
 		// The replica may have been removed meanwhile, and a link drops the acks of such a node.
 		return l.hello(p, now, out)
 	}
-	p.run, p.registration, p.aside = m.Run, m.Registration, m.Aside
+	p.run, p.registration, p.nonVoting = m.Run, m.Registration, m.NonVoting
 	return l.recount(now, out)
 }
 

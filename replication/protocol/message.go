@@ -31,7 +31,7 @@ const (
 
 	// From a follower.
 
-	// MsgWelcome: the epoch is promised and synced: Run, Registration, Aside.
+	// MsgWelcome: the epoch is promised and synced: Run, Registration, NonVoting.
 	MsgWelcome
 	// MsgFind asks for the next search step: Tail.
 	MsgFind
@@ -56,7 +56,7 @@ func (k MessageKind) String() string {
 type Message struct {
 	Kind      MessageKind
 	First     bool
-	Aside     bool
+	NonVoting bool
 	NoReaders bool
 	Reason    Reason
 	Epoch     chunk.Epoch

@@ -26,7 +26,7 @@ func (w *world) register(p *peer) {
 	var reg Registration
 	w.member(p.id, func(m *Member) {
 		m.Registration++
-		m.Aside = !m.Learner
+		m.NonVoting = !m.Learner
 		reg = m.Registration
 	})
 	w.say("meta: %s registers as %d at epoch %d", p.id, reg, w.epoch)
@@ -62,8 +62,8 @@ func (w *world) propose(x Proposal) {
 			return
 		}
 	case ProposeClear:
-		if (current || w.lenient) && ok && m.Aside && m.Registration == x.Registration {
-			w.member(x.Node, func(m *Member) { m.Aside = false })
+		if (current || w.lenient) && ok && m.NonVoting && m.Registration == x.Registration {
+			w.member(x.Node, func(m *Member) { m.NonVoting = false })
 			w.say("meta: %s counts again", x.Node)
 			return
 		}
@@ -71,7 +71,7 @@ func (w *world) propose(x Proposal) {
 		if current && ok && m.Learner && m.Registration == x.Registration && w.settled {
 			w.settled = false
 			w.config.Paired = false
-			w.member(x.Node, func(m *Member) { m.Learner, m.Aside = false, false })
+			w.member(x.Node, func(m *Member) { m.Learner, m.NonVoting = false, false })
 			w.say("meta: %s is a voter, version %d", x.Node, w.config.Version)
 			return
 		}

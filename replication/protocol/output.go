@@ -115,9 +115,9 @@ type Journal struct {
 	Promise chunk.Epoch
 	// Registration is the last registration that the replica has received.
 	Registration Registration
-	// Aside excludes the replica from majorities until the metadata clears that
+	// NonVoting excludes the replica from majorities until the metadata clears that
 	// registration.
-	Aside bool
+	NonVoting bool
 	// Mark is set if the log is damaged. It is how far the log was durable (A7).
 	Mark chunk.Tail
 }
@@ -166,7 +166,7 @@ const (
 	ReasonNotLeader   // this replica does not lead, or has handed over
 	ReasonNoReport    // no report for this epoch in this run (A5)
 	ReasonOtherRun    // the report is another run's (A5)
-	ReasonAside       // this replica is set aside
+	ReasonNonVoting   // this replica is set aside
 	ReasonLostTail    // the durable tail is below the report (A5)
 	ReasonStaleConfig // a newer configuration is known here
 	ReasonTarget      // the target can't take over

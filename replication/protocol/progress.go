@@ -30,7 +30,7 @@ type Progress struct {
 	// These three come from the follower's welcome in this session.
 	run          RunID
 	registration Registration
-	aside        bool
+	nonVoting    bool
 
 	acked chunk.LSN // durable there; invariant: acked < next
 	next  chunk.LSN // first LSN not sent yet; 0 until joined

@@ -22,9 +22,9 @@ func newRegistrant(t *testing.T, j Journal) *registrant {
 }
 
 // configure passes on b's entry in the metadata, and returns the registrations that b asks to replace.
-func (r *registrant) configure(as Registration, aside bool) (replaces []Registration) {
+func (r *registrant) configure(as Registration, nonVoting bool) (replaces []Registration) {
 	r.version++
-	c := Configuration{Version: r.version, Members: []Member{{Node: "a"}, {Node: "b", Aside: aside, Registration: as}, {Node: "c"}}}
+	c := Configuration{Version: r.version, Members: []Member{{Node: "a"}, {Node: "b", NonVoting: nonVoting, Registration: as}, {Node: "c"}}}
 	for _, out := range r.Step(0, Input{Kind: InConfig, Config: &c}, nil) {
 		if out.Kind == OutPropose {
 			replaces = append(replaces, out.Proposal.Registration)
@@ -49,7 +49,7 @@ func TestRegistered_lateAnswerLeavesAHealthyReplicaAlone(t *testing.T) {
 	r.configure(3, false)
 	for _, late := range []Registration{3, 2} {
 		r.register(late)
-		if r.Aside() || r.journal.Registration != 3 {
+		if r.NonVoting() || r.journal.Registration != 3 {
 			t.Errorf("after the late answer %d: %+v", late, r.journal)
 		}
 	}
@@ -66,19 +66,19 @@ func TestRegistered_damagedReplicaNeverReturnsToARegistration(t *testing.T) {
 			return r
 		},
 		"in an earlier run": func(t *testing.T) *registrant {
-			return newRegistrant(t, Journal{Registration: Unregistered, Aside: true})
+			return newRegistrant(t, Journal{Registration: Unregistered, NonVoting: true})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := lose(t)
-			for _, aside := range []bool{true, true, false} {
+			for _, nonVoting := range []bool{true, true, false} {
 				r.register(3)
-				if asks := r.configure(3, aside); !r.Aside() || len(asks) != 1 || asks[0] != 3 {
+				if asks := r.configure(3, nonVoting); !r.NonVoting() || len(asks) != 1 || asks[0] != 3 {
 					t.Fatalf("it is %+v, and asks to replace %v; want it set aside, and asking to replace 3", r.journal, asks)
 				}
 			}
 			r.register(5)
-			if asks := r.configure(5, false); r.Aside() || len(asks) > 0 {
+			if asks := r.configure(5, false); r.NonVoting() || len(asks) > 0 {
 				t.Errorf("with a new registration it is %+v, and asks to replace %v", r.journal, asks)
 			}
 		})

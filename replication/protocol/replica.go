@@ -66,7 +66,7 @@ func New(self NodeID, run RunID, limits Limits, from Recovered) (*Replica, error
 		// Chunks that were known to be committed are not there: damage (A7).
 		mark := chunk.Tail{Epoch: table.Last(), LSN: r.commit}
 		r.commit = r.tail
-		r.setAside(mark)
+		r.setNonVoting(mark)
 		r.synced = r.journal
 	}
 	if r.commit == r.tail {
@@ -209,8 +209,8 @@ func (r *Replica) Persistable() chunk.LSN { return r.persistable() }
 // Promise returns the lowest epoch that this replica still accepts.
 func (r *Replica) Promise() chunk.Epoch { return r.journal.Promise }
 
-// Aside reports whether the replica's own journal has it set aside.
-func (r *Replica) Aside() bool { return r.journal.Aside }
+// NonVoting reports whether the replica's own journal has it set aside.
+func (r *Replica) NonVoting() bool { return r.journal.NonVoting }
 
 // Diverged reports whether the run has stopped because its leader lacks chunks that it knows to be
 // committed (B6, C4).

@@ -109,7 +109,7 @@ func (w *world) state(p *peer) string {
 	if p.r.Role() == Stopped {
 		b.WriteString("X")
 	}
-	if p.r.Aside() {
+	if p.r.NonVoting() {
 		b.WriteString("~")
 	}
 	c, _ := p.r.Commit()

@@ -37,15 +37,15 @@ type Member struct {
 	Node NodeID
 	// A Learner receives chunks but is not a voter.
 	Learner bool
-	// A voter that is set Aside receives chunks, but its acks and reports do not count
+	// A voter that is set NonVoting receives chunks, but its acks and reports do not count
 	// until the leader has it cleared (D2). It still adds to the size of a majority.
-	Aside bool
+	NonVoting bool
 	// Registration is the registration that these flags apply to.
 	Registration Registration
 }
 
 // Counts reports whether the metadata lets this member count.
-func (m Member) Counts() bool { return !m.Learner && !m.Aside }
+func (m Member) Counts() bool { return !m.Learner && !m.NonVoting }
 
 // Configuration is a stream's replicas. Values are shared and never changed
 // in place.
@@ -111,8 +111,8 @@ type Report struct {
 	Tail         chunk.Tail // durable
 	Commit       chunk.LSN  // known to be committed
 	LogStart     chunk.LSN  // first LSN held
-	// Aside excludes the replica from majorities, whatever the metadata says.
-	Aside bool
+	// NonVoting excludes the replica from majorities, whatever the metadata says.
+	NonVoting bool
 	// Damaged means that the log was durable up to Mark, but is damaged below it.
 	Damaged bool
 	Mark    chunk.Tail

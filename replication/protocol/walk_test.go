@@ -293,7 +293,7 @@ func (k *walker) spare() bool { return k.counting("") > k.w.config.Quorum() }
 func (k *walker) counting(but NodeID) int {
 	n := 0
 	for _, p := range k.w.nodes {
-		if m, ok := k.w.config.Find(p.id); ok && p.id != but && m.Counts() && !p.r.Aside() {
+		if m, ok := k.w.config.Find(p.id); ok && p.id != but && m.Counts() && !p.r.NonVoting() {
 			n++
 		}
 	}

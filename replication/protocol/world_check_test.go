@@ -136,7 +136,7 @@ func (w *world) decide(p *peer, l *Leader, n chunk.LSN) {
 func (w *world) rotted(l *Leader, id NodeID, n chunk.LSN) bool {
 	q, ack := w.node(string(id)), w.acks[id]
 	p := l.peer(id)
-	return p != nil && q.r.Aside() && q.r.journal.Mark.LSN >= n &&
+	return p != nil && q.r.NonVoting() && q.r.journal.Mark.LSN >= n &&
 		ack.Epoch == l.Epoch() && ack.Session == p.session && ack.LSN >= n
 }
 

@@ -10,30 +10,30 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Aside says why a replica receives chunks but counts towards no majority.
-type Aside uint8
+// NonVotingReason says why a replica receives chunks but counts towards no majority.
+type NonVotingReason uint8
 
 const (
-	// NotAside: the replica counts.
-	NotAside Aside = iota
-	// AsideLearner: new here; it has not caught up yet (D1).
-	AsideLearner
-	// AsideJournalLost: the node's journal was lost or damaged, and with it the
+	// Voting: the replica counts.
+	Voting NonVotingReason = iota
+	// NonVotingLearner: new here; it has not caught up yet (D1).
+	NonVotingLearner
+	// NonVotingJournalLost: the node's journal was lost or damaged, and with it the
 	// replica's promise.
-	AsideJournalLost
-	// AsideDamaged: damage leaves tail or tracking unproven (A7).
-	AsideDamaged
+	NonVotingJournalLost
+	// NonVotingDamaged: damage leaves tail or tracking unproven (A7).
+	NonVotingDamaged
 )
 
-func (a Aside) String() string {
+func (a NonVotingReason) String() string {
 	switch a {
-	case NotAside:
+	case Voting:
 		return "not aside"
-	case AsideLearner:
+	case NonVotingLearner:
 		return "learner"
-	case AsideJournalLost:
+	case NonVotingJournalLost:
 		return "journal lost"
-	case AsideDamaged:
+	case NonVotingDamaged:
 		return "damaged"
 	}
 	return fmt.Sprintf("aside %d", uint8(a))
@@ -50,7 +50,7 @@ type StreamState struct {
 	// Registration is the number under which the metadata has registered the replica (D1).
 	// The replicas of a new stream have 0.
 	Registration uint64
-	Aside        Aside
+	NonVoting    NonVotingReason
 }
 
 const (
@@ -93,7 +93,7 @@ func AppendBegin(dst []byte, f Format, id chunk.Incarnation) []byte {
 func AppendState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamState) []byte {
 	be := binary.BigEndian
 	var space [stateLength]byte
-	b := append(space[:0], kindState, byte(s.Aside), 0, 0)
+	b := append(space[:0], kindState, byte(s.NonVoting), 0, 0)
 	b = be.AppendUint64(b, uint64(inc))
 	b = be.AppendUint64(b, uint64(synced))
 	b = be.AppendUint64(b, uint64(s.Promise))
@@ -179,7 +179,7 @@ func Decode(b []byte) (id chunk.Incarnation, states map[chunk.Incarnation]Stream
 			continue
 		}
 		states[inc] = StreamState{
-			Aside: Aside(r[1]), Promise: chunk.Epoch(be.Uint64(r[20:])),
+			NonVoting: NonVotingReason(r[1]), Promise: chunk.Epoch(be.Uint64(r[20:])),
 			Commit: chunk.LSN(be.Uint64(r[28:])), Mark: chunk.LSN(be.Uint64(r[36:])),
 			Registration: be.Uint64(r[44:]),
 		}

@@ -155,7 +155,7 @@ func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error 
 	j.id, j.made = chunk.Incarnation(binary.BigEndian.Uint64(id[:])), true
 	j.states = make(map[chunk.Incarnation]StreamState)
 	for inc := range streams {
-		j.states[inc], j.lost = StreamState{Aside: AsideJournalLost}, lost
+		j.states[inc], j.lost = StreamState{NonVoting: NonVotingJournalLost}, lost
 	}
 	return j.rewrite()
 }
@@ -212,9 +212,9 @@ func (j *Journal) Lower(inc chunk.Incarnation, n chunk.LSN, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Mark, s.Commit = min(s.Mark, n), min(s.Commit, n) }, done)
 }
 
-// SetAside records why the replica counts towards no majority. NotAside ends that (D2).
-func (j *Journal) SetAside(inc chunk.Incarnation, why Aside, done func(error)) {
-	j.Change(inc, func(s *StreamState) { s.Aside = why }, done)
+// SetNonVoting records why the replica counts towards no majority. Voting ends that (D2).
+func (j *Journal) SetNonVoting(inc chunk.Incarnation, why NonVotingReason, done func(error)) {
+	j.Change(inc, func(s *StreamState) { s.NonVoting = why }, done)
 }
 
 // Change modifies a stream's state, which starts as the zero value. It calls done when the
