@@ -104,7 +104,7 @@ func (a *assembly) take(b *Batch) {
 		ref.load(c.run.log.Tracking())
 	}
 	if !a.draft.open {
-		a.draft.limit.resetIfIdle(c.steady)
+		a.draft.limit.resetIfIdle(c.monotonic)
 		a.draft.shares = c.node.extended()
 	}
 	c.spacer.Arrived(c.uptime, a.draft.open || a.waiting.Len() > 0)
@@ -259,7 +259,7 @@ func (a *assembly) finishChunk() bool {
 	for _, b := range a.draft.batches {
 		a.queued.Add(-int64(len(b.Data)))
 	}
-	a.draft.limit.appended(int(a.draft.builder.Records()), a.core.steady)
+	a.draft.limit.appended(int(a.draft.builder.Records()), a.core.monotonic)
 	a.core.spacer.Appended(a.core.uptime)
 	a.draft.finished(meta.LSN, &a.waiting)
 	a.pacing.userWritten(chunk.ClientHeaderLength+dataLength, offsetBytes)

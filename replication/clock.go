@@ -18,12 +18,12 @@ type Clock interface {
 	AfterFunc(d time.Duration, f func()) (stop func() bool)
 }
 
-// SteadyClock is a Clock with a separate monotonic reading. For other clocks the timeKeeper
+// MonotonicClock is a Clock with a separate monotonic reading. For other clocks the timeKeeper
 // uses differences of Now, which are monotonic for the system clock.
-type SteadyClock interface {
+type MonotonicClock interface {
 	Clock
-	// Steady returns the time since a fixed moment.
-	Steady() time.Duration
+	// Monotonic returns the time since a fixed moment.
+	Monotonic() time.Duration
 }
 
 // SystemClock is the machine's clock.

@@ -27,11 +27,11 @@ type core struct {
 
 	now   time.Time       // the local clock
 	stamp chunk.Timestamp // the timestamp of chunks written in this turn
-	// steady is a monotonic time in milliseconds. It advances even while stamp waits for
+	// monotonic is a monotonic time in milliseconds. It advances even while stamp waits for
 	// the clock to catch up with the log.
-	steady chunk.Timestamp
-	uptime time.Duration // steady at full precision
-	spacer vfs.Spacer
+	monotonic chunk.Timestamp
+	uptime    time.Duration // steady at full precision
+	spacer    vfs.Spacer
 
 	run     *run            // nil between runs
 	failed  error           // a write or sync failed, so the run ends with this turn
@@ -74,8 +74,8 @@ type payload struct {
 func (c *core) readClock() {
 	c.now = c.node.config.Clock.Now()
 	c.setStamp()
-	c.uptime = c.node.time.Steady(c.now)
-	c.steady = chunk.Timestamp(c.uptime.Milliseconds())
+	c.uptime = c.node.time.Monotonic(c.now)
+	c.monotonic = chunk.Timestamp(c.uptime.Milliseconds())
 }
 
 // setStamp chooses the timestamp of the next chunks. Timestamps in a log never decrease.

@@ -250,11 +250,11 @@ func (p *pacing) promoted() {
 	p.flush() // makes room for all references
 	for _, r := range p.pending.References(state) {
 		if ref := []byte(r.Ref); r.Ref != positionReference {
-			p.pacer.Forget(state, ref, c.stamp, c.steady) // an unchanged value would not be written
-			p.pacer.Store(state, ref, r.Offset, c.stamp, c.steady)
+			p.pacer.Forget(state, ref, c.stamp, c.monotonic) // an unchanged value would not be written
+			p.pacer.Store(state, ref, r.Offset, c.stamp, c.monotonic)
 		}
 	}
-	p.pacer.Forget(state, []byte(positionReference), c.stamp, c.steady)
+	p.pacer.Forget(state, []byte(positionReference), c.stamp, c.monotonic)
 	p.flush()
 }
 

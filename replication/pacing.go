@@ -84,8 +84,8 @@ func (p *pacing) lead() bool {
 		before.epoch = max(before.epoch, updates[i].Epoch)
 	}
 	p.pending.Lead(c.epoch)
-	p.lastUser = c.steady - trailerWait
-	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.steady)
+	p.lastUser = c.monotonic - trailerWait
+	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.monotonic)
 	p.trailer = tracking.EncodeBarrier(p.trailer[:0], updates)
 	if _, ok := c.appendControl(chunk.Delta, chunk.FlagEpochStart, p.trailer); !ok {
 		return false
@@ -113,7 +113,7 @@ func (p *pacing) takeStores() {
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
 	for _, s := range p.stored {
-		if string(s.reference) != positionReference && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.steady) == tracking.Back {
+		if string(s.reference) != positionReference && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
 			p.urgent = true
 		}
 	}
@@ -136,9 +136,9 @@ func (p *pacing) change(c *TrackingChange) bool {
 	}
 	p.stores.edited(c.Reference, p.core.node.position(p.core.node.config.Clock.Now()))
 	if c.Forget {
-		return p.pacer.Forget(state, ref, p.core.stamp, p.core.steady)
+		return p.pacer.Forget(state, ref, p.core.stamp, p.core.monotonic)
 	}
-	p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.steady)
+	p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.monotonic)
 	return true
 }
 
@@ -157,7 +157,7 @@ func (p *pacing) lookup(reference string) (chunk.Offset, bool, error) {
 
 // dueInTrailer reports whether the next user chunk should carry the pending offsets.
 func (p *pacing) dueInTrailer() bool {
-	return p.pacer.Decide(p.core.steady, true).Action == tracking.Ride
+	return p.pacer.Decide(p.core.monotonic, true).Action == tracking.Ride
 }
 
 // userTrailer encodes the trailer of a user chunk: the publishers' sequences and, if
@@ -175,7 +175,7 @@ func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, space int) (tr
 
 // userWritten updates the pacer's budget after a user chunk was appended.
 func (p *pacing) userWritten(userBytes, offsetBytes int) {
-	p.lastUser = p.core.steady
+	p.lastUser = p.core.monotonic
 	p.pacer.UserBytes(p.lastUser, int64(userBytes))
 	if offsetBytes > 0 {
 		p.pacer.Written(p.lastUser, int64(offsetBytes))
@@ -197,11 +197,11 @@ func (p *pacing) flush() {
 // writeDelta writes the pending offsets in delta chunks if they are due.
 func (p *pacing) writeDelta() {
 	c := p.core
-	if !p.urgent && c.steady < p.lastUser+trailerWait {
+	if !p.urgent && c.monotonic < p.lastUser+trailerWait {
 		return
 	}
 	p.urgent = false
-	for c.failed == nil && p.pacer.Decide(c.steady, false).Action == tracking.WriteDelta {
+	for c.failed == nil && p.pacer.Decide(c.monotonic, false).Action == tracking.WriteDelta {
 		if !p.roll(plan.AppendingDelta) {
 			return
 		}
@@ -214,7 +214,7 @@ func (p *pacing) writeDelta() {
 		if !ok {
 			return
 		}
-		p.pacer.Written(c.steady, int64(length))
+		p.pacer.Written(c.monotonic, int64(length))
 	}
 }
 
@@ -257,7 +257,7 @@ func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUp
 		}
 	}
 	p.pending.Clear()
-	p.pacer.Carried(c.steady)
+	p.pacer.Carried(c.monotonic)
 	p.stores.forget()
 	p.retention.rolled(kind.StartsUnit())
 	c.counters.rolls.Add(1)
@@ -300,9 +300,9 @@ func (p *pacing) scheduleWrite() {
 	if p.pacer == nil {
 		return
 	}
-	if d := p.pacer.Decide(c.steady, false); d.Until != tracking.Never {
-		at := max(d.Until, p.lastUser+trailerWait, c.steady+1)
-		c.wakeAt(c.now.Add(time.Duration(at-c.steady) * time.Millisecond))
+	if d := p.pacer.Decide(c.monotonic, false); d.Until != tracking.Never {
+		at := max(d.Until, p.lastUser+trailerWait, c.monotonic+1)
+		c.wakeAt(c.now.Add(time.Duration(at-c.monotonic) * time.Millisecond))
 	}
 }
 

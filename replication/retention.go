@@ -51,7 +51,7 @@ func (r *retainer) follow(start chunk.LSN) { r.leaderStart = start }
 func (r *retainer) rolled(startsUnit bool) {
 	r.snapshot = r.core.run.protocol.Tail().LSN
 	if startsUnit {
-		r.unitBegan = r.core.steady
+		r.unitBegan = r.core.monotonic
 	}
 }
 
@@ -84,7 +84,7 @@ func (r *retainer) apply() {
 	if due {
 		c.run.log.Retention.RetryRemovals()
 		if age := c.stream.Settings.RetainAge; age > 0 && r.logInFuture() {
-			r.sightings.See(int64(c.steady), c.run.log.Commit(), age.Milliseconds())
+			r.sightings.See(int64(c.monotonic), c.run.log.Commit(), age.Milliseconds())
 		}
 	}
 	if due && c.epoch != 0 || r.leaderStart != 0 {
@@ -146,7 +146,7 @@ func (r *retainer) policyNow(s *Settings) (retention.Policy, chunk.Timestamp) {
 
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	policy := retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim, Floor: s.Floor}
+	policy := retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.monotonic), age), Trim: s.Trim, Floor: s.Floor}
 	if s.Mirror {
 		policy.Source = &retention.Source{First: r.sourceFirst, BytesCap: s.BytesCap, AgeCap: s.AgeCap}
 	}
@@ -181,9 +181,9 @@ func (r *retainer) rollTime(next plan.Appending) time.Time {
 		return time.UnixMilli(int64(now))
 	}
 	if r.unitBegan == 0 {
-		r.unitBegan = c.steady
+		r.unitBegan = c.monotonic
 	}
-	return time.UnixMilli(int64(c.run.log.LastTimestamp() + c.steady - r.unitBegan))
+	return time.UnixMilli(int64(c.run.log.LastTimestamp() + c.monotonic - r.unitBegan))
 }
 
 // grace returns how many milliseconds a stored offset that points below the stream's start

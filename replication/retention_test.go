@@ -25,8 +25,8 @@ func newJumpingClock() *jumpingClock { return &jumpingClock{began: time.Now()} }
 func (c *jumpingClock) Now() time.Time {
 	return time.Now().Round(0).Add(time.Duration(c.jump.Load()))
 }
-func (c *jumpingClock) Steady() time.Duration { return time.Since(c.began) }
-func (c *jumpingClock) set(d time.Duration)   { c.jump.Store(int64(d)) }
+func (c *jumpingClock) Monotonic() time.Duration { return time.Since(c.began) }
+func (c *jumpingClock) set(d time.Duration)      { c.jump.Store(int64(d)) }
 
 const thirtyDays = 30 * 24 * time.Hour
 

@@ -190,7 +190,7 @@ func (r *Replica) Stats() Stats {
 	st.PendingOffsets, st.Tracking = c.pending+r.stores.waiting(), c.tracking
 	st.Followers = slices.Clone(c.followers)
 	// The window shrinks even on an idle stream, which has no turns to update it.
-	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Steady(r.core.node.config.Clock.Now()).Milliseconds()))
+	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Monotonic(r.core.node.config.Clock.Now()).Milliseconds()))
 	c.mu.Unlock()
 	var past *retention.Past
 	if log := r.log.Load(); log != nil {

@@ -310,4 +310,4 @@ func (s *stores) release() {
 
 // position returns the node's steady clock, for the order of stores. It begins at an hour, so
 // that a store from before the node's start has a position too.
-func (n *Node) position(now time.Time) uint64 { return uint64(time.Hour + n.time.Steady(now)) }
+func (n *Node) position(now time.Time) uint64 { return uint64(time.Hour + n.time.Monotonic(now)) }

@@ -42,20 +42,20 @@ func newTimeKeeper(c *Config) *timeKeeper {
 	return k
 }
 
-// Steady returns the time since a fixed moment. Setting the clock does not affect it.
-func (k *timeKeeper) Steady(now time.Time) time.Duration {
-	if c, ok := k.clock.(SteadyClock); ok {
-		return c.Steady()
+// Monotonic returns the time since a fixed moment. Setting the clock does not affect it.
+func (k *timeKeeper) Monotonic(now time.Time) time.Duration {
+	if c, ok := k.clock.(MonotonicClock); ok {
+		return c.Monotonic()
 	}
 	return now.Sub(k.started)
 }
 
 // compare compares the clocks if that is due. It returns the steady time in
 // milliseconds, including the time for which the machine was suspended.
-func (k *timeKeeper) compare(now time.Time) (steady int64) {
-	passed := k.Steady(now)
+func (k *timeKeeper) compare(now time.Time) (monotonic int64) {
+	passed := k.Monotonic(now)
 	k.mu.Lock()
-	steady, due := (passed + k.slept).Milliseconds(), passed >= k.due
+	monotonic, due := (passed + k.slept).Milliseconds(), passed >= k.due
 	if due {
 		k.due = passed + compareEveryFirst
 		if k.keeper.Settled() {
@@ -64,7 +64,7 @@ func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	}
 	k.mu.Unlock()
 	if !due {
-		return steady
+		return monotonic
 	}
 	clocks := retention.Clocks{Members: 1}
 	if k.clocks != nil {
@@ -74,31 +74,31 @@ func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	if _, real := k.clock.(SystemClock); real {
 		k.slept = suspended()
 	}
-	steady = (passed + k.slept).Milliseconds()
-	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), steady, clocks)
+	monotonic = (passed + k.slept).Milliseconds()
+	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), monotonic, clocks)
 	k.file.save(k.keeper.ToSave())
 	k.mu.Unlock()
 	if change != retention.TimeGoesOn && k.changed != nil {
 		k.changed(change, time.Duration(by)*time.Millisecond)
 	}
-	return steady
+	return monotonic
 }
 
 // Time returns the cluster time.
 func (k *timeKeeper) Time(now time.Time) chunk.Timestamp {
-	steady := k.compare(now)
+	monotonic := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.keeper.Now(steady)
+	return k.keeper.Now(monotonic)
 }
 
 // TimeForAge returns the time against which a maximum age is checked. It returns false
 // while the time is too uncertain for anything to expire.
 func (k *timeKeeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, bool) {
-	steady := k.compare(now)
+	monotonic := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.keeper.ForAge(age.Milliseconds(), steady)
+	return k.keeper.ForAge(age.Milliseconds(), monotonic)
 }
 
 // Found records the newest timestamp of a log that was just opened.
@@ -110,7 +110,7 @@ func (k *timeKeeper) Found(newest chunk.Timestamp) {
 
 // Wrote notes a new chunk of messages. own means that this node stamped it.
 func (k *timeKeeper) Wrote(stamp chunk.Timestamp, own bool, now time.Time) {
-	passed := k.Steady(now)
+	passed := k.Monotonic(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.keeper.Wrote(stamp, (passed + k.slept).Milliseconds(), own) {
@@ -120,26 +120,26 @@ func (k *timeKeeper) Wrote(stamp chunk.Timestamp, own bool, now time.Time) {
 
 // Latest returns the latest time that it may turn out to be.
 func (k *timeKeeper) Latest(now time.Time) chunk.Timestamp {
-	steady := k.compare(now)
+	monotonic := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.keeper.Latest(steady)
+	return k.keeper.Latest(monotonic)
 }
 
 // Announcement returns the clock and cluster time that this node reports to others.
 func (k *timeKeeper) Announcement(now time.Time) retention.OtherClock {
-	steady := k.compare(now)
+	monotonic := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.keeper.Told(chunk.Timestamp(now.UnixMilli()), steady)
+	return k.keeper.Told(chunk.Timestamp(now.UnixMilli()), monotonic)
 }
 
 // Majority returns the time that most members' clocks show, or false if too few
 // clocks are known.
 func (k *timeKeeper) Majority(now time.Time) (time.Time, bool) {
-	steady := k.compare(now)
+	monotonic := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	most, known := k.keeper.Most(steady)
+	most, known := k.keeper.Most(monotonic)
 	return time.UnixMilli(int64(most)), known
 }

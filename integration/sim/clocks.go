@@ -37,7 +37,7 @@ func (c clock) AfterFunc(d time.Duration, f func()) func() bool {
 // machineTime is what time.Now returns on a machine whose clock says wall after it
 // has run for so long. Package time lets nobody make such a value, so this one knows
 // how it is laid out; TestMachineTime notices if that changes.
-func machineTime(wall time.Time, steady time.Duration) time.Time {
+func machineTime(wall time.Time, monotonic time.Duration) time.Time {
 	const hasMonotonic = 1 << 63
 	x := struct {
 		wall uint64
@@ -45,7 +45,7 @@ func machineTime(wall time.Time, steady time.Duration) time.Time {
 		loc  *time.Location
 	}{
 		hasMonotonic | uint64(wall.Unix()-year1885)<<30 | uint64(wall.Nanosecond()),
-		int64(steady), nil,
+		int64(monotonic), nil,
 	}
 	return *(*time.Time)(unsafe.Pointer(&x))
 }

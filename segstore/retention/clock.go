@@ -95,14 +95,14 @@ type suspicion struct {
 
 // note records whether the readings still show it. It returns the readings that were
 // taken since they first did.
-func (s *suspicion) note(holds bool, steady int64, c *Clocks) (newer Clocks) {
+func (s *suspicion) note(holds bool, monotonic int64, c *Clocks) (newer Clocks) {
 	if !s.holds {
-		s.since = steady
+		s.since = monotonic
 	}
 	if s.holds = holds; !holds {
 		return Clocks{}
 	}
-	return c.within(steady - s.since)
+	return c.within(monotonic - s.since)
 }
 
 // Shift records that the kept time gained By milliseconds on the monotonic clock, over an
@@ -136,25 +136,25 @@ func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, ne
 // Look takes the current readings of all clocks. Call it about once a second. With TimeSet,
 // by is how far the majority of the clocks was moved. With TimeOutvoted, it is how far the
 // kept time was moved.
-func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change TimeChange, by int64) {
+func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
-		k.begun, k.since, k.at, k.most, k.time = true, steady, steady, wall, wall
+		k.begun, k.since, k.at, k.most, k.time = true, monotonic, monotonic, wall, wall
 	}
-	steady = max(steady, k.at)
+	monotonic = max(monotonic, k.at)
 	asked := c.majority()
 	k.lone = c.Members == 1
 	if !k.settled {
-		if change = k.settle(wall, steady, &c); !k.settled {
+		if change = k.settle(wall, monotonic, &c); !k.settled {
 			return TimeGoesOn, 0
 		}
 	}
-	if asked && !k.asked && change == TimeGoesOn && k.rejoin(steady, &c) {
+	if asked && !k.asked && change == TimeGoesOn && k.rejoin(monotonic, &c) {
 		change = TimeTaken
 	}
-	moved := k.yield(wall, steady, &c)
-	now := k.Now(steady)
-	most := k.median(wall, steady, &c)
-	by = int64(most-k.most) - (steady - k.at)
+	moved := k.yield(wall, monotonic, &c)
+	now := k.Now(monotonic)
+	most := k.median(wall, monotonic, &c)
+	by = int64(most-k.most) - (monotonic - k.at)
 	switch {
 	case moved != 0:
 		change, by = TimeOutvoted, moved
@@ -162,31 +162,31 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 		change = TimeSet
 	}
 	time := max(now, most)
-	s := Shift{k.at, steady, int64(time-k.time) - (steady - k.at)}
+	s := Shift{k.at, monotonic, int64(time-k.time) - (monotonic - k.at)}
 	switch {
 	case s.By > ClockSlack: // it was set at some moment between: as late as can be
-		k.push(Shift{steady, steady, s.By})
+		k.push(Shift{monotonic, monotonic, s.By})
 	case time-most > ClockSlack: // it runs slow
 		k.push(s)
 	default:
 		k.adjust(s)
 	}
-	k.at, k.most, k.time, k.asked = steady, most, time, asked
+	k.at, k.most, k.time, k.asked = monotonic, most, time, asked
 	for _, o := range c.keepers() {
 		if o.Time < time-apartMax {
-			k.laggards.add(timelineOf(&o, steady))
+			k.laggards.add(timelineOf(&o, monotonic))
 		}
 	}
-	k.learn(steady, &c)
+	k.learn(monotonic, &c)
 	return change, by
 }
 
 // median returns what most clocks say. While too few are known, or their jump is not
 // confirmed, they go on as they were.
-func (k *Timekeeper) median(wall chunk.Timestamp, steady int64, c *Clocks) chunk.Timestamp {
-	now := k.Now(steady)
+func (k *Timekeeper) median(wall chunk.Timestamp, monotonic int64, c *Clocks) chunk.Timestamp {
+	now := k.Now(monotonic)
 	most := c.most(wall, now)
-	newer := k.jumped.note(c.majority() && most > now+apartMax, steady, c)
+	newer := k.jumped.note(c.majority() && most > now+apartMax, monotonic, c)
 	switch {
 	case c.majority() && !k.jumped.holds:
 		return most
@@ -194,15 +194,15 @@ func (k *Timekeeper) median(wall chunk.Timestamp, steady int64, c *Clocks) chunk
 		k.jumped.holds = false
 		return min(most, newer.most(wall, now))
 	}
-	return k.most + chunk.Timestamp(steady-k.at)
+	return k.most + chunk.Timestamp(monotonic-k.at)
 }
 
 // yield takes the time of a majority that disagrees with this node, and returns how far that
 // moved the kept time. It does not take a time that most clocks have left behind, because
 // that majority is about to jump too.
-func (k *Timekeeper) yield(wall chunk.Timestamp, steady int64, c *Clocks) (moved int64) {
-	now := k.Now(steady)
-	newer := k.outvoted.note(c.outvote(now), steady, c)
+func (k *Timekeeper) yield(wall chunk.Timestamp, monotonic int64, c *Clocks) (moved int64) {
+	now := k.Now(monotonic)
+	newer := k.outvoted.note(c.outvote(now), monotonic, c)
 	if !newer.outvote(now) {
 		return 0
 	}
@@ -211,41 +211,41 @@ func (k *Timekeeper) yield(wall chunk.Timestamp, steady int64, c *Clocks) (moved
 		return 0
 	}
 	if now < keeper.Time {
-		k.laggards.add(timeline{steady, now, k.shifts})
+		k.laggards.add(timeline{monotonic, now, k.shifts})
 	}
-	k.take(keeper, steady)
+	k.take(keeper, monotonic)
 	return int64(keeper.Time - now)
 }
 
 // take adopts another node's time and its history of shifts.
-func (k *Timekeeper) take(keeper *OtherClock, steady int64) {
-	k.settled, k.asked, k.at, k.most, k.time = true, false, steady, keeper.Time, keeper.Time
+func (k *Timekeeper) take(keeper *OtherClock, monotonic int64) {
+	k.settled, k.asked, k.at, k.most, k.time = true, false, monotonic, keeper.Time, keeper.Time
 	k.shifts, k.drift, k.jumped, k.outvoted = nil, Shift{}, suspicion{}, suspicion{}
-	for _, s := range timelineOf(keeper, steady).shifts {
+	for _, s := range timelineOf(keeper, monotonic).shifts {
 		k.push(s)
 	}
 }
 
 // rejoin adopts the other nodes' time if their clocks were set while this node could not
 // read them. Otherwise their messages would look too old or too young here.
-func (k *Timekeeper) rejoin(steady int64, c *Clocks) bool {
-	now := k.Now(steady)
+func (k *Timekeeper) rejoin(monotonic int64, c *Clocks) bool {
+	now := k.Now(monotonic)
 	keeper := c.keeper()
 	if keeper == nil || magnitude(int64(keeper.Time-now)) <= apartMax || keeper.Alone && keeper.Time > now {
 		return false
 	}
-	k.take(keeper, steady)
+	k.take(keeper, monotonic)
 	return true
 }
 
 // Now returns what time it is.
-func (k *Timekeeper) Now(steady int64) chunk.Timestamp {
-	passed := chunk.Timestamp(max(steady-k.at, 0))
+func (k *Timekeeper) Now(monotonic int64) chunk.Timestamp {
+	passed := chunk.Timestamp(max(monotonic-k.at, 0))
 	now := max(k.most+passed, k.time+passed/slowness)
-	if !k.settled && !k.asked && k.newest > 0 && steady-k.since < ClocksWait {
+	if !k.settled && !k.asked && k.newest > 0 && monotonic-k.since < ClocksWait {
 		// No other clock confirms this machine's. A timestamp that is too high could not be
 		// taken back.
-		return min(now, k.newest+chunk.Timestamp(steady-k.since))
+		return min(now, k.newest+chunk.Timestamp(monotonic-k.since))
 	}
 	return now
 }
@@ -254,17 +254,17 @@ func (k *Timekeeper) Now(steady int64) chunk.Timestamp {
 func (k *Timekeeper) Settled() bool { return k.settled }
 
 // Most returns the median of the clocks, or false if too few are known.
-func (k *Timekeeper) Most(steady int64) (chunk.Timestamp, bool) {
-	return k.most + chunk.Timestamp(max(steady-k.at, 0)), k.asked && (k.settled || k.dispute > 0)
+func (k *Timekeeper) Most(monotonic int64) (chunk.Timestamp, bool) {
+	return k.most + chunk.Timestamp(max(monotonic-k.at, 0)), k.asked && (k.settled || k.dispute > 0)
 }
 
 // Told returns this node's answer when another node reads its clock.
-func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
-	told := OtherClock{Wall: wall, Corrections: k.toTell(wall, steady), Dispute: k.Dispute()}
+func (k *Timekeeper) Told(wall chunk.Timestamp, monotonic int64) OtherClock {
+	told := OtherClock{Wall: wall, Corrections: k.toTell(wall, monotonic), Dispute: k.Dispute()}
 	if k.settled {
-		told.Time, told.Slow, told.Alone, told.Outvoted = k.Now(steady), k.time > k.most, !k.asked, k.outvoted.holds
+		told.Time, told.Slow, told.Alone, told.Outvoted = k.Now(monotonic), k.time > k.most, !k.asked, k.outvoted.holds
 		for _, s := range k.shifts {
-			told.Shifts = append(told.Shifts, Shift{steady - s.From, steady - s.To, s.By})
+			told.Shifts = append(told.Shifts, Shift{monotonic - s.From, monotonic - s.To, s.By})
 		}
 	}
 	return told
@@ -273,21 +273,21 @@ func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
 // ForAge returns the time for a retention by age: a message expires if its timestamp is more
 // than age below it. It returns false while the time is unknown or outvoted, and then
 // nothing expires.
-func (k *Timekeeper) ForAge(age, steady int64) (chunk.Timestamp, bool) {
-	if !k.settled || k.outvoted.holds || k.lone && k.newest > 0 && steady-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
+func (k *Timekeeper) ForAge(age, monotonic int64) (chunk.Timestamp, bool) {
+	if !k.settled || k.outvoted.holds || k.lone && k.newest > 0 && monotonic-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
 		return 0, false
 	}
 	slack := int64(ClockSlack)
 	if k.lone {
 		slack = 0 // no other node has written timestamps by a clock of its own
 	}
-	return k.before(steady, age+slack) + chunk.Timestamp(age), true
+	return k.before(monotonic, age+slack) + chunk.Timestamp(age), true
 }
 
 // before returns what the time was so many milliseconds ago.
-func (k *Timekeeper) before(steady, ago int64) chunk.Timestamp {
-	own := timeline{steady, k.Now(steady), k.shifts}
-	then := steady - ago
+func (k *Timekeeper) before(monotonic, ago int64) chunk.Timestamp {
+	own := timeline{monotonic, k.Now(monotonic), k.shifts}
+	then := monotonic - ago
 	return k.corrections.earliest(then, k.laggards.earliest(then, own.at(then)))
 }
 

@@ -23,12 +23,12 @@ func span(ms int64) string {
 
 // A clockLook is what the clocks say at a moment, and what shall be made of it.
 type clockLook struct {
-	steady, wall int64
-	members      int
-	others       []OtherClock
-	now          int64
-	change       TimeChange
-	ages         bool // they can be judged
+	monotonic, wall int64
+	members         int
+	others          []OtherClock
+	now             int64
+	change          TimeChange
+	ages            bool // they can be judged
 }
 
 // says is another node's clock, keeps one that keeps a time too.
@@ -184,9 +184,9 @@ func TestTimekeeper(t *testing.T) {
 				k.Found(chunk.Timestamp(noon + c.newest))
 			}
 			for i, l := range c.looks {
-				change, _ := k.Look(chunk.Timestamp(noon+l.wall), l.steady, Clocks{l.members, l.others})
-				now := k.Now(l.steady)
-				if _, ages := k.ForAge(day, l.steady); int64(now) != noon+l.now || change != l.change || ages != l.ages {
+				change, _ := k.Look(chunk.Timestamp(noon+l.wall), l.monotonic, Clocks{l.members, l.others})
+				now := k.Now(l.monotonic)
+				if _, ages := k.ForAge(day, l.monotonic); int64(now) != noon+l.now || change != l.change || ages != l.ages {
 					t.Errorf("look %d: it is %s (change %d, ages %v), want %s (%d, %v)", i, span(int64(now)-noon), change, ages, span(l.now), l.change, l.ages)
 				}
 			}
@@ -198,14 +198,14 @@ func TestTimekeeper(t *testing.T) {
 // too old early.
 func TestTimekeeper_flaps(t *testing.T) {
 	var k Timekeeper
-	steady := int64(0)
-	k.Look(noon, steady, Clocks{Members: 1})
-	written := k.Now(steady)
+	monotonic := int64(0)
+	k.Look(noon, monotonic, Clocks{Members: 1})
+	written := k.Now(monotonic)
 	for i := range int64(500) {
-		steady += second
-		k.Look(chunk.Timestamp(noon+steady+i%2*hour), steady, Clocks{Members: 1})
-		if now, _ := k.ForAge(hour, steady); int64(now-written) > steady {
-			t.Fatalf("after %s a message counts as %s old", span(steady), span(int64(now-written)))
+		monotonic += second
+		k.Look(chunk.Timestamp(noon+monotonic+i%2*hour), monotonic, Clocks{Members: 1})
+		if now, _ := k.ForAge(hour, monotonic); int64(now-written) > monotonic {
+			t.Fatalf("after %s a message counts as %s old", span(monotonic), span(int64(now-written)))
 		}
 	}
 	if len(k.shifts) > shiftsMax {

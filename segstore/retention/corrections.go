@@ -63,27 +63,27 @@ func (l *Corrections) add(c Correction) {
 
 // adopt adds corrections that are dated by a clock which showed reading at the moment steady.
 // They concern messages that were written by then, so none lasts beyond that moment.
-func (l *Corrections) adopt(list Corrections, reading chunk.Timestamp, steady int64) {
+func (l *Corrections) adopt(list Corrections, reading chunk.Timestamp, monotonic int64) {
 	for _, c := range list {
-		c.Until = steady - max(int64(reading)-c.Until, 0)
+		c.Until = monotonic - max(int64(reading)-c.Until, 0)
 		l.add(c)
 	}
 }
 
 // dated is the inverse of adopt.
-func (l Corrections) dated(reading chunk.Timestamp, steady int64) Corrections {
+func (l Corrections) dated(reading chunk.Timestamp, monotonic int64) Corrections {
 	list := slices.Clone(l)
 	for i := range list {
-		list[i].Until += int64(reading) - steady
+		list[i].Until += int64(reading) - monotonic
 	}
 	return list
 }
 
 // earliest lowers own to the lowest timestamp of the messages that were written from a moment on.
-func (l Corrections) earliest(steady int64, own chunk.Timestamp) chunk.Timestamp {
+func (l Corrections) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
 	for _, c := range l {
-		if steady < c.Until {
-			own = min(own, c.at(steady))
+		if monotonic < c.Until {
+			own = min(own, c.at(monotonic))
 		}
 	}
 	return own

@@ -26,9 +26,9 @@ func restart(t *testing.T, k *Timekeeper, wall int64, c Clocks) *Timekeeper {
 // wantGoes checks that a message expires between two readings of the steady clock, at an age limit of an hour.
 func wantGoes(t *testing.T, k *Timekeeper, stamp, notBefore, by int64) {
 	t.Helper()
-	for steady, want := range map[int64]bool{notBefore: false, by: true} {
-		if now, known := k.ForAge(hour, steady); !known || (int64(now)-noon-stamp > hour) != want {
-			t.Errorf("after %s, the message counts as %s old (known: %v)", span(steady), span(int64(now)-noon-stamp), known)
+	for monotonic, want := range map[int64]bool{notBefore: false, by: true} {
+		if now, known := k.ForAge(hour, monotonic); !known || (int64(now)-noon-stamp > hour) != want {
+			t.Errorf("after %s, the message counts as %s old (known: %v)", span(monotonic), span(int64(now)-noon-stamp), known)
 		}
 	}
 }

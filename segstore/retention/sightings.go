@@ -17,8 +17,8 @@ type Sightings struct {
 
 // sighting records that the chunk last was committed at a moment of the monotonic clock.
 type sighting struct {
-	steady int64
-	last   chunk.LSN
+	monotonic int64
+	last      chunk.LSN
 }
 
 // sightingsEach is the number of sightings within the age limit. So a message stays at most
@@ -26,21 +26,21 @@ type sighting struct {
 const sightingsEach = 8
 
 // See records the last committed chunk of a stream with the given age limit.
-func (s *Sightings) See(steady int64, last chunk.LSN, ageMax int64) {
-	if n := len(s.list); n > 0 && steady-s.list[n-1].steady < ageMax/sightingsEach {
+func (s *Sightings) See(monotonic int64, last chunk.LSN, ageMax int64) {
+	if n := len(s.list); n > 0 && monotonic-s.list[n-1].monotonic < ageMax/sightingsEach {
 		return
 	}
 	// The newest sighting that is old enough makes all older ones redundant.
-	for len(s.list) > 1 && steady-s.list[1].steady > ageMax {
+	for len(s.list) > 1 && monotonic-s.list[1].monotonic > ageMax {
 		s.list = slices.Delete(s.list, 0, 1)
 	}
-	s.list = append(s.list, sighting{steady, last})
+	s.list = append(s.list, sighting{monotonic, last})
 }
 
 // Older returns the last chunk that is known to be older than age; 0: none is.
-func (s *Sightings) Older(steady, age int64) (last chunk.LSN) {
+func (s *Sightings) Older(monotonic, age int64) (last chunk.LSN) {
 	for _, x := range s.list {
-		if steady-x.steady > age {
+		if monotonic-x.monotonic > age {
 			last = x.last
 		}
 	}

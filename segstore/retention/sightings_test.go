@@ -12,13 +12,13 @@ import (
 func TestSightings(t *testing.T) {
 	const age = hour
 	var s Sightings
-	for steady := int64(0); steady < day; steady += minute {
-		last := chunk.LSN(steady/minute + 1) // a chunk a minute
-		s.See(steady, last, age)
-		older := int64(s.Older(steady, age))
-		due := max(steady/minute-age/minute, 0)
+	for monotonic := int64(0); monotonic < day; monotonic += minute {
+		last := chunk.LSN(monotonic/minute + 1) // a chunk a minute
+		s.See(monotonic, last, age)
+		older := int64(s.Older(monotonic, age))
+		due := max(monotonic/minute-age/minute, 0)
 		if older > due || older < due-age/minute/sightingsEach-1 {
-			t.Fatalf("after %s chunks up to %d are older than an hour, want %d", span(steady), older, due)
+			t.Fatalf("after %s chunks up to %d are older than an hour, want %d", span(monotonic), older, due)
 		}
 		if len(s.list) > sightingsEach+2 {
 			t.Fatalf("%d sightings are kept", len(s.list))

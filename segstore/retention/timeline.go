@@ -9,29 +9,29 @@ import (
 // A timeline is a node's kept time at a reading of this node's monotonic clock, and the shifts
 // that led to it.
 type timeline struct {
-	steady int64
-	time   chunk.Timestamp
-	shifts []Shift
+	monotonic int64
+	time      chunk.Timestamp
+	shifts    []Shift
 }
 
 // timelineOf returns the timeline that another node told, up to the moment at which it did.
-func timelineOf(o *OtherClock, steady int64) timeline {
-	t := timeline{steady: steady - o.Age, time: o.After(-o.Age).Time}
+func timelineOf(o *OtherClock, monotonic int64) timeline {
+	t := timeline{monotonic: monotonic - o.Age, time: o.After(-o.Age).Time}
 	for _, s := range o.Shifts {
-		t.shifts = append(t.shifts, Shift{steady - s.From, steady - s.To, s.By})
+		t.shifts = append(t.shifts, Shift{monotonic - s.From, monotonic - s.To, s.By})
 	}
 	return t
 }
 
 // at returns what the time was at an earlier reading of the monotonic clock.
-func (t timeline) at(steady int64) chunk.Timestamp {
-	time := int64(t.time) - (t.steady - steady)
+func (t timeline) at(monotonic int64) chunk.Timestamp {
+	time := int64(t.time) - (t.monotonic - monotonic)
 	for _, s := range t.shifts {
 		switch {
-		case steady < s.From:
+		case monotonic < s.From:
 			time -= s.By
-		case steady < s.To:
-			time -= s.By * (s.To - steady) / (s.To - s.From)
+		case monotonic < s.To:
+			time -= s.By * (s.To - monotonic) / (s.To - s.From)
 		}
 	}
 	return chunk.Timestamp(time)
@@ -39,7 +39,7 @@ func (t timeline) at(steady int64) chunk.Timestamp {
 
 // covers reports whether t lasts as long as o, and is not later than o at its end.
 func (t timeline) covers(o timeline) bool {
-	return t.steady >= o.steady && t.at(o.steady) <= o.time+ClockSlack
+	return t.monotonic >= o.monotonic && t.at(o.monotonic) <= o.time+ClockSlack
 }
 
 // laggards are the timelines of nodes that were seen with an earlier time than this node's.
@@ -61,10 +61,10 @@ func (l *laggards) add(t timeline) {
 }
 
 // earliest returns the earliest time that any node kept at a moment, if this node kept own.
-func (l laggards) earliest(steady int64, own chunk.Timestamp) chunk.Timestamp {
+func (l laggards) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
 	for _, t := range l {
-		if steady < t.steady {
-			own = min(own, t.at(steady))
+		if monotonic < t.monotonic {
+			own = min(own, t.at(monotonic))
 		}
 	}
 	return own

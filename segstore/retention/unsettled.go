@@ -20,9 +20,9 @@ import (
 const lease = 30_000
 
 // settle starts to keep the time once enough nodes have answered, and their clocks tell it.
-func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks) TimeChange {
+func (k *Timekeeper) settle(wall chunk.Timestamp, monotonic int64, c *Clocks) TimeChange {
 	if keeper := c.keeper(); keeper != nil {
-		k.take(keeper, steady)
+		k.take(keeper, monotonic)
 		return TimeTaken
 	}
 	most := c.most(wall, 0)
@@ -35,16 +35,16 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks) TimeC
 		}
 	}
 	answered := c.answered()
-	if magnitude(int64(most-k.most)-(steady-k.at)) > 2*ClockSlack {
-		k.since = steady
-		k.heard = steady
+	if magnitude(int64(most-k.most)-(monotonic-k.at)) > 2*ClockSlack {
+		k.since = monotonic
+		k.heard = monotonic
 	}
 	if !answered.majority() || !k.answered {
-		k.heard = steady
+		k.heard = monotonic
 	}
 	k.answered = answered.majority()
-	k.settled = k.answered && k.dispute == 0 && (len(answered.Others)+1 >= c.Members || steady-k.heard >= ClocksWait)
-	k.at, k.most, k.time, k.asked = steady, most, most, c.majority()
+	k.settled = k.answered && k.dispute == 0 && (len(answered.Others)+1 >= c.Members || monotonic-k.heard >= ClocksWait)
+	k.at, k.most, k.time, k.asked = monotonic, most, most, c.majority()
 	return TimeBegins
 }
 
@@ -58,30 +58,30 @@ func (k *Timekeeper) Dispute() int64 {
 }
 
 // Latest returns the latest time that it may turn out to be.
-func (k *Timekeeper) Latest(steady int64) chunk.Timestamp {
+func (k *Timekeeper) Latest(monotonic int64) chunk.Timestamp {
 	if k.settled {
-		return k.Now(steady)
+		return k.Now(monotonic)
 	}
-	return k.latest + chunk.Timestamp(max(steady-k.at, 0))
+	return k.latest + chunk.Timestamp(max(monotonic-k.at, 0))
 }
 
 // Wrote notes a new chunk of messages, and reports whether ToSave may have changed. own means
 // that this node stamped it. Chunks of other nodes count only during a dispute, because they may
 // be old ones of a replica that catches up.
-func (k *Timekeeper) Wrote(stamp chunk.Timestamp, steady int64, own bool) (noted bool) {
+func (k *Timekeeper) Wrote(stamp chunk.Timestamp, monotonic int64, own bool) (noted bool) {
 	switch {
 	case !own && k.Dispute() == 0:
 		return false
 	case k.settled: // the time may have been found since the chunk was stamped
-		return k.correct(Correction{stamp, stamp, steady})
+		return k.correct(Correction{stamp, stamp, monotonic})
 	}
 	if len(k.guesses) == 0 {
-		k.guesses = Corrections{{stamp, stamp, steady}}
+		k.guesses = Corrections{{stamp, stamp, monotonic}}
 	}
 	g := &k.guesses[0]
 	g.Floor = min(g.Floor, stamp)
-	g.Stamp = min(stamp, g.Stamp+chunk.Timestamp(steady-g.Until))
-	g.Until = steady
+	g.Stamp = min(stamp, g.Stamp+chunk.Timestamp(monotonic-g.Until))
+	g.Until = monotonic
 	return true
 }
 
@@ -98,8 +98,8 @@ func (k *Timekeeper) correct(c Correction) (kept bool) {
 func (k *Timekeeper) Load(saved Corrections) { k.loaded = slices.Clone(saved) }
 
 // learn takes over the corrections from the disk and from other nodes, once the time is known.
-func (k *Timekeeper) learn(steady int64, c *Clocks) {
-	k.corrections.adopt(k.loaded, k.most, steady)
+func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
+	k.corrections.adopt(k.loaded, k.most, monotonic)
 	k.loaded = nil
 	for _, g := range k.guesses {
 		k.correct(g)
@@ -110,17 +110,17 @@ func (k *Timekeeper) learn(steady int64, c *Clocks) {
 		if o.Time == 0 {
 			reading = k.most
 		}
-		k.corrections.adopt(o.Corrections, reading-chunk.Timestamp(o.Age), steady-o.Age)
+		k.corrections.adopt(o.Corrections, reading-chunk.Timestamp(o.Age), monotonic-o.Age)
 	}
 }
 
 // toTell returns the corrections for OtherClock.
-func (k *Timekeeper) toTell(wall chunk.Timestamp, steady int64) Corrections {
+func (k *Timekeeper) toTell(wall chunk.Timestamp, monotonic int64) Corrections {
 	if k.settled {
-		return k.corrections.dated(wall, steady)
+		return k.corrections.dated(wall, monotonic)
 	}
 	list := slices.Clone(k.loaded)
-	for _, g := range k.guesses.dated(k.Latest(steady), steady) {
+	for _, g := range k.guesses.dated(k.Latest(monotonic), monotonic) {
 		list.add(g)
 	}
 	return list
@@ -143,7 +143,7 @@ func (k *Timekeeper) ToSave() Corrections {
 		}
 	}
 	for _, t := range k.laggards {
-		list.add(Correction{Stamp: t.time, Until: t.steady})
+		list.add(Correction{Stamp: t.time, Until: t.monotonic})
 	}
 	return list.dated(k.most, k.at)
 }
