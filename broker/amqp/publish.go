@@ -83,12 +83,12 @@ func (s *session) reserve(m *incoming, bytes int) (err error) {
 	return err
 }
 
-// reserveOutlets waits for the memory of a whole message's new outlets. It returns the body's new place.
-func (s *session) reserveOutlets(m *incoming, body []byte, streams []*catalog.Stream) ([]byte, error) {
-	if len(streams)*outletBytes <= admission.TightBytes || m.claim != nil {
+// reserveForwarders waits for the memory of a whole message's new outlets. It returns the body's new place.
+func (s *session) reserveForwarders(m *incoming, body []byte, streams []*catalog.Stream) ([]byte, error) {
+	if len(streams)*forwarderBytes <= admission.TightBytes || m.claim != nil {
 		return body, nil
 	}
-	bytes := s.outlets.bytesFor(streams)
+	bytes := s.forwarders.bytesFor(streams)
 	if bytes <= admission.TightBytes {
 		return body, nil
 	}
@@ -134,11 +134,11 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 	}
 	defer s.dropIncoming(ch)
 	m.claim.Excuse()
-	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.outlets.full() {
+	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.forwarders.full() {
 		return err
 	}
 	m.body = nil // the claim covers the converted message from now on, and must not wait for the client
-	return s.outlets.flush(s.agreed.wantsBlocked)
+	return s.forwarders.flush(s.agreed.wantsBlocked)
 }
 
 // accept checks and routes a whole message, and adds it to the stage.
@@ -159,13 +159,13 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
 		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
 	}
-	if body, err = s.reserveOutlets(m, body, streams); err != nil {
+	if body, err = s.reserveForwarders(m, body, streams); err != nil {
 		return err
 	}
 	// A node that is cut off or behind can't tell whether a binding exists by now.
 	doubtful := len(streams) == 0 && (s.routes.behind || !s.client.InContact())
 	if doubtful && !ch.confirming && !m.mandatory {
-		s.outlets.atRisk.Add(1)
+		s.forwarders.atRisk.Add(1)
 		s.client.Lost("a message without a confirm has no route, and this node's metadata may be old", "exchange", string(m.exchange))
 	}
 	if len(streams) == 0 && !(doubtful && ch.confirming) {
@@ -178,7 +178,7 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if ch.confirming {
 		to = s.out.expect(ch, len(streams), doubtful)
 	}
-	s.outlets.add(streams, to, m, body, filter)
+	s.forwarders.add(streams, to, m, body, filter)
 	return nil
 }
 

@@ -24,7 +24,7 @@ func Protocol() broker.Protocol {
 		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
 		s.stored = map[chunk.Incarnation]bool{}
 		s.out.init()
-		s.outlets.init(c, &s.out)
+		s.forwarders.init(c, &s.out)
 		return s
 	}
 }
@@ -37,13 +37,13 @@ type session struct {
 	decoder amqp091.Decoder
 	memory  *readerMemory
 
-	agreed   agreement // never changes once the connection is open
-	channels map[uint16]*channel
-	routes   routes
-	outlets  outlets
-	acked    []*consumer                // whose offsets the next flush stores
-	stored   map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way
-	credited bool                       // the next flush wakes the writer
+	agreed     agreement // never changes once the connection is open
+	channels   map[uint16]*channel
+	routes     routes
+	forwarders forwarders
+	acked      []*consumer                // whose offsets the next flush stores
+	stored     map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way
+	credited   bool                       // the next flush wakes the writer
 
 	// Any goroutine may use these.
 	out          outbox
@@ -62,7 +62,7 @@ func (s *session) Run() error {
 	}
 	err = s.end(err)
 	s.client.Kill()
-	s.outlets.close()
+	s.forwarders.close()
 	<-s.written
 	return err
 }
@@ -121,7 +121,7 @@ func (s *session) flush() error {
 	}
 	clear(s.acked)
 	s.acked = s.acked[:0]
-	if err := s.outlets.flush(s.agreed.wantsBlocked); err != nil {
+	if err := s.forwarders.flush(s.agreed.wantsBlocked); err != nil {
 		return err
 	}
 	return s.out.awaitSpace(s.client.Config().AnswerBytes, s.client.Waiter())
@@ -145,7 +145,7 @@ func (s *session) end(err error) error {
 	s.endConsumers(s.out.consumersOf(nil)...)
 	c.AwaitBatches(timeout)
 	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
-	if n := s.outlets.atRisk.Load(); n > 0 && errors.Is(err, errClosedByClient) {
+	if n := s.forwarders.atRisk.Load(); n > 0 && errors.Is(err, errClosedByClient) {
 		e = raise(amqp091.InternalError, "%d of the messages that were published without confirms may be lost", n)
 	}
 	c.Leave()
@@ -203,7 +203,7 @@ func (s *session) RecheckService() {
 			s.sendAway(c, "this node reaches no replica that follows a leader")
 		}
 	}
-	for _, o := range s.outlets.all() {
+	for _, o := range s.forwarders.all() {
 		switch stream, service := s.client.Service(o.stream); {
 		case service.PublishersMove && time.Since(o.made) >= timeout:
 			s.dismissFor(stream.Name, "this node reaches no leader that has a majority")
@@ -215,7 +215,7 @@ func (s *session) RecheckService() {
 
 // Publishing implements broker.Session.
 func (s *session) Publishing() (streams []chunk.Incarnation) {
-	for _, o := range s.outlets.all() {
+	for _, o := range s.forwarders.all() {
 		streams = append(streams, o.stream)
 	}
 	return streams
@@ -230,5 +230,5 @@ func (s *session) dismissFor(stream, why string) {
 func (s *session) Describe(c *broker.Connection) {
 	s.agreed.describe(c)
 	c.Protocol, c.Channels = broker.ProtocolAMQP, int(s.channelCount.Load())
-	c.Publishers, c.Consumers = s.outlets.describe(), s.out.describe()
+	c.Publishers, c.Consumers = s.forwarders.describe(), s.out.describe()
 }

@@ -57,8 +57,8 @@ func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*
 const routePause = 100 * time.Millisecond
 
 // route looks up a binding key. The outlets follow the cluster, so it asks their nodes first.
-func (r *router) route(ctx context.Context, key string, outlets []*outlet) ([]string, error) {
-	for _, out := range outlets {
+func (r *router) route(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
+	for _, out := range forwarders {
 		if conn := out.Conn(); conn != nil {
 			if partitions, err := conn.Route(ctx, r.name, key); !isOutage(err) {
 				return partitions, err
@@ -81,7 +81,7 @@ func isOutage(err error) bool {
 }
 
 // partition returns the partition of a key. It outlasts an outage that is shorter than patience.
-func (r *router) partition(ctx context.Context, key string, outlets []*outlet, timeout time.Duration) (string, error) {
+func (r *router) partition(ctx context.Context, key string, forwarders []*forwarder, timeout time.Duration) (string, error) {
 	if r.hashed {
 		return routing.ByHash(key, r.partitions)[0], nil
 	}
@@ -89,14 +89,14 @@ func (r *router) partition(ctx context.Context, key string, outlets []*outlet, t
 		return partition, nil
 	}
 	began := time.Now()
-	partitions, err := r.route(ctx, key, outlets)
+	partitions, err := r.route(ctx, key, forwarders)
 	for isOutage(err) && time.Since(began) < timeout {
 		select {
 		case <-ctx.Done():
 			return "", err
 		case <-time.After(routePause):
 		}
-		partitions, err = r.route(ctx, key, outlets)
+		partitions, err = r.route(ctx, key, forwarders)
 	}
 	switch {
 	case err != nil:

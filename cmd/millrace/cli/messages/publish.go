@@ -207,12 +207,12 @@ type publishRun struct {
 	begin                    time.Time // written before outlets
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32
-	before                   atomic.Uint64             // lines that an earlier run has stored
-	outlets                  atomic.Pointer[[]*outlet] // nil until all are declared
+	before                   atomic.Uint64                // lines that an earlier run has stored
+	forwarders               atomic.Pointer[[]*forwarder] // nil until all are declared
 }
 
-// An outlet publishes to one stream or partition. Line n has the publishing id base + n.
-type outlet struct {
+// An forwarder publishes to one stream or partition. Line n has the publishing id base + n.
+type forwarder struct {
 	*client.ReliablePublisher
 	stream string
 	base   uint64
@@ -221,15 +221,15 @@ type outlet struct {
 }
 
 // declared returns the outlets, or nil before the first line is read.
-func (p *publishRun) declared() []*outlet {
-	if outlets := p.outlets.Load(); outlets != nil {
-		return *outlets
+func (p *publishRun) declared() []*forwarder {
+	if forwarders := p.forwarders.Load(); forwarders != nil {
+		return *forwarders
 	}
 	return nil
 }
 
 // each calls do for every outlet, and returns the first error.
-func (p *publishRun) each(do func(*outlet) error) (first error) {
+func (p *publishRun) each(do func(*forwarder) error) (first error) {
 	for _, out := range p.declared() {
 		first = cmp.Or(first, do(out))
 	}
@@ -300,7 +300,7 @@ func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 	if p.keyPerLine() {
 		streams = slices.Compact(slices.Sorted(slices.Values(p.router.partitions))) // a stream may have several keys
 	}
-	var outlets []*outlet
+	var forwarders []*forwarder
 	for _, stream := range streams {
 		out, err := p.declare(ctx, stream)
 		if err != nil {
@@ -308,16 +308,16 @@ func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 		}
 		defer out.Close()
 		defer context.AfterFunc(ctx, out.Close)() // only Close unblocks a Send that waits for the window
-		outlets = append(outlets, out)
+		forwarders = append(forwarders, out)
 	}
 	p.begin = time.Now()
-	p.outlets.Store(&outlets)
+	p.forwarders.Store(&forwarders)
 	err := p.send(ctx, in)
 	if _, badLine := errors.AsType[*terminal.Problem](err); err != nil && !badLine {
 		return err
 	}
-	flushed := p.each((*outlet).Flush) // so that the partitions confirm side by side
-	return cmp.Or(p.each(func(out *outlet) error { return out.Drain(ctx) }), flushed, err)
+	flushed := p.each((*forwarder).Flush) // so that the partitions confirm side by side
+	return cmp.Or(p.each(func(out *forwarder) error { return out.Drain(ctx) }), flushed, err)
 }
 
 // askMirrorAfter is how long a declaration may take before the command asks whether the stream is a
@@ -337,7 +337,7 @@ func isMirror(ctx context.Context, cfg client.Config, stream string) bool {
 	return err == nil && stats[wire.StatMirror] == 1
 }
 
-func (p *publishRun) declare(ctx context.Context, stream string) (*outlet, error) {
+func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer time.AfterFunc(askMirrorAfter, func() {
@@ -365,7 +365,7 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*outlet, error
 	if err != nil {
 		return nil, err
 	}
-	out := &outlet{ReliablePublisher: pub, stream: stream, stored: pub.Last()}
+	out := &forwarder{ReliablePublisher: pub, stream: stream, stored: pub.Last()}
 	if !p.resume {
 		out.base = out.stored
 	}
@@ -379,7 +379,7 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 	var blank uint64 // the first empty line, where JSON is expected
 	for n := uint64(1); ; n++ {
 		if lines.drained() { // checking ctx for every line would cost 10 %
-			if err := cmp.Or(ctx.Err(), p.each((*outlet).Flush)); err != nil {
+			if err := cmp.Or(ctx.Err(), p.each((*forwarder).Flush)); err != nil {
 				return err
 			}
 		}
@@ -413,7 +413,7 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 }
 
 func (p *publishRun) sendLine(ctx context.Context, n uint64, key string, message []byte) error {
-	out, err := p.outletFor(ctx, key)
+	out, err := p.forwarderFor(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -439,20 +439,20 @@ func tooLarge(line uint64, err error) error {
 	return terminal.Fail(terminal.Failed, "line %d does not fit into a frame: %w", line, err).Suggest("shorter lines, or a higher stream.frame_max on the nodes")
 }
 
-func (p *publishRun) outletFor(ctx context.Context, key string) (*outlet, error) {
-	outlets := p.declared()
+func (p *publishRun) forwarderFor(ctx context.Context, key string) (*forwarder, error) {
+	forwarders := p.declared()
 	if key == "" {
-		return outlets[0], nil
+		return forwarders[0], nil
 	}
-	partition, err := p.router.partition(ctx, key, outlets, 2*p.access.Timeout) // the watchdog times out first
+	partition, err := p.router.partition(ctx, key, forwarders, 2*p.access.Timeout) // the watchdog times out first
 	if err != nil {
 		return nil, p.access.Problem(err, p.stream)
 	}
-	i := slices.IndexFunc(outlets, func(out *outlet) bool { return out.stream == partition })
+	i := slices.IndexFunc(forwarders, func(out *forwarder) bool { return out.stream == partition })
 	if i < 0 {
 		return nil, terminal.Fail(terminal.Conflict, "the key leads to %q, which was no partition when the command started", partition)
 	}
-	return outlets[i], nil
+	return forwarders[i], nil
 }
 
 func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, message []byte) error {
@@ -492,7 +492,7 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Problem {
 	refused := func(err error) bool { return client.Code(err) == wire.CodeStreamNotAvailable }
 	stream := p.stream
-	if at := slices.IndexFunc(p.declared(), func(out *outlet) bool { return refused(out.Outage()) }); at >= 0 {
+	if at := slices.IndexFunc(p.declared(), func(out *forwarder) bool { return refused(out.Outage()) }); at >= 0 {
 		stream = p.declared()[at].stream
 	} else if !refused(err) {
 		return b

@@ -19,38 +19,38 @@ import (
 // openBytesMax bounds what a connection gathers before it flushes.
 const openBytesMax = 256 << 10
 
-// outletBytes is the memory that an outlet counts as. That includes its publisher at the leader.
-const outletBytes = 1 << 10
+// forwarderBytes is the memory that an outlet counts as. That includes its publisher at the leader.
+const forwarderBytes = 1 << 10
 
 // pruneEvery is how often a connection looks for outlets of deleted streams.
 const pruneEvery = time.Second
 
-// outlets are the streams that a connection has published to. Only the reader changes them.
-type outlets struct {
+// forwarders are the streams that a connection has published to. Only the reader changes them.
+type forwarders struct {
 	client *broker.Client
 	out    *outbox
 
 	stage    stage
-	filling  []*outlet // those with messages in the stage
-	spans    int       // of all of them
-	made     int       // numbers the outlets
+	filling  []*forwarder // those with messages in the stage
+	spans    int          // of all of them
+	made     int          // numbers the outlets
 	prunedIn *catalog.State
 	prunedAt time.Time
 	holdRuns sync.WaitGroup // the goroutines of outlet.hold
 	atRisk   atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
 
 	mu       sync.Mutex // guards changes of byStream, and other goroutines' reads
-	byStream map[chunk.Incarnation]*outlet
+	byStream map[chunk.Incarnation]*forwarder
 }
 
-func (set *outlets) init(client *broker.Client, out *outbox) {
-	set.client, set.out, set.byStream = client, out, map[chunk.Incarnation]*outlet{}
+func (set *forwarders) init(client *broker.Client, out *outbox) {
+	set.client, set.out, set.byStream = client, out, map[chunk.Incarnation]*forwarder{}
 }
 
-func (set *outlets) of(stream *catalog.Stream) *outlet {
+func (set *forwarders) of(stream *catalog.Stream) *forwarder {
 	o := set.byStream[stream.Incarnation]
 	if o == nil {
-		o = &outlet{id: set.made, stream: stream.Incarnation, client: set.client, out: set.out, holdRuns: &set.holdRuns, atRisk: &set.atRisk, made: time.Now()}
+		o = &forwarder{id: set.made, stream: stream.Incarnation, client: set.client, out: set.out, holdRuns: &set.holdRuns, atRisk: &set.atRisk, made: time.Now()}
 		set.made++
 		set.client.CountPublishers(1)
 		set.mu.Lock()
@@ -61,17 +61,17 @@ func (set *outlets) of(stream *catalog.Stream) *outlet {
 }
 
 // bytesFor returns the memory of the outlets that a message to these streams would add.
-func (set *outlets) bytesFor(streams []*catalog.Stream) (bytes int) {
+func (set *forwarders) bytesFor(streams []*catalog.Stream) (bytes int) {
 	for _, stream := range streams {
 		if set.byStream[stream.Incarnation] == nil {
-			bytes += outletBytes
+			bytes += forwarderBytes
 		}
 	}
 	return bytes
 }
 
 // add converts a message once, and notes it for each of its streams.
-func (set *outlets) add(streams []*catalog.Stream, to receipt, m *incoming, body, filter []byte) {
+func (set *forwarders) add(streams []*catalog.Stream, to receipt, m *incoming, body, filter []byte) {
 	if len(streams) == 0 {
 		return
 	}
@@ -92,11 +92,11 @@ func (set *outlets) add(streams []*catalog.Stream, to receipt, m *incoming, body
 }
 
 // full reports whether a flush is due.
-func (set *outlets) full() bool { return set.stage.bytes()+set.spans*spanBytes >= openBytesMax }
+func (set *forwarders) full() bool { return set.stage.bytes()+set.spans*spanBytes >= openBytesMax }
 
 // flush sends a batch to each stream that has new messages. It blocks under back pressure, and can tell the
 // client of an alarm. After an error all batches have failed or are sent.
-func (set *outlets) flush(tellBlocked bool) (failure error) {
+func (set *forwarders) flush(tellBlocked bool) (failure error) {
 	// A larger message has reserved memory.
 	set.charge(min(set.stage.bytes(), openBytesMax) + set.spans*spanBytes)
 	if account := set.client.Account(); account.Tight() && account.Dropped() {
@@ -104,7 +104,7 @@ func (set *outlets) flush(tellBlocked bool) (failure error) {
 	}
 	for i, o := range set.filling {
 		p, told := set.stage.batchOf(o.open, i == len(set.filling)-1), false
-		p.outlet = o
+		p.forwarder = o
 		p.name = o.name
 		o.open = emptied(o.open)
 		o.published.Add(uint64(len(p.batch.IDs)))
@@ -134,12 +134,12 @@ func (set *outlets) flush(tellBlocked bool) (failure error) {
 }
 
 // charge counts the outlets, and so many further bytes.
-func (set *outlets) charge(bytes int) {
-	set.client.Account().Hold(admission.Declared, bytes+len(set.byStream)*outletBytes)
+func (set *forwarders) charge(bytes int) {
+	set.client.Account().Hold(admission.Declared, bytes+len(set.byStream)*forwarderBytes)
 }
 
 // prune closes the outlets of deleted streams.
-func (set *outlets) prune() {
+func (set *forwarders) prune() {
 	if len(set.byStream) == 0 {
 		return
 	}
@@ -155,7 +155,7 @@ func (set *outlets) prune() {
 	}
 }
 
-func (set *outlets) remove(o *outlet) {
+func (set *forwarders) remove(o *forwarder) {
 	o.close()
 	set.client.CountPublishers(-1)
 	set.mu.Lock()
@@ -164,7 +164,7 @@ func (set *outlets) remove(o *outlet) {
 }
 
 // close closes all outlets of a killed connection.
-func (set *outlets) close() {
+func (set *forwarders) close() {
 	for _, o := range set.byStream {
 		set.remove(o)
 	}
@@ -172,14 +172,14 @@ func (set *outlets) close() {
 }
 
 // all returns the outlets. Any goroutine may call it.
-func (set *outlets) all() []*outlet {
+func (set *forwarders) all() []*forwarder {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	return slices.Collect(maps.Values(set.byStream))
 }
 
 // describe shows each outlet as a publisher. Any goroutine may call it.
-func (set *outlets) describe() (all []broker.Publisher) {
+func (set *forwarders) describe() (all []broker.Publisher) {
 	view := set.client.Directory().View()
 	for _, o := range set.all() {
 		if stream, exists := view.Incarnation(o.stream); exists {

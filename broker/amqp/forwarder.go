@@ -33,7 +33,7 @@ const (
 	retryFirst, retryLast = 5 * time.Millisecond, 100 * time.Millisecond
 )
 
-// outlet takes one connection's messages to the leader of one stream.
+// forwarder takes one connection's messages to the leader of one stream.
 //
 // An AMQP client knows nothing of leaders, and can't be asked to declare a publisher again. So the
 // outlet does that itself, and holds the batches meanwhile. It also holds them while the link to the
@@ -43,7 +43,7 @@ const (
 // The outlet never resends a batch that may be in a log. That fails, and the client decides. But a leader
 // that hands over or stops returns the batches that it has not written, and those go to the next
 // leader. They are older than the held ones, so the outlet waits for the old leader's answers first.
-type outlet struct {
+type forwarder struct {
 	id       int
 	stream   chunk.Incarnation
 	client   *broker.Client
@@ -84,18 +84,18 @@ func (l *lease) close() { l.closing.Do(l.Close) }
 
 // pendingBatch is a batch on its way, and its Sink.
 type pendingBatch struct {
-	outlet   *outlet
-	number   uint64
-	name     string // of the stream
-	batch    *replication.Batch
-	receipts []receipt
-	untold   int64 // messages without a receipt
-	lease    *lease
-	until    time.Time // when it stops waiting for a leader; zero until it is first held
+	forwarder *forwarder
+	number    uint64
+	name      string // of the stream
+	batch     *replication.Batch
+	receipts  []receipt
+	untold    int64 // messages without a receipt
+	lease     *lease
+	until     time.Time // when it stops waiting for a leader; zero until it is first held
 }
 
 // send passes a batch on, or holds it.
-func (o *outlet) send(p *pendingBatch) {
+func (o *forwarder) send(p *pendingBatch) {
 	o.sent++
 	p.number = o.sent
 	stream, _ := o.client.Directory().View().Incarnation(o.stream)
@@ -117,7 +117,7 @@ func (o *outlet) send(p *pendingBatch) {
 }
 
 // assignLocked gives a batch the lease, if that is with the stream's present leader. The caller then publishes it.
-func (o *outlet) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
+func (o *forwarder) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
 	l := o.lease
 	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
 		return false
@@ -135,7 +135,7 @@ func (l *lease) leaveLocked() {
 	}
 }
 
-func (o *outlet) setProbeLocked(l *lease) {
+func (o *forwarder) setProbeLocked(l *lease) {
 	if l.probe == nil && l.inFlight > 0 && !l.ended && !o.closed {
 		l.heard = false
 		l.probe = time.AfterFunc(probeEvery, func() { o.probe(l) })
@@ -144,7 +144,7 @@ func (o *outlet) setProbeLocked(l *lease) {
 
 // probe ends a lease whose batches wait on another node for an alarm. That node then returns them,
 // and the outlet holds them. They would otherwise time out there, with an unknown outcome.
-func (o *outlet) probe(l *lease) {
+func (o *forwarder) probe(l *lease) {
 	o.mu.Lock()
 	silent := !l.heard && l.inFlight > 0 && !l.ended && !o.closed
 	l.probe = nil
@@ -170,7 +170,7 @@ func (p *pendingBatch) pass() {
 	}
 }
 
-func (o *outlet) holdLocked(p *pendingBatch) {
+func (o *forwarder) holdLocked(p *pendingBatch) {
 	if p.until.IsZero() {
 		p.until = time.Now().Add(holdMax)
 	}
@@ -187,7 +187,7 @@ func (o *outlet) holdLocked(p *pendingBatch) {
 }
 
 // hold sends the held batches as soon as there is a leader.
-func (o *outlet) hold() {
+func (o *forwarder) hold() {
 	defer o.releaseIfClosed()
 	for pause := retryFirst; o.passHeld(); pause = min(2*pause, retryLast) {
 		err := o.renew()
@@ -206,7 +206,7 @@ func (o *outlet) hold() {
 }
 
 // sleep returns false if the connection has ended.
-func (o *outlet) sleep(limit time.Duration, wake <-chan struct{}) bool {
+func (o *forwarder) sleep(limit time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(limit):
 	case <-wake:
@@ -217,7 +217,7 @@ func (o *outlet) sleep(limit time.Duration, wake <-chan struct{}) bool {
 }
 
 // passHeld passes batches on while the lease lasts. If none is left it returns false, and hold must end.
-func (o *outlet) passHeld() (more bool) {
+func (o *forwarder) passHeld() (more bool) {
 	for {
 		stream, _ := o.client.Directory().View().Incarnation(o.stream)
 		o.mu.Lock()
@@ -235,7 +235,7 @@ func (o *outlet) passHeld() (more bool) {
 }
 
 // postpone lets the held batches wait longer. An alarm blocks publishers for as long as it lasts.
-func (o *outlet) postpone(until time.Time) {
+func (o *forwarder) postpone(until time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, p := range o.held {
@@ -244,7 +244,7 @@ func (o *outlet) postpone(until time.Time) {
 }
 
 // expire fails the held batches whose time is up at the deadline.
-func (o *outlet) expire(deadline time.Time, cause error) {
+func (o *forwarder) expire(deadline time.Time, cause error) {
 	var late []*pendingBatch
 	o.mu.Lock()
 	o.held = slices.DeleteFunc(o.held, func(p *pendingBatch) bool {
@@ -261,7 +261,7 @@ func (o *outlet) expire(deadline time.Time, cause error) {
 }
 
 // renew ends the lease, and gets one with the present leader. While hold runs, nothing else changes the lease.
-func (o *outlet) renew() error {
+func (o *forwarder) renew() error {
 	if old := o.lease; old != nil && !old.retired {
 		old.retired = true
 		old.close() // first, because the leader's node then returns what an alarm holds there
@@ -282,7 +282,7 @@ func (o *outlet) renew() error {
 
 // retire ends a lease, and reports whether all its batches are answered. Those that come back later
 // are still held, until there is a new lease.
-func (o *outlet) retire(old *lease) bool {
+func (o *forwarder) retire(old *lease) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	old.ended = true
@@ -291,7 +291,7 @@ func (o *outlet) retire(old *lease) bool {
 
 // isUnanswered reports whether a leader that refuses messages has kept batches for answersWait. It
 // returns them at once, unless its disk hangs. Call it repeatedly while the leader refuses.
-func (o *outlet) isUnanswered() bool {
+func (o *forwarder) isUnanswered() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := o.lease
@@ -305,7 +305,7 @@ func (o *outlet) isUnanswered() bool {
 }
 
 // close lets no batch be held again, and ends the lease once nothing is held.
-func (o *outlet) close() {
+func (o *forwarder) close() {
 	o.mu.Lock()
 	o.closed = true
 	if l := o.lease; l != nil && l.probe != nil {
@@ -315,7 +315,7 @@ func (o *outlet) close() {
 	o.releaseIfClosed()
 }
 
-func (o *outlet) releaseIfClosed() {
+func (o *forwarder) releaseIfClosed() {
 	o.mu.Lock()
 	l := o.lease
 	release := o.closed && !o.holding && l != nil
@@ -343,7 +343,7 @@ func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 
 // answered takes a leader's answer. It holds the batch again if that keeps the order, and stores nothing twice.
 func (p *pendingBatch) answered(leaderGone bool) (held bool) {
-	o, l := p.outlet, p.lease
+	o, l := p.forwarder, p.lease
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l.ended, l.heard = l.ended || leaderGone, true
@@ -357,7 +357,7 @@ func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 
 // finish confirms a batch, or fails it with an error.
 func (p *pendingBatch) finish(err error) {
-	o, confirmed := p.outlet, err == nil
+	o, confirmed := p.forwarder, err == nil
 	count := &o.errored
 	if confirmed {
 		count = &o.confirmed
