@@ -30,7 +30,7 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	var b Balance
 	var bodies []catalog.Body
 	if all {
-		b.Replicas = planner.BalanceReplicas(view, planner.Standings(view, c.Up, states), c.coordinator.Measure(ctx))
+		b.Replicas = planner.BalanceReplicas(view, planner.Eligibilities(view, c.Up, states), c.coordinator.Measure(ctx))
 		b.Continues = view.Agreed() >= catalog.Release04
 	}
 	if b.Continues {

@@ -39,8 +39,8 @@ type promotion struct {
 	purpose purpose
 	feed    *catalog.Feed // nil for mirrors without one
 
-	streams   []*catalog.Stream
-	standings []standing
+	streams      []*catalog.Stream
+	mirrorStates []mirrorState
 	findingList
 	comparedAt time.Time
 }
@@ -68,7 +68,7 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 		return nil, errNothing
 	}
 	for _, stream := range p.streams {
-		p.standings = append(p.standings, standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole, Undo: q.Undo})
+		p.mirrorStates = append(p.mirrorStates, mirrorState{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole, Undo: q.Undo})
 	}
 	if err := p.awaitStillness(); err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (q *Request) check(view *catalog.State) error {
 func (p *promotion) named() bool { return len(p.q.Streams) > 0 || p.feed.All && p.q.VHost != "" }
 
 func (p *promotion) askLeaders(path string) {
-	askLeaders(p.r.Context(), p.r.User, p.peers, path, p.streams, p.standings)
+	askLeaders(p.r.Context(), p.r.User, p.peers, path, p.streams, p.mirrorStates)
 }
 
 // awaitStillness leaves an error in each standing that is not level twice, with no change in between.
@@ -115,21 +115,21 @@ func (p *promotion) awaitStillness() error {
 		return nil
 	}
 	p.askLeaders(comparePath)
-	first := slices.Clone(p.standings)
-	if p.purpose != toRehearse && !slices.ContainsFunc(first, standing.failed) {
+	first := slices.Clone(p.mirrorStates)
+	if p.purpose != toRehearse && !slices.ContainsFunc(first, mirrorState.failed) {
 		select {
 		case <-time.After(stillFor):
 		case <-p.r.Context().Done():
 			return p.r.Context().Err()
 		}
 		p.askLeaders(comparePath)
-		for i, m := range p.standings {
+		for i, m := range p.mirrorStates {
 			if err := m.since(first[i]); err != nil && !m.failed() {
 				p.add(Refuses, KindChanging, placeOf(p.streams[i]), "%v", err)
 			}
 		}
 	}
-	for i, m := range p.standings {
+	for i, m := range p.mirrorStates {
 		if m.failed() {
 			p.add(Refuses, KindMessages, placeOf(p.streams[i]), "%s", m.Error)
 		}
@@ -137,7 +137,7 @@ func (p *promotion) awaitStillness() error {
 	return nil
 }
 
-func (m standing) failed() bool { return m.Error != "" }
+func (m mirrorState) failed() bool { return m.Error != "" }
 
 // inspect lets the leaders audit their streams. A stream with a finding so far is not compared with its
 // source again, but its retention is audited.
@@ -149,12 +149,12 @@ func (p *promotion) inspect(sourceAnswers bool) {
 		}
 	}
 	for i, stream := range p.streams {
-		p.standings[i].Error = ""
-		p.standings[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[placeOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
+		p.mirrorStates[i].Error = ""
+		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[placeOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
-		m, at := &p.standings[i], placeOf(stream)
+		m, at := &p.mirrorStates[i], placeOf(stream)
 		switch {
 		case m.failed() && !unsettled[at]:
 			p.add(Refuses, KindMessages, at, "%s", m.Error)
@@ -233,7 +233,7 @@ func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 
 func (s *Service) serveAudit(r *admin.Request) (any, error) {
 	var q auditRequest
-	if err := r.ReadLenientJSON(&q, standingsBytesMax); err != nil {
+	if err := r.ReadLenientJSON(&q, mirrorStatesBytesMax); err != nil {
 		return nil, err
 	}
 	return s.auditDefinitions(r, q)

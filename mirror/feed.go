@@ -316,9 +316,9 @@ func (a adoption) noteHome(ctx context.Context, mirror *catalog.Stream) error {
 
 // awaitLevel asks the mirror's leader for a new comparison with the source.
 func (a adoption) awaitLevel(ctx context.Context, mirror *catalog.Stream) error {
-	standings := []standing{{Stream: mirror.Incarnation}}
-	askLeaders(ctx, "feed "+a.feed.Name, a.peers, levelPath, []*catalog.Stream{mirror}, standings)
-	if why := standings[0].Error; why != "" {
+	mirrorStates := []mirrorState{{Stream: mirror.Incarnation}}
+	askLeaders(ctx, "feed "+a.feed.Name, a.peers, levelPath, []*catalog.Stream{mirror}, mirrorStates)
+	if why := mirrorStates[0].Error; why != "" {
 		return fmt.Errorf("%w: %s", errLimitsKept, why)
 	}
 	return nil

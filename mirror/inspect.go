@@ -28,7 +28,7 @@ type inspection struct {
 func (s *Service) serveInspection(r *admin.Request) (any, error) {
 	hasty, cancel := context.WithTimeout(r.Context(), forcedTimeout)
 	defer cancel()
-	return s.atLeader(func(w *worker, ctx context.Context, m standing) (standing, error) {
+	return s.atLeader(func(w *worker, ctx context.Context, m mirrorState) (mirrorState, error) {
 		asking := ctx
 		if m.Force {
 			asking = hasty
@@ -36,7 +36,7 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 		if m.Inspection != nil {
 			return m, w.inspect(ctx, asking, &m)
 		}
-		older := standing{Inspection: &inspection{Ask: true}} // release 0.3 understands only an error
+		older := mirrorState{Inspection: &inspection{Ask: true}} // release 0.3 understands only an error
 		if err := w.inspect(ctx, asking, &older); err != nil {
 			return m, err
 		}
@@ -45,7 +45,7 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 }
 
 // inspect fills in a standing's Inspection and Lift. It asks the source until asking ends.
-func (w *worker) inspect(ctx, asking context.Context, m *standing) (err error) {
+func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error) {
 	in := m.Inspection
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
 	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {

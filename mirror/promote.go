@@ -12,9 +12,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// standing is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
+// mirrorState is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
 // returns the new one.
-type standing struct {
+type mirrorState struct {
 	Stream      chunk.Incarnation
 	Force       bool
 	NoHole      bool
@@ -31,13 +31,13 @@ type standing struct {
 	Inspection *inspection `json:",omitempty"`
 }
 
-// standingsBytesMax bounds a request with standings for all streams that a cluster may have.
-const standingsBytesMax = 16 << 20
+// mirrorStatesBytesMax bounds a request with standings for all streams that a cluster may have.
+const mirrorStatesBytesMax = 16 << 20
 
 var errMoving = errors.New("its source still changes; stop the publishers and consumers there")
 
 // since returns an error if the mirror has changed since an earlier standing.
-func (m standing) since(earlier standing) error {
+func (m mirrorState) since(earlier mirrorState) error {
 	switch {
 	case m.Epoch != earlier.Epoch || m.Began != earlier.Began:
 		return errors.New("its leader has changed; try again")
@@ -81,7 +81,7 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 		p.askLeaders(promotePath)
 	}
 	outcomes := outcomesOf(p.streams)
-	for i, m := range p.standings {
+	for i, m := range p.mirrorStates {
 		o, stream := &outcomes[i], p.streams[i]
 		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
 			m.Warning = planHole(r.View, stream, holeRequest{Force: q.Force, NoHole: q.NoHole, Undo: q.Undo}).Warning
@@ -128,7 +128,7 @@ func (p *promotion) endFeed() (late []Outcome, _ error) {
 }
 
 // askLeaders replaces each standing by the answer of its stream's leader.
-func askLeaders(ctx context.Context, user string, peers *admin.Peers, path string, streams []*catalog.Stream, standings []standing) {
+func askLeaders(ctx context.Context, user string, peers *admin.Peers, path string, streams []*catalog.Stream, mirrorStates []mirrorState) {
 	indexes := map[string][]int{} // by node
 	for i, stream := range streams {
 		indexes[string(stream.Leader.Node)] = append(indexes[string(stream.Leader.Node)], i)
@@ -136,19 +136,19 @@ func askLeaders(ctx context.Context, user string, peers *admin.Peers, path strin
 	var all sync.WaitGroup
 	for node, list := range indexes {
 		all.Go(func() {
-			var sent, got []standing
+			var sent, got []mirrorState
 			for _, i := range list {
-				sent = append(sent, standings[i])
+				sent = append(sent, mirrorStates[i])
 			}
 			err := admin.ErrNotLed
 			if node != "" {
-				got, err = ask[[]standing](ctx, user, peers, node, path, sent)
+				got, err = ask[[]mirrorState](ctx, user, peers, node, path, sent)
 			}
 			for k, i := range list {
 				if err != nil || len(got) != len(list) {
-					standings[i].Error = fmt.Sprint("its leader gives no answer: ", err)
+					mirrorStates[i].Error = fmt.Sprint("its leader gives no answer: ", err)
 				} else {
-					standings[i] = got[k]
+					mirrorStates[i] = got[k]
 				}
 			}
 		})
@@ -157,24 +157,24 @@ func askLeaders(ctx context.Context, user string, peers *admin.Peers, path strin
 }
 
 // atLeader takes one step of a promotion with the workers of this node.
-func (s *Service) atLeader(step func(*worker, context.Context, standing) (standing, error)) admin.Handler {
+func (s *Service) atLeader(step func(*worker, context.Context, mirrorState) (mirrorState, error)) admin.Handler {
 	return func(r *admin.Request) (any, error) {
-		var standings []standing
-		if err := r.ReadLenientJSON(&standings, standingsBytesMax); err != nil {
+		var mirrorStates []mirrorState
+		if err := r.ReadLenientJSON(&mirrorStates, mirrorStatesBytesMax); err != nil {
 			return nil, err
 		}
 		view, err := s.currentView(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		each(len(standings), func(i int) {
-			w, err := s.awaitWorker(r.Context(), view, standings[i].Stream)
+		each(len(mirrorStates), func(i int) {
+			w, err := s.awaitWorker(r.Context(), view, mirrorStates[i].Stream)
 			if err == nil {
-				standings[i], err = step(w, r.Context(), standings[i])
+				mirrorStates[i], err = step(w, r.Context(), mirrorStates[i])
 			}
-			standings[i].Error = admin.ErrorText(err)
+			mirrorStates[i].Error = admin.ErrorText(err)
 		})
-		return standings, nil
+		return mirrorStates, nil
 	}
 }
 
@@ -205,7 +205,7 @@ func poll(ctx context.Context, timeout time.Duration, done func() bool) error {
 }
 
 // settle writes the pending offsets, and returns the committed end.
-func (w *worker) settle(ctx context.Context, m standing) (standing, error) {
+func (w *worker) settle(ctx context.Context, m mirrorState) (mirrorState, error) {
 	replica, err := w.replica()
 	if err != nil {
 		return m, err
@@ -219,11 +219,11 @@ func (w *worker) settle(ctx context.Context, m standing) (standing, error) {
 	return m, nil
 }
 
-func (w *worker) awaitLevel(ctx context.Context, m standing) (standing, error) {
+func (w *worker) awaitLevel(ctx context.Context, m mirrorState) (mirrorState, error) {
 	return m, w.compare(ctx)
 }
 
-func (w *worker) compareFor(ctx context.Context, m standing) (standing, error) {
+func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, error) {
 	if !m.Force {
 		if err := w.compare(ctx); err != nil {
 			return m, err
@@ -235,7 +235,7 @@ func (w *worker) compareFor(ctx context.Context, m standing) (standing, error) {
 }
 
 // planHole notes in a settled standing where the stream continues, and returns the holes for that.
-func (w *worker) planHole(m *standing) *chunk.Holes {
+func (w *worker) planHole(m *mirrorState) *chunk.Holes {
 	s := *w.stream
 	s.Holes = w.holes()
 	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{m.Force, m.NoHole, m.Undo, m.Next, w.seen().end})
@@ -246,7 +246,7 @@ func (w *worker) planHole(m *standing) *chunk.Holes {
 
 // promote returns when the stream takes publishers. The catalog refuses if another leader could have
 // copied more.
-func (w *worker) promote(ctx context.Context, compared standing) (standing, error) {
+func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState, error) {
 	release, err := w.freeze(ctx)
 	if err != nil {
 		return compared, err

@@ -54,7 +54,7 @@ type Plan struct {
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range
 
-	vanished *saving.Standing
+	vanished *saving.UploadStatus
 	givenUp  *layout.RestorePoint
 
 	source        *Source

@@ -168,10 +168,10 @@ func (f *folder) claim(at, complete chunk.Timestamp) {
 	v, err := saving.List(f.t.Context(), f)
 	f.must(err)
 	m := v.Manifests[len(v.Manifests)-1]
-	s := saving.Statement{Time: at, Manifest: saving.Standing{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
-	s.Streams = map[chunk.Incarnation]saving.Standing{}
+	s := saving.Statement{Time: at, Manifest: saving.UploadStatus{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
+	s.Streams = map[chunk.Incarnation]saving.UploadStatus{}
 	if c, ok := v.Of(f.stream).LastRestorePoint(); ok {
-		s.Streams[f.stream] = saving.Standing{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}
+		s.Streams[f.stream] = saving.UploadStatus{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}
 	}
 	f.put(layout.ClaimKey(catalog.Claim{Serial: uint64(at), Random: 1}), s.Encode())
 }

@@ -22,13 +22,13 @@ type Statement struct {
 	Node string          `json:"node"`
 	Time chunk.Timestamp `json:"time"`
 	// Manifest has no Epoch and no Next.
-	Manifest Standing `json:"manifest"`
+	Manifest UploadStatus `json:"manifest"`
 	// Streams has every saved stream that existed at Time.
-	Streams map[chunk.Incarnation]Standing `json:"streams"`
+	Streams map[chunk.Incarnation]UploadStatus `json:"streams"`
 }
 
-// Standing describes the last cut of a stream, or the last manifest.
-type Standing struct {
+// UploadStatus describes the last cut of a stream, or the last manifest.
+type UploadStatus struct {
 	Epoch       chunk.Epoch     `json:"epoch,omitempty"`
 	ClockMillis int64           `json:"clock,omitempty"`
 	Time        chunk.Timestamp `json:"time,omitempty"`
@@ -38,7 +38,7 @@ type Standing struct {
 }
 
 // Place returns what orders the cut among those of its stream.
-func (s Standing) Place() catalog.SavedRestorePoint {
+func (s UploadStatus) Place() catalog.SavedRestorePoint {
 	return catalog.SavedRestorePoint{Epoch: s.Epoch, ClockMillis: s.ClockMillis}
 }
 
@@ -114,7 +114,7 @@ func (s *Service) Lags() (lags []Lag) {
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a copy take over
 	defer cancel()
-	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]Standing{}}
+	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}
 	lags := c.config.Lags(asking)
 	held := c.heldStatement(asking, b)
 	view, err := c.config.current(ctx) // it has the cuts of the lags, and shows whether their leaders still led
@@ -123,17 +123,17 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	}
 	for stream := range view.Streams() {
 		if point := &stream.Stored.RestorePoint; stream.Saved() {
-			s.Streams[stream.Incarnation] = Standing{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}
+			s.Streams[stream.Incarnation] = UploadStatus{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}
 		}
 	}
 	for _, l := range lags {
 		if stream, exists := view.Incarnation(l.Stream); exists && stream.Saved() && stream.Epoch == l.Epoch {
-			standing := s.Streams[l.Stream]
-			standing.Complete = s.Time - chunk.Timestamp(l.Millis)
-			s.Streams[l.Stream] = standing
+			uploadStatus := s.Streams[l.Stream]
+			uploadStatus.Complete = s.Time - chunk.Timestamp(l.Millis)
+			s.Streams[l.Stream] = uploadStatus
 		}
 	}
-	s.Manifest = c.upkeep.standing(view, held.Manifest, s.Time)
+	s.Manifest = c.upkeep.uploadStatus(view, held.Manifest, s.Time)
 	return s, nil
 }
 

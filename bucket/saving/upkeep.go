@@ -175,13 +175,13 @@ func (u *upkeep) manifestOf(view *catalog.State) (_ *archive.Manifest, sum [sha2
 	return manifest, sha256.Sum256(file.Bytes()), err
 }
 
-// standing returns what the next claim says about the manifests. held is what the held one says.
-func (u *upkeep) standing(view *catalog.State, held Standing, now chunk.Timestamp) Standing {
+// uploadStatus returns what the next claim says about the manifests. held is what the held one says.
+func (u *upkeep) uploadStatus(view *catalog.State, held UploadStatus, now chunk.Timestamp) UploadStatus {
 	claim, last := u.last()
 	if b := view.Bucket(); b == nil || b.Held != claim || last == (written{}) {
 		return held
 	}
-	s := Standing{ClockMillis: last.ClockMillis, Time: last.Time, Complete: held.Complete}
+	s := UploadStatus{ClockMillis: last.ClockMillis, Time: last.Time, Complete: held.Complete}
 	if _, sum, err := u.manifestOf(view); err == nil && sum == last.sum {
 		s.Complete = now
 	}

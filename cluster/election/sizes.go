@@ -86,5 +86,5 @@ func (c *Coordinator) keepMeasuring(ctx context.Context) {
 // Uneven tells whether the nodes stay uneven until an operator orders a balance.
 func (c *Coordinator) Uneven() bool {
 	view := c.raft.View()
-	return planner.Uneven(view, planner.Standings(view, c.presence.Up, c.Disks()), c.Sizes(), c.Balancing.Automatic(view))
+	return planner.Uneven(view, planner.Eligibilities(view, c.presence.Up, c.Disks()), c.Sizes(), c.Balancing.Automatic(view))
 }

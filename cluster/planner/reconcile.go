@@ -8,12 +8,12 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Standing is what a node is good for when replicas are reconciled. Lower is better.
-type Standing uint8
+// Eligibility is what a node is good for when replicas are reconciled. Lower is better.
+type Eligibility uint8
 
 const (
 	// NodeReady: the node is up and has room.
-	NodeReady Standing = iota
+	NodeReady Eligibility = iota
 	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is sick.
 	NodeUnfit
 	// NodeFull: the node is up, but has no room. The copies that run to it are given up.
@@ -44,11 +44,11 @@ const (
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
-func Reconcile(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup, evening Evening) Steps {
+func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, evening Evening) Steps {
 	if s.Agreed() < catalog.Release03 {
 		return Steps{}
 	}
-	r := newReconciler(s, standing, lookup, evening)
+	r := newReconciler(s, eligibility, lookup, evening)
 	gaps := r.gaps()
 	cautious := r.looksPartitioned()
 	for _, g := range gaps {
@@ -86,15 +86,15 @@ const (
 
 // reconciler collects the steps of one call.
 type reconciler struct {
-	state    *catalog.State
-	standing map[protocol.NodeID]Standing
-	lookup   catalog.Lookup
-	nodes    map[protocol.NodeID]*catalog.Node
-	ready    []*catalog.Node // the nodes that may get a replica, in order
-	evening  Evening
-	spares   func(*catalog.Stream) bool // the streams whose replicas only a repair moves
-	paced    bool                       // false in a plan of all moves
-	steps    Steps
+	state       *catalog.State
+	eligibility map[protocol.NodeID]Eligibility
+	lookup      catalog.Lookup
+	nodes       map[protocol.NodeID]*catalog.Node
+	ready       []*catalog.Node // the nodes that may get a replica, in order
+	evening     Evening
+	spares      func(*catalog.Stream) bool // the streams whose replicas only a repair moves
+	paced       bool                       // false in a plan of all moves
+	steps       Steps
 
 	copying          int                        // learners that are being filled
 	filling, feeding map[protocol.NodeID]copies // the same by their node, and by their leader's
@@ -109,15 +109,15 @@ type copies struct {
 
 func (c copies) with(bytes float64) copies { return copies{c.count + 1, c.bytes + bytes} }
 
-func newReconciler(s *catalog.State, standing map[protocol.NodeID]Standing, lookup catalog.Lookup, evening Evening) *reconciler {
+func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, evening Evening) *reconciler {
 	r := &reconciler{
-		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
+		state: s, eligibility: eligibility, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
 		evening: evening, spares: func(s *catalog.Stream) bool { return s.Copies.Placed }, paced: true,
 		filling: map[protocol.NodeID]copies{}, feeding: map[protocol.NodeID]copies{},
 	}
 	for n := range s.Nodes() {
 		r.nodes[n.ID] = n
-		if standing[n.ID] == NodeReady && !n.Draining {
+		if eligibility[n.ID] == NodeReady && !n.Draining {
 			r.ready = append(r.ready, n)
 		}
 	}
@@ -146,12 +146,12 @@ func (r *reconciler) weigh() *scale {
 	return r.weighed
 }
 
-func (r *reconciler) up(id protocol.NodeID) bool { return r.standing[id] < NodeDown }
+func (r *reconciler) up(id protocol.NodeID) bool { return r.eligibility[id] < NodeDown }
 
 // countLearners skips the copies that can't make progress, so that they hold up no other stream.
 func (r *reconciler) countLearners(s *catalog.Stream) {
 	for _, x := range s.Replicas {
-		if !x.Voter && !x.Leaving && r.standing[x.Node] == NodeReady && s.Led() && r.up(s.Leader.Node) {
+		if !x.Voter && !x.Leaving && r.eligibility[x.Node] == NodeReady && s.Led() && r.up(s.Leader.Node) {
 			r.countLearner(s, x.Node)
 		}
 	}
@@ -189,9 +189,9 @@ func (r *reconciler) examine(s *catalog.Stream) (gap, bool) {
 		case x.Leaving:
 		case r.nodes[x.Node].Leaving:
 			return g, false // NextSteps replaces that replica first
-		case r.standing[x.Node] == NodeFull && !x.Voter:
+		case r.eligibility[x.Node] == NodeFull && !x.Voter:
 			cramped = x.Node
-		case r.standing[x.Node] != NodeLost:
+		case r.eligibility[x.Node] != NodeLost:
 			joining = joining || !x.Voter
 		case g.from == "" || !x.Voter: // a learner holds up every change of the voters
 			g.from = x.Node
@@ -242,7 +242,7 @@ func (r *reconciler) missedLeast(s *catalog.Stream, v catalog.Survey) protocol.N
 			cmp.Compare(r.drained(a.Node), r.drained(b.Node)),
 			cmp.Compare(unlike(a.Node, s.Pinned), unlike(b.Node, s.Pinned)),
 			cmp.Compare(unlike(a.Node, s.Leader.Node), unlike(b.Node, s.Leader.Node)),
-			cmp.Compare(r.standing[a.Node], r.standing[b.Node]),
+			cmp.Compare(r.eligibility[a.Node], r.eligibility[b.Node]),
 			cmp.Compare(r.weightOf(a.Node), r.weightOf(b.Node)),
 		)
 	}).Node
@@ -263,7 +263,7 @@ func (r *reconciler) drained(id protocol.NodeID) int {
 // uselessness is 0 for a good copy.
 func (r *reconciler) uselessness(x catalog.Replica, v catalog.Survey) int {
 	switch {
-	case r.standing[x.Node] == NodeLost:
+	case r.eligibility[x.Node] == NodeLost:
 		return 4
 	case !x.Voter:
 		return 3

@@ -13,13 +13,13 @@ import (
 // estate is a world of the newest version, with the standing of its nodes.
 type estate struct {
 	*world
-	standing map[protocol.NodeID]Standing
+	eligibility map[protocol.NodeID]Eligibility
 }
 
 // newEstate takes nodes as cluster does.
 func newEstate(t *testing.T, nodes string) *estate {
 	w, _ := cluster(t, strings.Fields(nodes)...)
-	e := &estate{w, map[protocol.NodeID]Standing{}}
+	e := &estate{w, map[protocol.NodeID]Eligibility{}}
 	e.agree(catalog.Release03)
 	return e
 }
@@ -31,9 +31,9 @@ func ids(names string) (nodes []protocol.NodeID) {
 	return nodes
 }
 
-func (e *estate) set(standing Standing, nodes string) {
+func (e *estate) set(eligibility Eligibility, nodes string) {
 	for _, n := range ids(nodes) {
-		e.standing[n] = standing
+		e.eligibility[n] = eligibility
 	}
 }
 
@@ -42,12 +42,12 @@ func (e *estate) want(name string, wanted int) {
 	e.ok(&catalog.WantCopies{Streams: []catalog.Count{{Stream: e.get(name).Incarnation, Wanted: wanted}}})
 }
 
-func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
+func (e *estate) up(n protocol.NodeID) bool { return e.eligibility[n] < NodeDown }
 
 // begin starts the steps of one call of Reconcile.
 func (e *estate) begin() Steps {
 	e.t.Helper()
-	steps := Reconcile(e.state, e.standing, catalog.NoFindings, Evening{})
+	steps := Reconcile(e.state, e.eligibility, catalog.NoFindings, Evening{})
 	e.ok(&catalog.AddReplicas{Replicas: steps.Added})
 	e.ok(&catalog.RetireReplicas{Replicas: steps.Retired})
 	return steps
@@ -265,7 +265,7 @@ func TestCopies_followTheOperator(t *testing.T) {
 		}
 		e.holds("s", step.want)
 	}
-	if moves := BalanceReplicas(e.state, e.standing, nil); len(moves) != 1 || !slices.Contains(ids("n1 n2"), moves[0].From) {
+	if moves := BalanceReplicas(e.state, e.eligibility, nil); len(moves) != 1 || !slices.Contains(ids("n1 n2"), moves[0].From) {
 		t.Errorf("a balance of replicas leaves both in one rack: %v", moves)
 	}
 }
@@ -287,7 +287,7 @@ func TestCopies_surviveNodesAndDeletion(t *testing.T) {
 
 func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
 	w, _ := cluster(t, "n1/a", "n2/a", "n3/b", "n4/c")
-	e := &estate{w, map[protocol.NodeID]Standing{}}
+	e := &estate{w, map[protocol.NodeID]Eligibility{}}
 	for n := range w.state.Nodes() {
 		e.ok(&catalog.PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.2.0"})
 	}

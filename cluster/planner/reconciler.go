@@ -44,9 +44,9 @@ type Reconciler struct {
 	nodes           map[protocol.NodeID]spell
 	disks           map[protocol.NodeID]disks.State
 	// idle, standing and evening are the inputs of the last call, if it found nothing to do.
-	idle     *catalog.State
-	standing map[protocol.NodeID]Standing
-	evening  Evening
+	idle        *catalog.State
+	eligibility map[protocol.NodeID]Eligibility
+	evening     Evening
 }
 
 // Balancing holds the settings by which replicas are evened out. The zero value leaves that to operators.
@@ -114,7 +114,7 @@ func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick
 
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
 func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) Steps {
-	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]Standing{}
+	nodes, eligibility := map[protocol.NodeID]spell{}, map[protocol.NodeID]Eligibility{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
 		if is := up(n.ID); !known || s.up != is {
@@ -122,15 +122,15 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 		}
 		disk := r.disks[n.ID]
 		s.rest = s.rest.after(disk.HasFreeSpace(), view.Load(n.ID).Learners > 0, now)
-		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, now)
+		nodes[n.ID], eligibility[n.ID] = s, r.eligibilityOf(s, disk, now)
 	}
 	r.nodes = nodes
 	evening := r.eveningOf(view, now)
-	if view == r.idle && maps.Equal(standing, r.standing) && evening == r.evening {
+	if view == r.idle && maps.Equal(eligibility, r.eligibility) && evening == r.evening {
 		return Steps{Balanced: r.doneOrder(view)}
 	}
 	surveyed := false // findings change although the catalog does not
-	steps := Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
+	steps := Reconcile(view, eligibility, func(s *catalog.Stream) (catalog.Findings, bool) {
 		surveyed = true
 		if r.Lookup == nil {
 			return nil, true
@@ -138,7 +138,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 		return r.Lookup(s)
 	}, evening)
 	r.idle = nil
-	r.standing = standing
+	r.eligibility = eligibility
 	r.evening = evening
 	if steps.Empty() && !surveyed {
 		r.idle = view
@@ -183,7 +183,7 @@ func (r *Reconciler) doneOrder(view *catalog.State) uint64 {
 		return 0
 	}
 	for n := range view.Nodes() {
-		if is := r.standing[n.ID]; is != NodeReady && is != NodeFull || n.Draining || !r.sizes.Has(n.ID) {
+		if is := r.eligibility[n.ID]; is != NodeReady && is != NodeFull || n.Draining || !r.sizes.Has(n.ID) {
 			return 0
 		}
 	}
@@ -195,18 +195,18 @@ func (r *Reconciler) doneOrder(view *catalog.State) uint64 {
 	return order
 }
 
-func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) Standing {
-	switch standing := standingNow(s.up, disk); {
+func (r *Reconciler) eligibilityOf(s spell, disk disks.State, now protocol.Tick) Eligibility {
+	switch eligibility := eligibilityNow(s.up, disk); {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
 		return NodeLost
 	case now < s.rest.until || now < s.since+r.SteadyAfter:
-		return max(standing, NodeUnfit)
+		return max(eligibility, NodeUnfit)
 	default:
-		return standing
+		return eligibility
 	}
 }
 
-func standingNow(up bool, disk disks.State) Standing {
+func eligibilityNow(up bool, disk disks.State) Eligibility {
 	switch {
 	case !up:
 		return NodeDown
@@ -218,11 +218,11 @@ func standingNow(up bool, disk disks.State) Standing {
 	return NodeReady
 }
 
-// Standings returns what the nodes are good for, to a caller that does not know their past.
-func Standings(view *catalog.State, up func(protocol.NodeID) bool, states map[protocol.NodeID]disks.State) map[protocol.NodeID]Standing {
-	standing := map[protocol.NodeID]Standing{}
+// Eligibilities returns what the nodes are good for, to a caller that does not know their past.
+func Eligibilities(view *catalog.State, up func(protocol.NodeID) bool, states map[protocol.NodeID]disks.State) map[protocol.NodeID]Eligibility {
+	eligibility := map[protocol.NodeID]Eligibility{}
 	for n := range view.Nodes() {
-		standing[n.ID] = standingNow(up(n.ID), states[n.ID])
+		eligibility[n.ID] = eligibilityNow(up(n.ID), states[n.ID])
 	}
-	return standing
+	return eligibility
 }

@@ -254,7 +254,7 @@ func (e *evener) acrossTheMean(measure func(*load) float64) func(from, to *load)
 
 // moveBest moves the replica that rate likes best, and tells whether it rated any above 0.
 func (e *evener) moveBest(from, to *load, rate func(offer) float64) bool {
-	if from == to || e.standing[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
+	if from == to || e.eligibility[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
 		return false
 	}
 	var best *catalog.Stream
@@ -298,8 +298,8 @@ func (m mean) value() float64 { return m.sum / max(m.count, 1) }
 
 // BalanceReplicas returns the moves that follow a catalog.OrderBalance, one for each stream at
 // most: first out of crowded racks, then those of an Evening. It ignores the pace.
-func BalanceReplicas(s *catalog.State, standing map[protocol.NodeID]Standing, sizes *Sizes) (moves []catalog.Move) {
-	r := newReconciler(s, standing, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+func BalanceReplicas(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes *Sizes) (moves []catalog.Move) {
+	r := newReconciler(s, eligibility, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
 	r.paced = false
 	r.spares = func(*catalog.Stream) bool { return false }
 	for _, g := range r.gaps() {
@@ -317,11 +317,11 @@ func BalanceReplicas(s *catalog.State, standing map[protocol.NodeID]Standing, si
 // Uneven tells whether the nodes stay uneven until an operator orders a balance. automatic says
 // whether the cluster balances by itself. Even then it spares the streams from before 0.3,
 // because the catalog does not know whether an operator has placed them.
-func Uneven(s *catalog.State, standing map[protocol.NodeID]Standing, sizes *Sizes, automatic bool) bool {
+func Uneven(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes *Sizes, automatic bool) bool {
 	if sizes == nil || s.Balancing().Order != 0 {
 		return false
 	}
-	r := newReconciler(s, standing, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+	r := newReconciler(s, eligibility, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
 	r.spares = func(s *catalog.Stream) bool {
 		if s.Copies.Placed {
 			return !s.Copies.Inherited || s.Copies.Moved

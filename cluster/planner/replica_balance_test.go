@@ -623,7 +623,7 @@ func TestBalanceReplicas(t *testing.T) {
 		w.led(fmt.Sprintf("s%d", i), "n1", "n2", "n3")
 	}
 	w.ok(register(w.get("s0"), "n2")) // somebody comes or goes: left alone
-	for _, m := range BalanceReplicas(w.state, Standings(w.state, up, nil), nil) {
+	for _, m := range BalanceReplicas(w.state, Eligibilities(w.state, up, nil), nil) {
 		s, _ := w.state.Incarnation(m.Stream)
 		if s.Name == "s0" {
 			t.Error("a stream that is not still is moved")
@@ -654,7 +654,7 @@ func TestBalanceReplicas(t *testing.T) {
 func TestBalanceReplicas_evenIsLeftAlone(t *testing.T) {
 	w, up := cluster(t, "n1", "n2", "n3", "n4!down")
 	lopsided(w, 30, "n1", "n2", "n3")
-	if got := BalanceReplicas(w.state, Standings(w.state, up, nil), nil); len(got) != 0 {
+	if got := BalanceReplicas(w.state, Eligibilities(w.state, up, nil), nil); len(got) != 0 {
 		t.Errorf("moves %v", got)
 	}
 }

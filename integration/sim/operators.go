@@ -133,7 +133,7 @@ func (op *operators) balanceOne() {
 		if op.w.opts.evens && n.view.Balancing().Order == 0 {
 			return &catalog.OrderBalance{}
 		}
-		moves, _ := n.view.AdmitMoves(planner.BalanceReplicas(n.view, planner.Standings(n.view, n.seesUp, nil), nil))
+		moves, _ := n.view.AdmitMoves(planner.BalanceReplicas(n.view, planner.Eligibilities(n.view, n.seesUp, nil), nil))
 		if len(moves) > 0 {
 			op.w.reach(markBalanced)
 			return n.view.MoveReplicas(moves)
