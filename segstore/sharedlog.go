@@ -136,7 +136,7 @@ func (s *Store) finishReplay(r replayed) error {
 		return err
 	}
 	if len(r.waiting) > 0 {
-		if err := s.shared.Shelve(slices.Sorted(maps.Keys(r.waiting))); err != nil {
+		if err := s.shared.Retain(slices.Sorted(maps.Keys(r.waiting))); err != nil {
 			return fmt.Errorf("keep the records that can't be written back: %w", err)
 		}
 	} else if errors.Is(lost, wal.ErrDamaged) {

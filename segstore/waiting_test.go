@@ -48,10 +48,10 @@ func wantWhole(t *testing.T, store *Store, next chunk.Offset) {
 			t.Fatalf("stream %s is not whole: %+v, %v", name, found, err)
 		}
 	}
-	wantNoShelf(t, store)
+	wantNoRetainedDir(t, store)
 }
 
-func wantNoShelf(t *testing.T, store *Store) {
+func wantNoRetainedDir(t *testing.T, store *Store) {
 	t.Helper()
 	if files, err := store.fs.List("data/journal"); err != nil || len(files) != 3 || len(store.Waiting()) > 0 {
 		t.Fatalf("%v wait, and the journal's folder has %v: %v", store.Waiting(), files, err)
@@ -182,7 +182,7 @@ func TestWaiting_recordsGoWithTheReplica(t *testing.T) {
 					t.Fatal("a new folder has old records")
 				}
 			})
-			wantNoShelf(t, storeOn(t, afterPowerLoss(f.mem())))
+			wantNoRetainedDir(t, storeOn(t, afterPowerLoss(f.mem())))
 		})
 	}
 }

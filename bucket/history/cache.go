@@ -49,7 +49,7 @@ type cache struct {
 	mu            sync.Mutex // guards the fields below, and those of shelves, parts, blocks and requests
 	bytes         int64
 	spent, unread list.List // of *block; the least recently used is first
-	shelves       map[label]*shelf
+	indexes       map[label]*partIndex
 	listed        int // parts that were added since the shelves were tidied
 	waiting       int // requests
 
@@ -79,7 +79,7 @@ func (b *block) has(w want) bool {
 
 func newCache(ctx context.Context, bytesMax int64) *cache {
 	return &cache{
-		context: ctx, bytesMax: bytesMax, began: time.Now(), shelves: map[label]*shelf{},
+		context: ctx, bytesMax: bytesMax, began: time.Now(), indexes: map[label]*partIndex{},
 		requests: make(chan struct{}, min(max(bytesMax/requestMemory, requestsMin), requestsMax)), turn: make(chan struct{}, 1),
 	}
 }
@@ -123,7 +123,7 @@ func (c *cache) find(l label, hint *part, w want) *block {
 			return b
 		}
 	}
-	if p := c.shelves[l].holding(w.from); p != nil {
+	if p := c.indexes[l].holding(w.from); p != nil {
 		return p.find(w)
 	}
 	return nil
@@ -131,15 +131,15 @@ func (c *cache) find(l label, hint *part, w want) *block {
 
 // readAhead starts the loads after which so many bytes follow a block. It stops at the log's start.
 func (c *cache) readAhead(b *block, bytes int64, below chunk.Offset) {
-	p, at, position, shelf := b.part, b.next, b.end, b.part.shelf
-	if time.Now().Before(shelf.quietUntil) {
+	p, at, position, index := b.part, b.next, b.end, b.part.index
+	if time.Now().Before(index.quietUntil) {
 		return
 	}
 	for ahead := int64(0); ahead < bytes && at < below; {
 		if at == p.Next {
-			p = c.shelves[shelf.label].holding(at)
+			p = c.indexes[index.label].holding(at)
 			if p == nil {
-				c.listAhead(shelf, at, below)
+				c.listAhead(index, at, below)
 				return
 			}
 			position = 0

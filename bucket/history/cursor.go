@@ -96,7 +96,7 @@ func (c *cursor) take(q *segstore.Demand) error {
 	if err := c.collect(q); err != nil {
 		return err
 	}
-	if c.part != nil && c.part.shelf.label != label {
+	if c.part != nil && c.part.index.label != label {
 		c.part = nil
 	}
 	w, now := c.wants(q), time.Now()

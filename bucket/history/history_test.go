@@ -433,7 +433,7 @@ func TestSearch(t *testing.T) {
 			t.Errorf("got %+v, want %+v: %v", at, want, err)
 		}
 		w.mustRead(w.open(0), 0, len(w.chunks))
-		if known := len(w.service.cache.shelves[labelOf(w.known.Load())].parts); known > 2*listedMax {
+		if known := len(w.service.cache.indexes[labelOf(w.known.Load())].parts); known > 2*listedMax {
 			t.Errorf("the node keeps %d parts", known)
 		}
 	})
@@ -489,7 +489,7 @@ func FuzzPart(f *testing.F) {
 		listed := layout.Part{Stream: incarnation, Next: chunk.CopiedOffsetMax, Seal: layout.Seal{Size: int64(file.Len())}}
 		w.must(w.Put(t.Context(), listed.Key(), file.Bytes()))
 		c := w.service.cache
-		b, err := c.await(t.Context(), c.shelve(label{}, &w.Memory, []layout.Part{listed}, 0), want{}, loadBytes)
+		b, err := c.await(t.Context(), c.indexParts(label{}, &w.Memory, []layout.Part{listed}, 0), want{}, loadBytes)
 		if err != nil {
 			if !errors.Is(err, errDamaged) {
 				t.Fatal(err)

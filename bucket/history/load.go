@@ -75,7 +75,7 @@ func (l *load) run() {
 	c, p := l.cache, l.part
 	err := enter(c.context, c.requests)
 	if err == nil {
-		d := &download{context: c.context, folder: p.shelf.folder, key: p.Key(), position: l.at.Position, end: l.at.Position, wanted: l.end}
+		d := &download{context: c.context, folder: p.index.folder, key: p.Key(), position: l.at.Position, end: l.at.Position, wanted: l.end}
 		err = l.read(d)
 		l.publish()
 		d.close(l.bytes / 4)
@@ -89,7 +89,7 @@ func (l *load) run() {
 	p.loading = nil
 	if err != nil {
 		l.err = &rangeError{rangeOf(p.Part), err}
-		p.shelf.quietUntil = time.Now().Add(quietFor)
+		p.index.quietUntil = time.Now().Add(quietFor)
 	}
 	if errors.Is(err, objects.ErrNotFound) {
 		p.forget()

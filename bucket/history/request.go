@@ -175,7 +175,7 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 	}
 	c.mu.Lock()
 	p := r.hint
-	if !p.holds(w.from) || p.shelf.label != labelOf(s) {
+	if !p.holds(w.from) || p.index.label != labelOf(s) {
 		p = nil
 	}
 	c.mu.Unlock()

@@ -41,10 +41,10 @@ func TestKeeper_waitingRecordsCountAsMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shelf := filepath.Join(dir, "journal", "waiting.0")
+	retainedDir := filepath.Join(dir, "journal", "waiting.0")
 	err = errors.Join(
 		store.Create("empty", 1), store.Create("waits", 2), store.Close(),
-		os.Mkdir(shelf, 0o700), os.WriteFile(filepath.Join(shelf, streams[1].Incarnation.String()), nil, 0o600),
+		os.Mkdir(retainedDir, 0o700), os.WriteFile(filepath.Join(retainedDir, streams[1].Incarnation.String()), nil, 0o600),
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -28,9 +28,9 @@ type Waiting struct {
 // waiter is a stream with records on a shelf.
 type waiter struct {
 	Backlog
-	shelf  *shelf
-	places []place
-	voids  []place
+	retainedDir *retainedDir
+	places      []place
+	voids       []place
 }
 
 // Backlog describes the waiting records of one stream.
@@ -43,27 +43,27 @@ type Backlog struct {
 // load finishes a move that a crash has interrupted, and reads all shelves.
 func (w *Waiting) load(flag int) error {
 	if flag == readWrite {
-		if err := w.finishShelf(); err != nil {
+		if err := w.finishRetainedDir(); err != nil {
 			return err
 		}
 	}
 	found, err := w.fs.List(w.dir)
 	for _, e := range found {
-		if err == nil && e.IsDir() && strings.HasPrefix(e.Name, shelfPrefix) {
-			err = w.loadShelf(path.Join(w.dir, e.Name), flag)
+		if err == nil && e.IsDir() && strings.HasPrefix(e.Name, retainedDirPrefix) {
+			err = w.loadRetainedDir(path.Join(w.dir, e.Name), flag)
 		}
 	}
 	return ignoreMissing(err)
 }
 
-func (w *Waiting) loadShelf(dir string, flag int) error {
+func (w *Waiting) loadRetainedDir(dir string, flag int) error {
 	if flag == readWrite {
 		// A process may have died before it had synced the removal of a marker.
 		if err := w.fs.SyncDir(dir); err != nil {
 			return err
 		}
 	}
-	waiters, err := readShelf(w.fs, dir)
+	waiters, err := readRetainedDir(w.fs, dir)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (w *Waiting) Show(inc chunk.Incarnation, writeBack WriteBack) error {
 	if s == nil {
 		return nil
 	}
-	return s.shelf.open(readOnly, func(files *[2]file) error { return writeBack(inc, recordsAt(files, inc, s.places)) })
+	return s.retainedDir.open(readOnly, func(files *[2]file) error { return writeBack(inc, recordsAt(files, inc, s.places)) })
 }
 
 // Drop durably gives up a stream's records, if it has any.
@@ -120,35 +120,35 @@ func (w *Waiting) Drop(inc chunk.Incarnation) error {
 	if s == nil {
 		return nil
 	}
-	if err := s.shelf.unmark(inc); err != nil {
+	if err := s.retainedDir.unmark(inc); err != nil {
 		return fmt.Errorf("give up the waiting records: %w", err)
 	}
 	w.mu.Lock()
 	delete(w.streams, inc)
 	w.mu.Unlock()
-	if len(w.shelves()[s.shelf]) > 0 {
+	if len(w.retainedDirs()[s.retainedDir]) > 0 {
 		return nil
 	}
-	return errors.Join(vfs.RemoveAll(w.fs, s.shelf.dir), w.fs.SyncDir(w.dir))
+	return errors.Join(vfs.RemoveAll(w.fs, s.retainedDir.dir), w.fs.SyncDir(w.dir))
 }
 
-// shelves returns the streams that wait on each shelf.
-func (w *Waiting) shelves() map[*shelf][]*waiter {
+// retainedDirs returns the streams that wait on each shelf.
+func (w *Waiting) retainedDirs() map[*retainedDir][]*waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	shelves := map[*shelf][]*waiter{}
+	retainedDirs := map[*retainedDir][]*waiter{}
 	for _, s := range w.streams {
-		shelves[s.shelf] = append(shelves[s.shelf], s)
+		retainedDirs[s.retainedDir] = append(retainedDirs[s.retainedDir], s)
 	}
-	return shelves
+	return retainedDirs
 }
 
 // erase overwrites everything on the shelves but the records that wait.
 func (w *Waiting) erase() error {
 	w.working.Lock()
 	defer w.working.Unlock()
-	for shelf, waiters := range w.shelves() {
-		if err := shelf.erase(waiters); err != nil {
+	for retainedDir, waiters := range w.retainedDirs() {
+		if err := retainedDir.erase(waiters); err != nil {
 			return err
 		}
 	}

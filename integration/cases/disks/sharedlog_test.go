@@ -145,7 +145,7 @@ func TestSharedLog_replicaIsFilledAgain(t *testing.T) {
 	}
 	wantHealthy(t, r.node, r)
 	harness.Must(t, c.AwaitLevel("orders"))
-	if shelves, _ := filepath.Glob(filepath.Join(lost.node.DataDir, "journal/waiting.*")); len(shelves) > 0 {
-		t.Errorf("old records are left in %v", shelves)
+	if retainedDirs, _ := filepath.Glob(filepath.Join(lost.node.DataDir, "journal/waiting.*")); len(retainedDirs) > 0 {
+		t.Errorf("old records are left in %v", retainedDirs)
 	}
 }

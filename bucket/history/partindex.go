@@ -39,8 +39,8 @@ type label struct {
 
 func labelOf(s *catalog.Stream) label { return label{s.Incarnation, s.Stored.Since} }
 
-// shelf has the parts of a stream that were listed lately. A forgotten shelf or part still serves the cursors that have it.
-type shelf struct {
+// partIndex has the parts of a stream that were listed lately. A forgotten shelf or part still serves the cursors that have it.
+type partIndex struct {
 	label  label
 	folder objects.Store
 
@@ -52,7 +52,7 @@ type shelf struct {
 // part is an object, with what loads have found in it.
 type part struct {
 	layout.Part
-	shelf *shelf
+	index *partIndex
 
 	places  []place // in order; the first is the object's start
 	blocks  []*block
@@ -68,21 +68,21 @@ type place struct {
 	before chunk.Timestamp // of the previous chunk, or 0
 }
 
-func (c *cache) shelfOf(l label, folder objects.Store) *shelf {
-	if c.shelves[l] == nil {
-		c.shelves[l] = &shelf{label: l, folder: folder}
+func (c *cache) partIndexOf(l label, folder objects.Store) *partIndex {
+	if c.indexes[l] == nil {
+		c.indexes[l] = &partIndex{label: l, folder: folder}
 	}
-	return c.shelves[l]
+	return c.indexes[l]
 }
 
 // after returns the index of the first part that ends after an offset.
-func (s *shelf) after(o chunk.Offset) int {
+func (s *partIndex) after(o chunk.Offset) int {
 	at, _ := slices.BinarySearchFunc(s.parts, o+1, func(p *part, next chunk.Offset) int { return cmp.Compare(p.Next, next) })
 	return at
 }
 
 // holding returns the part of the highest epoch with an offset, or nil. s may be nil. Parts may overlap, so the first after the offset need not hold it.
-func (s *shelf) holding(o chunk.Offset) (best *part) {
+func (s *partIndex) holding(o chunk.Offset) (best *part) {
 	if s == nil {
 		return nil
 	}
@@ -94,24 +94,24 @@ func (s *shelf) holding(o chunk.Offset) (best *part) {
 	return best
 }
 
-func (s *shelf) add(listed layout.Part) {
+func (s *partIndex) add(listed layout.Part) {
 	at := s.after(listed.Next - 1)
 	for ; at < len(s.parts) && s.parts[at].Next == listed.Next; at++ {
 		if s.parts[at].Part == listed {
 			return
 		}
 	}
-	s.parts = slices.Insert(s.parts, at, &part{Part: listed, shelf: s, places: []place{{offset: listed.First}}})
+	s.parts = slices.Insert(s.parts, at, &part{Part: listed, index: s, places: []place{{offset: listed.First}}})
 }
 
 func (p *part) forget() {
 	p.gone = true
-	p.shelf.parts = slices.DeleteFunc(p.shelf.parts, func(other *part) bool { return other == p })
+	p.index.parts = slices.DeleteFunc(p.index.parts, func(other *part) bool { return other == p })
 }
 
 func (c *cache) tidy() {
 	c.listed = 0
-	maps.DeleteFunc(c.shelves, func(_ label, s *shelf) bool {
+	maps.DeleteFunc(c.indexes, func(_ label, s *partIndex) bool {
 		s.parts = slices.DeleteFunc(s.parts, func(p *part) bool { return len(p.blocks) == 0 && p.loading == nil })
 		return len(s.parts) == 0
 	})
@@ -148,7 +148,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 	known := func() *part {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return c.shelves[l].holding(o)
+		return c.indexes[l].holding(o)
 	}
 	if p := known(); p != nil {
 		return p, nil
@@ -165,7 +165,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 		if err != nil {
 			return nil, fmt.Errorf("offset %d: %w", o, err)
 		}
-		if p := c.shelve(l, folder, settled(page.Parts, more, o, below), o); p != nil {
+		if p := c.indexParts(l, folder, settled(page.Parts, more, o, below), o); p != nil {
 			return p, nil
 		}
 		for _, flaw := range page.Flawed {
@@ -200,14 +200,14 @@ func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layo
 
 func rangeOf(p layout.Part) layout.Range { return layout.Range{First: p.First, Next: p.Next} }
 
-// shelve adds parts, and returns the one with an offset, or nil.
-func (c *cache) shelve(l label, folder objects.Store, parts []layout.Part, o chunk.Offset) *part {
+// indexParts adds parts, and returns the one with an offset, or nil.
+func (c *cache) indexParts(l label, folder objects.Store, parts []layout.Part, o chunk.Offset) *part {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.listed > listedMax {
 		c.tidy()
 	}
-	s := c.shelfOf(l, folder)
+	s := c.partIndexOf(l, folder)
 	c.listed += len(parts)
 	for _, p := range parts {
 		s.add(p)
@@ -216,7 +216,7 @@ func (c *cache) shelve(l label, folder objects.Store, parts []layout.Part, o chu
 }
 
 // listAhead looks for a part that a reader will need. The caller holds the lock.
-func (c *cache) listAhead(s *shelf, o, below chunk.Offset) {
+func (c *cache) listAhead(s *partIndex, o, below chunk.Offset) {
 	if s.listing {
 		return
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A shelf is a folder with the log's two files as one start has found them. An empty file, the
+// A retainedDir is a folder with the log's two files as one start has found them. An empty file, the
 // marker, names each stream whose records still count there.
 //
 // The obvious way is to copy those records. But a stream usually waits because the disk is full,
 // so the files are moved, and the log begins new ones. FORMAT.md 9.14 argues the crash states.
-type shelf struct {
+type retainedDir struct {
 	fs     vfs.FS
 	dir    string
 	erased bool // it holds only records that wait
 }
 
 const (
-	shelfPrefix     = "waiting."
-	unfinishedShelf = shelfPrefix + "tmp"
+	retainedDirPrefix     = "waiting."
+	unfinishedRetainedDir = retainedDirPrefix + "tmp"
 	// reversedName is an empty file which says that WAL.1 is older than WAL.0.
 	reversedName = "REVERSED"
 
@@ -36,7 +36,7 @@ const (
 )
 
 // Settle makes the records durable that Open has read, and frees the space after them. Call it
-// before Shelve, and before anything rests on records that were not written back.
+// before Retain, and before anything rests on records that were not written back.
 func (l *Log) Settle() error {
 	for i := range l.files {
 		f := &l.files[i]
@@ -56,10 +56,10 @@ func (l *Log) Settle() error {
 	return nil
 }
 
-// Shelve lets the records of some streams wait, and gives up all others. Call it between Replay and
+// Retain lets the records of some streams wait, and gives up all others. Call it between Replay and
 // Start, in place of Quarantine. After an error the log must be opened again.
-func (l *Log) Shelve(streams []chunk.Incarnation) error {
-	dir := path.Join(l.dir, unfinishedShelf)
+func (l *Log) Retain(streams []chunk.Incarnation) error {
+	dir := path.Join(l.dir, unfinishedRetainedDir)
 	var markers []string
 	for _, inc := range streams {
 		markers = append(markers, inc.String())
@@ -83,7 +83,7 @@ func (l *Log) Shelve(streams []chunk.Incarnation) error {
 	l.files = [2]file{}
 	l.streams = index{}
 	l.countBytes()
-	if err := l.Waiting.fillShelf(); err != nil {
+	if err := l.Waiting.fillRetainedDir(); err != nil {
 		return err
 	}
 	for i := range l.files {
@@ -96,23 +96,23 @@ func (l *Log) Shelve(streams []chunk.Incarnation) error {
 	return l.Waiting.load(readWrite)
 }
 
-// finishShelf continues a Shelve that has moved a file. It undoes one that has not.
-func (w *Waiting) finishShelf() error {
-	dir := path.Join(w.dir, unfinishedShelf)
+// finishRetainedDir continues a Retain that has moved a file. It undoes one that has not.
+func (w *Waiting) finishRetainedDir() error {
+	dir := path.Join(w.dir, unfinishedRetainedDir)
 	found, err := w.fs.List(dir)
 	if err != nil {
 		return ignoreMissing(err)
 	}
 	if slices.ContainsFunc(found, func(e vfs.Entry) bool { return e.Name == fileName(0) || e.Name == fileName(1) }) {
-		return w.fillShelf()
+		return w.fillRetainedDir()
 	}
 	return errors.Join(vfs.RemoveAll(w.fs, dir), w.fs.SyncDir(w.dir))
 }
 
-// fillShelf moves the log's files to the unfinished shelf, creates empty ones, and gives the shelf
+// fillRetainedDir moves the log's files to the unfinished shelf, creates empty ones, and gives the shelf
 // its final name. It may be repeated.
-func (w *Waiting) fillShelf() error {
-	dir := path.Join(w.dir, unfinishedShelf)
+func (w *Waiting) fillRetainedDir() error {
+	dir := path.Join(w.dir, unfinishedRetainedDir)
 	sync := func() error {
 		if err := w.fs.SyncDir(dir); err != nil {
 			return err
@@ -142,7 +142,7 @@ func (w *Waiting) fillShelf() error {
 		_ = f.Close() // it was synced
 	}
 	for n := 0; ; n++ {
-		final := path.Join(w.dir, fmt.Sprint(shelfPrefix, n))
+		final := path.Join(w.dir, fmt.Sprint(retainedDirPrefix, n))
 		taken, err := vfs.Exists(w.fs, final)
 		if err != nil {
 			return err
@@ -153,16 +153,16 @@ func (w *Waiting) fillShelf() error {
 	}
 }
 
-// readShelf returns the streams that have a marker on a shelf, with their records.
-func readShelf(fsys vfs.FS, dir string) (map[chunk.Incarnation]*waiter, error) {
+// readRetainedDir returns the streams that have a marker on a shelf, with their records.
+func readRetainedDir(fsys vfs.FS, dir string) (map[chunk.Incarnation]*waiter, error) {
 	found, err := fsys.List(dir)
 	if err != nil {
 		return nil, err
 	}
-	s, order, waiters := &shelf{fs: fsys, dir: dir}, []int{0, 1}, map[chunk.Incarnation]*waiter{}
+	s, order, waiters := &retainedDir{fs: fsys, dir: dir}, []int{0, 1}, map[chunk.Incarnation]*waiter{}
 	for _, e := range found {
 		if inc, err := strconv.ParseUint(e.Name, 16, 64); err == nil && chunk.Incarnation(inc).String() == e.Name {
-			waiters[chunk.Incarnation(inc)] = &waiter{shelf: s}
+			waiters[chunk.Incarnation(inc)] = &waiter{retainedDir: s}
 		} else if e.Name == reversedName {
 			slices.Reverse(order)
 		}
@@ -194,7 +194,7 @@ func (w *waiter) add(r *Record, file int, at int64) {
 }
 
 // open lends the shelf's files to use. A file that is missing or has a bad head has the size 0.
-func (s *shelf) open(flag int, use func(*[2]file) error) error {
+func (s *retainedDir) open(flag int, use func(*[2]file) error) error {
 	var files [2]file
 	for i := range files {
 		f, err := s.fs.OpenFile(path.Join(s.dir, fileName(i)), flag, 0)
@@ -213,14 +213,14 @@ func (s *shelf) open(flag int, use func(*[2]file) error) error {
 	return use(&files)
 }
 
-func (s *shelf) unmark(inc chunk.Incarnation) error {
+func (s *retainedDir) unmark(inc chunk.Incarnation) error {
 	s.erased = false
 	return ignoreMissing(cmp.Or(ignoreMissing(s.fs.Remove(path.Join(s.dir, inc.String()))), s.fs.SyncDir(s.dir)))
 }
 
 // erase overwrites all but the records of some streams. Their voids stay too, because a crash may
 // leave a record that they cancel.
-func (s *shelf) erase(waiters []*waiter) error {
+func (s *retainedDir) erase(waiters []*waiter) error {
 	if s.erased {
 		return nil
 	}
