@@ -187,7 +187,7 @@ func (c *Clients) Close(r *Request) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
 	if !r.fromPeer || r.URL.RawQuery != oneOfMany {
-		r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connection", Name: name, Details: "on " + c.peers.self})
+		r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "closed the connection", Name: name, Details: "on " + c.peers.self})
 	}
 	return nil, nil
 }

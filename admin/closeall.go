@@ -24,7 +24,7 @@ func (c *Clients) CloseAllOf(r *Request, user string) error {
 	closed := 0
 	defer func() {
 		if closed > 0 {
-			r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "closed the connections of user", Name: user, Details: fmt.Sprint(closed, " in all")})
+			r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "closed the connections of user", Name: user, Details: fmt.Sprint(closed, " in all")})
 		}
 	}()
 	for _, conn := range all.Items {

@@ -129,7 +129,7 @@ func (a clusterAPI) transfer(r *Request) (any, error) {
 	if err := a.cluster.Members().Transfer(r.Context(), protocol.NodeID(r.Query("to"))); err != nil {
 		return nil, err
 	}
-	r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "moved the leadership of the metadata", Details: "to " + cmp.Or(r.Query("to"), "another node")})
+	r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "moved the leadership of the metadata", Details: "to " + cmp.Or(r.Query("to"), "another node")})
 	return a.show(r)
 }
 

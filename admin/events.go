@@ -79,7 +79,7 @@ func listEvents(r *Request) (any, error) {
 	query, list := r.URL.Query(), r.Events()
 	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
 	list.Events = slices.DeleteFunc(list.Events, func(e Event) bool {
-		other := query.Has("name") && !(catalog.Deed{Class: catalog.EventClass(e.Class), Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
+		other := query.Has("name") && !(catalog.AuditEntry{Class: catalog.EventClass(e.Class), Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
 		return other || excludes("user", e.User) || excludes("vhost", e.VHost) || e.Time.UnixMilli() < since
 	})
 	list.Earlier = int(max(int64(len(list.Events))-limit, 0))
@@ -124,11 +124,11 @@ func (r *Request) sees(e *catalog.Event) bool {
 }
 
 // Record records a change that no command of the catalog has made.
-func (r *Request) Record(deed catalog.Deed) { r.record(r.Context(), deed) }
+func (r *Request) Record(entry catalog.AuditEntry) { r.record(r.Context(), entry) }
 
 // recordOfStream is Record for a change of the stream that the path names.
 func (r *Request) recordOfStream(class catalog.EventClass, action, details string) {
-	r.Record(catalog.Deed{Class: class, Action: action, VHost: r.PathValue("vhost"), Name: r.PathValue("stream"), Details: details})
+	r.Record(catalog.AuditEntry{Class: class, Action: action, VHost: r.PathValue("vhost"), Name: r.PathValue("stream"), Details: details})
 }
 
 // Log logs what no event holds, such as an export, together with the user.

@@ -99,7 +99,7 @@ type Request struct {
 	turn     *turn // nil for a request of another node
 	writer   http.ResponseWriter
 	log      hclog.Logger
-	record   func(context.Context, catalog.Deed)
+	record   func(context.Context, catalog.AuditEntry)
 }
 
 // FromPeer reports whether another node has sent the request.

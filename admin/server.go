@@ -49,7 +49,7 @@ type Server struct {
 	peerRoutes []Route // for other nodes; includes routes
 	view       func() *catalog.State
 	catchUp    func(context.Context) error // makes view current
-	record     func(context.Context, catalog.Deed)
+	record     func(context.Context, catalog.AuditEntry)
 	hosts      hosts
 	throttle   throttle
 	deleted    *deletedAPI // set by ServeDeleted

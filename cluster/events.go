@@ -20,8 +20,8 @@ const (
 
 // Record records a change that the actor of ctx has made outside the catalog. Such a change works
 // without the metadata, so Record does not fail. It logs a change that it can't record.
-func (c *Cluster) Record(ctx context.Context, deed catalog.Deed) {
-	body := &catalog.RecordDeed{Deed: deed.Bounded()}
+func (c *Cluster) Record(ctx context.Context, entry catalog.AuditEntry) {
+	body := &catalog.RecordAuditEntry{AuditEntry: entry.Bounded()}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	record := func(ctx context.Context) error {
 		if actor.Of(ctx) == (catalog.Actor{}) { // the catalog keeps no events yet
@@ -33,7 +33,7 @@ func (c *Cluster) Record(ctx context.Context, deed catalog.Deed) {
 	go func() {
 		defer cancel()
 		if err := c.raft.LogUnrecorded(ctx, record, body); err != nil {
-			c.log.Warn("a change may be missing from the events", append(pairsOf(actor.Of(ctx), body.Deed, began), "action", deed.Action, "error", err)...)
+			c.log.Warn("a change may be missing from the events", append(pairsOf(actor.Of(ctx), body.AuditEntry, began), "action", entry.Action, "error", err)...)
 		}
 	}()
 	select {
@@ -44,11 +44,13 @@ func (c *Cluster) Record(ctx context.Context, deed catalog.Deed) {
 
 // eventLogger returns what writes an event to the node's log.
 func eventLogger(log hclog.Logger) func(*catalog.Event) {
-	return func(e *catalog.Event) { log.Info(e.Action, pairsOf(e.By, e.Deed, time.UnixMilli(int64(e.At)))...) }
+	return func(e *catalog.Event) {
+		log.Info(e.Action, pairsOf(e.By, e.AuditEntry, time.UnixMilli(int64(e.At)))...)
+	}
 }
 
 // pairsOf includes the time, because a node that was down logs changes late.
-func pairsOf(by catalog.Actor, d catalog.Deed, at time.Time) (pairs []any) {
+func pairsOf(by catalog.Actor, d catalog.AuditEntry, at time.Time) (pairs []any) {
 	nameKey := "name"
 	if strings.HasSuffix(d.Action, " stream") && !strings.HasSuffix(d.Action, " super stream") {
 		nameKey = "stream" // as in all other lines about a stream, so that one filter finds them all

@@ -323,7 +323,7 @@ func (s *Service) acceptDeletions(r *admin.Request, feed string) error {
 	if err := s.askMetadataLeader(r, acceptPath, feed); err != nil {
 		return err
 	}
-	r.Record(catalog.Deed{Class: catalog.SettingEvent, Action: "accepted the deletions of feed", Name: feed})
+	r.Record(catalog.AuditEntry{Class: catalog.SettingEvent, Action: "accepted the deletions of feed", Name: feed})
 	return nil
 }
 

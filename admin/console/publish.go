@@ -62,6 +62,6 @@ func (c *Console) publish(r *admin.Request) (any, error) {
 		failure.Message = "the message is not confirmed: " + failure.Message
 		return admin.Reply{Status: status, Body: failure}, nil
 	}
-	r.Record(catalog.Deed{Class: catalog.RoutineEvent, Action: "published a message to stream", VHost: stream.VHost, Name: stream.Name, Details: fmt.Sprint(len(encoded), " bytes")})
+	r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "published a message to stream", VHost: stream.VHost, Name: stream.Name, Details: fmt.Sprint(len(encoded), " bytes")})
 	return nil, nil
 }

@@ -185,7 +185,7 @@ func init() { // the registration table
 	enterSince[ResumeStream](Release04)
 	enterSince[OrderBalance](Release04)
 	enterSince[EndBalance](Release04)
-	enterSince[RecordDeed](Release04)
+	enterSince[RecordAuditEntry](Release04)
 }
 
 // Encode writes the command as JSON.

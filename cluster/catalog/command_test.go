@@ -159,7 +159,7 @@ func story() []Body {
 		&NoteSweep{"c1", []SweepFinding{{0xbac, "what"}}, []chunk.Incarnation{0xbac}},
 		&OrderBalance{},
 		&EndBalance{1},
-		&RecordDeed{Deed{SettingEvent, "set a stored offset of stream", "/", "full", "reference “app”, to 7"}},
+		&RecordAuditEntry{AuditEntry{SettingEvent, "set a stored offset of stream", "/", "full", "reference “app”, to 7"}},
 	}
 }
 
@@ -173,7 +173,7 @@ func TestGolden(t *testing.T) {
 	for i, b := range story() {
 		kinds[b.kind()] = true
 		c := Command{Request: fmt.Sprintf("request-%d", i), At: 1_700_000_000_000, Body: b}
-		if _, named := b.(*RecordDeed); named {
+		if _, named := b.(*RecordAuditEntry); named {
 			c.By = ada
 		}
 		lines.Write(c.Encode())

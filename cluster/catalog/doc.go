@@ -21,7 +21,7 @@
 // that needs a newer one is refused with ErrOldMember. If you add
 //
 //   - a new command: register it by enterSince in command.go, and say in
-//     events_tell.go what it records.
+//     auditor.go what it records.
 //   - a new field, of a command or of what the state keeps: give it the tags
 //     `json:"color,omitempty" since:"5"`.
 //   - a new value of an old field: give the command a method needs.

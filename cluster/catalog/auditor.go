@@ -11,20 +11,20 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// telling finds what one command has done. It compares the states before and after, so a command
+// auditor finds what one command has done. It compares the states before and after, so a command
 // that was refused or has changed nothing yields no deed. Details name single fields and never a
 // whole command, which may hold a secret.
-type telling struct {
+type auditor struct {
 	before, after *State
 	at            chunk.Timestamp
-	deeds         []Deed
+	entries       []AuditEntry
 }
 
 // tell returns false for a kind of command about which nobody has decided.
-func (t *telling) tell(body Body) bool {
+func (t *auditor) tell(body Body) bool {
 	switch c := body.(type) {
-	case *RecordDeed:
-		t.add(c.Deed.Class.index() >= 0, c.Deed)
+	case *RecordAuditEntry:
+		t.add(c.AuditEntry.Class.index() >= 0, c.AuditEntry)
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource, *RenameStream,
@@ -37,7 +37,7 @@ func (t *telling) tell(body Body) bool {
 }
 
 // tellLives covers the commands that create and delete streams.
-func (t *telling) tellLives(body Body) bool {
+func (t *auditor) tellLives(body Body) bool {
 	switch c := body.(type) {
 	case *CreateStreams:
 		for _, n := range c.Streams {
@@ -50,17 +50,17 @@ func (t *telling) tellLives(body Body) bool {
 		}
 	case *CreateSuperStream:
 		if x, created := appeared(t.before.SuperStream, t.after.SuperStream, c.VHost, c.Name); created {
-			t.add(true, Deed{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
+			t.add(true, AuditEntry{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
 		}
 	case *DeleteSuperStream:
 		switch x, deleted := appeared(t.after.SuperStream, t.before.SuperStream, c.VHost, c.Name); {
 		case !deleted:
 		case c.Unled:
-			t.add(true, Deed{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
+			t.add(true, AuditEntry{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
 		case c.KeepStreams:
-			t.add(true, Deed{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
+			t.add(true, AuditEntry{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
 		default:
-			t.add(true, Deed{t.deletionOf(c.VHost, x.Streams()...), "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
+			t.add(true, AuditEntry{t.deletionOf(c.VHost, x.Streams()...), "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
 		}
 	case *CreateVHost:
 		t.vhost(c.Name, SettingEvent, "created virtual host", "")
@@ -83,7 +83,7 @@ func (t *telling) tellLives(body Body) bool {
 			if d, ok := t.before.Deleted(x.Deletion.Stream); ok {
 				_, kept := t.after.Deleted(x.Deletion.Stream)
 				// The name of a deleted virtual host may belong to another tenant now.
-				t.add(!kept, Deed{DeletionEvent, "purged deleted stream", when(!d.Orphan, d.Stream.VHost), d.Stream.Name, when(d.Orphan, "of the deleted virtual host "+Quoted(d.Stream.VHost))})
+				t.add(!kept, AuditEntry{DeletionEvent, "purged deleted stream", when(!d.Orphan, d.Stream.VHost), d.Stream.Name, when(d.Orphan, "of the deleted virtual host "+Quoted(d.Stream.VHost))})
 			}
 		}
 	default:
@@ -97,7 +97,7 @@ func (t *telling) tellLives(body Body) bool {
 const scratchMillis = 10 * 60 * 1000
 
 // deletionOf returns the class for the deletion of streams. A copy has messages that are older than itself.
-func (t *telling) deletionOf(vhost string, names ...string) EventClass {
+func (t *auditor) deletionOf(vhost string, names ...string) EventClass {
 	for _, name := range names {
 		s, ok := t.before.Stream(vhost, name)
 		if ok && (t.at-s.Created >= scratchMillis || s.Origin.ID != "" || s.Mirrored()) {
@@ -109,21 +109,21 @@ func (t *telling) deletionOf(vhost string, names ...string) EventClass {
 
 // tellSpent adds the auto-delete exchanges that have gone with their last binding. Those of a deleted
 // virtual host need no mention.
-func (t *telling) tellSpent(body Body) {
-	if _, all := body.(*DeleteVHost); all || t.after.exchanges.len() >= t.before.exchanges.len() || len(t.deeds) == 0 {
+func (t *auditor) tellSpent(body Body) {
+	if _, all := body.(*DeleteVHost); all || t.after.exchanges.len() >= t.before.exchanges.len() || len(t.entries) == 0 {
 		return
 	}
-	cause := t.deeds[0]
+	cause := t.entries[0]
 	for _, x := range within(t.before.exchanges, cause.VHost) {
 		if _, named := body.(*DeleteExchange); x.Traits.AutoDelete && !(named && x.Name == cause.Name) {
 			_, stays := t.after.Exchange(x.VHost, x.Name)
-			t.add(!stays, Deed{RoutineEvent, "deleted exchange", x.VHost, x.Name, "it was auto-delete, and has lost its last binding"})
+			t.add(!stays, AuditEntry{RoutineEvent, "deleted exchange", x.VHost, x.Name, "it was auto-delete, and has lost its last binding"})
 		}
 	}
 }
 
 // tellStreams covers the commands that change streams.
-func (t *telling) tellStreams(body Body) bool {
+func (t *auditor) tellStreams(body Body) bool {
 	switch c := body.(type) {
 	case *SetRetention:
 		limits := c.Change.Map()
@@ -173,7 +173,7 @@ func (t *telling) tellStreams(body Body) bool {
 	case *ActivateGroup:
 		g := c.Group
 		changed := differs(func(s *State) (*Group, bool) { return s.Group(g.VHost, g.Stream, g.Name) }, t)
-		t.add(changed, Deed{RoutineEvent, "unblocked a group of stream", g.VHost, g.Stream, "group " + Quoted(g.Name)})
+		t.add(changed, AuditEntry{RoutineEvent, "unblocked a group of stream", g.VHost, g.Stream, "group " + Quoted(g.Name)})
 	default:
 		return false
 	}
@@ -185,14 +185,14 @@ var mirrorActions = map[MirrorStep]string{
 	MirrorResume: "resumed mirror", MirrorAcceptGap: "accepted a gap in mirror", MirrorPromote: "promoted mirror", MirrorDemote: "demoted stream",
 }
 
-func (t *telling) tellExchanges(body Body) bool {
+func (t *auditor) tellExchanges(body Body) bool {
 	switch c := body.(type) {
 	case *DeclareExchange:
 		_, created := appeared(t.before.Exchange, t.after.Exchange, c.VHost, c.Name)
-		t.add(created, Deed{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
+		t.add(created, AuditEntry{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
 	case *DeleteExchange:
 		_, deleted := appeared(t.after.Exchange, t.before.Exchange, c.VHost, c.Name)
-		t.add(deleted, Deed{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
+		t.add(deleted, AuditEntry{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
 	case *Bind:
 		t.binding(c.VHost, c.Source, c.Binding)
 	case *Unbind:
@@ -206,7 +206,7 @@ func (t *telling) tellExchanges(body Body) bool {
 			now, _ := t.after.SuperStream(c.VHost, c.Name)
 			order := now.Order(now.Index(p.Stream, p.Key))
 			t.add(order != old.Order(old.Index(p.Stream, p.Key)),
-				Deed{RoutineEvent, "moved a partition of super stream", c.VHost, c.Name, fmt.Sprint(Quoted(p.Stream), " to ", order)})
+				AuditEntry{RoutineEvent, "moved a partition of super stream", c.VHost, c.Name, fmt.Sprint(Quoted(p.Stream), " to ", order)})
 		}
 	default:
 		return false
@@ -214,7 +214,7 @@ func (t *telling) tellExchanges(body Body) bool {
 	return true
 }
 
-func (t *telling) tellAccess(body Body) bool {
+func (t *auditor) tellAccess(body Body) bool {
 	switch c := body.(type) {
 	case *PutUser:
 		t.user(c.Name)
@@ -224,7 +224,7 @@ func (t *telling) tellAccess(body Body) bool {
 		t.user(c.Name)
 	case *LimitUser:
 		changed := differs(func(s *State) (*User, bool) { return s.User(c.Name) }, t)
-		t.add(changed, Deed{AccessEvent, "changed the limits of user", "", c.Name, limitsText(c.Limits)})
+		t.add(changed, AuditEntry{AccessEvent, "changed the limits of user", "", c.Name, limitsText(c.Limits)})
 	case *SetPermission:
 		t.permission(c.VHost, c.User)
 	case *ClearPermission:
@@ -232,12 +232,12 @@ func (t *telling) tellAccess(body Body) bool {
 	case *SetTopicPermission:
 		p := c.Permission
 		changed := differs(func(s *State) (*TopicPermission, bool) { return s.TopicPermission(p.VHost, p.User, p.Exchange) }, t)
-		t.add(changed, Deed{AccessEvent, "set a topic permission of user", p.VHost, p.User,
+		t.add(changed, AuditEntry{AccessEvent, "set a topic permission of user", p.VHost, p.User,
 			listed("exchange "+Quoted(p.Exchange), "write "+Quoted(p.Keys.Write), "read "+Quoted(p.Keys.Read))})
 	case *ClearTopicPermissions:
 		for p := range t.before.TopicPermissionsOf(c.VHost, c.User) {
 			_, stays := t.after.TopicPermission(p.VHost, p.User, p.Exchange)
-			t.add(!stays, Deed{AccessEvent, "cleared a topic permission of user", p.VHost, p.User, "exchange " + Quoted(p.Exchange)})
+			t.add(!stays, AuditEntry{AccessEvent, "cleared a topic permission of user", p.VHost, p.User, "exchange " + Quoted(p.Exchange)})
 		}
 	default:
 		return false
@@ -246,7 +246,7 @@ func (t *telling) tellAccess(body Body) bool {
 }
 
 // tellCluster covers virtual hosts, feeds, nodes and the bucket.
-func (t *telling) tellCluster(body Body) bool {
+func (t *auditor) tellCluster(body Body) bool {
 	switch c := body.(type) {
 	case *LimitVHost:
 		t.vhost(c.Name, SettingEvent, "changed the limits of virtual host", limitsText(c.Limits))
@@ -260,11 +260,11 @@ func (t *telling) tellCluster(body Body) bool {
 	case *ChangePolicies:
 		before, after := t.before.PoliciesOf(c.VHost), t.after.PoliciesOf(c.VHost)
 		for _, p := range before {
-			t.add(after.Find(p.PolicyName) == nil, Deed{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
+			t.add(after.Find(p.PolicyName) == nil, AuditEntry{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
 		}
 		for _, p := range after {
 			if old := before.Find(p.PolicyName); old == nil || !old.Same(p) {
-				t.add(true, Deed{SettingEvent, "set " + p.Kind(), c.VHost, p.Name, listed("pattern "+Quoted(p.Pattern), fmt.Sprint("priority ", p.Priority), p.Definition)})
+				t.add(true, AuditEntry{SettingEvent, "set " + p.Kind(), c.VHost, p.Name, listed("pattern "+Quoted(p.Pattern), fmt.Sprint("priority ", p.Priority), p.Definition)})
 			}
 		}
 	case *CreateFeed: // the URLs of its source stay out, because one may hold a login
@@ -278,16 +278,16 @@ func (t *telling) tellCluster(body Body) bool {
 		old, _ := t.before.Node(c.ID)
 		if now, ok := t.after.Node(c.ID); ok && *now != *old {
 			action := either(now.Leaving, "began to remove node", either(now.Draining, "drained node", "undrained node"))
-			t.add(true, Deed{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
+			t.add(true, AuditEntry{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
 		}
 	case *OrderBalance:
-		t.add(true, Deed{Class: SettingEvent, Action: "began to balance the replicas"})
+		t.add(true, AuditEntry{Class: SettingEvent, Action: "began to balance the replicas"})
 	case *EndBalance:
-		t.add(t.before.balancing != t.after.balancing, Deed{Class: SettingEvent, Action: "stopped balancing the replicas"})
+		t.add(t.before.balancing != t.after.balancing, AuditEntry{Class: SettingEvent, Action: "stopped balancing the replicas"})
 	case *ResumeBucket:
-		t.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, t), Deed{Class: SettingEvent, Action: "resumed saving to the bucket"})
+		t.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, t), AuditEntry{Class: SettingEvent, Action: "resumed saving to the bucket"})
 	case *StopBucket:
-		t.add(t.before.bucket != nil && t.after.bucket == nil, Deed{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
+		t.add(t.before.bucket != nil && t.after.bucket == nil, AuditEntry{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
 	default:
 		return false
 	}
@@ -299,14 +299,14 @@ var switchActions = map[SwitchStep]string{
 	SwitchUndoing: "gave up the switch of feed", SwitchNone: "undid the switch of feed",
 }
 
-func (t *telling) add(done bool, d Deed) {
+func (t *auditor) add(done bool, d AuditEntry) {
 	if done {
-		t.deeds = append(t.deeds, d)
+		t.entries = append(t.entries, d)
 	}
 }
 
 // stream adds a deed if the stream is new, gone or different.
-func (t *telling) stream(i chunk.Incarnation, class EventClass, action, details string) {
+func (t *auditor) stream(i chunk.Incarnation, class EventClass, action, details string) {
 	if !differs(func(s *State) (*Stream, bool) { return s.Incarnation(i) }, t) {
 		return
 	}
@@ -314,56 +314,56 @@ func (t *telling) stream(i chunk.Incarnation, class EventClass, action, details 
 	if !ok {
 		s, _ = t.before.Incarnation(i)
 	}
-	t.add(true, Deed{class, action, s.VHost, s.Name, details})
+	t.add(true, AuditEntry{class, action, s.VHost, s.Name, details})
 }
 
-func (t *telling) vhost(name string, class EventClass, action, details string) {
-	t.add(differs(func(s *State) (*VHost, bool) { return s.VHost(name) }, t), Deed{class, action, name, name, details})
+func (t *auditor) vhost(name string, class EventClass, action, details string) {
+	t.add(differs(func(s *State) (*VHost, bool) { return s.VHost(name) }, t), AuditEntry{class, action, name, name, details})
 }
 
-func (t *telling) feed(name, action, details string) {
-	t.add(differs(func(s *State) (*Feed, bool) { return s.Feed(name) }, t), Deed{SettingEvent, action, "", name, details})
+func (t *auditor) feed(name, action, details string) {
+	t.add(differs(func(s *State) (*Feed, bool) { return s.Feed(name) }, t), AuditEntry{SettingEvent, action, "", name, details})
 }
 
-func (t *telling) binding(vhost, source string, b Binding) {
+func (t *auditor) binding(vhost, source string, b Binding) {
 	binds := func(s *State) bool {
 		x, ok := s.Exchange(vhost, source)
 		return ok && x.Binds(b)
 	}
 	action := either(binds(t.after), "added a binding to exchange", "removed a binding from exchange")
 	details := listed(either(b.ToExchange, "to exchange ", "to stream ")+Quoted(b.To), "key "+Quoted(b.Key))
-	t.add(binds(t.before) != binds(t.after), Deed{RoutineEvent, action, vhost, source, details})
+	t.add(binds(t.before) != binds(t.after), AuditEntry{RoutineEvent, action, vhost, source, details})
 }
 
-func (t *telling) user(name string) {
+func (t *auditor) user(name string) {
 	old, was := t.before.User(name)
 	now, is := t.after.User(name)
 	if !is {
-		t.add(was, Deed{AccessEvent, "deleted user", "", name, ""})
+		t.add(was, AuditEntry{AccessEvent, "deleted user", "", name, ""})
 		return
 	}
 	tags := either(len(now.Tags) > 0, "tags "+strings.Join(now.Tags, ", "), "no tags")
-	t.add(!was, Deed{AccessEvent, "created user", "", name, tags})
-	t.add(was && old.Hash != now.Hash, Deed{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
-	t.add(was && !slices.Equal(old.Tags, now.Tags), Deed{AccessEvent, "changed the tags of user", "", name, tags})
+	t.add(!was, AuditEntry{AccessEvent, "created user", "", name, tags})
+	t.add(was && old.Hash != now.Hash, AuditEntry{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
+	t.add(was && !slices.Equal(old.Tags, now.Tags), AuditEntry{AccessEvent, "changed the tags of user", "", name, tags})
 }
 
-func (t *telling) permission(vhost, user string) {
+func (t *auditor) permission(vhost, user string) {
 	if !differs(func(s *State) (*Permission, bool) { return s.Permission(vhost, user) }, t) {
 		return
 	}
 	now, ok := t.after.Permission(vhost, user)
 	if !ok {
-		t.add(true, Deed{AccessEvent, "cleared the permission of user", vhost, user, ""})
+		t.add(true, AuditEntry{AccessEvent, "cleared the permission of user", vhost, user, ""})
 		return
 	}
 	p := now.AsWritten()
-	t.add(true, Deed{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
+	t.add(true, AuditEntry{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
 }
 
 // differs reports whether something is new, gone or different. It compares what a snapshot would
 // hold, so a node that has started from one decides like the others.
-func differs[T any](find func(*State) (*T, bool), t *telling) bool {
+func differs[T any](find func(*State) (*T, bool), t *auditor) bool {
 	old, _ := find(t.before)
 	now, _ := find(t.after)
 	if old == now || old == nil || now == nil {
@@ -386,12 +386,12 @@ const separateMax = 20
 
 // joined keeps one command for thousands of streams from flooding the record. It leaves one deed for
 // each virtual host and action, which names the others as far as they fit.
-func joined(deeds []Deed) (list []Deed) {
-	if len(deeds) <= separateMax {
-		return deeds
+func joined(entries []AuditEntry) (list []AuditEntry) {
+	if len(entries) <= separateMax {
+		return entries
 	}
 	first, others := map[string]int{}, map[int][]string{} // by index in list
-	for _, d := range deeds {
+	for _, d := range entries {
 		k := key(d.VHost, string(d.Class), d.Action)
 		if i, seen := first[k]; seen {
 			others[i] = append(others[i], d.Name)

@@ -31,8 +31,8 @@ func (w *world) as(user string, b Body) []*Event {
 
 func TestEvents_everyCommandHasADecision(t *testing.T) {
 	for kind, entry := range bodies {
-		if !(&telling{before: New(), after: New()}).tell(entry.empty()) {
-			t.Errorf("nobody has decided what %s records: see events_tell.go", kind)
+		if !(&auditor{before: New(), after: New()}).tell(entry.empty()) {
+			t.Errorf("nobody has decided what %s records: see auditor.go", kind)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func TestEvents_ofTheStory(t *testing.T) {
 		}
 		w.now-- // the story has one time
 		switch b.(type) {
-		case *RecordDeed, *OrderBalance:
+		case *RecordAuditEntry, *OrderBalance:
 		default:
 			if again := w.state.Foresee(Command{At: w.now + 1, By: ada, Body: b}); len(again) > 0 {
 				t.Errorf("%s is recorded again: %+v", b.kind(), again)
@@ -91,7 +91,7 @@ func TestEvents_waitForTheVersion(t *testing.T) {
 // A retry after a leader's death has the same request id.
 func TestEvents_ofARetry(t *testing.T) {
 	s := recordingWorld(t).state
-	c := Command{Request: "r", By: ada, Body: &RecordDeed{Deed{Class: SettingEvent}}}
+	c := Command{Request: "r", By: ada, Body: &RecordAuditEntry{AuditEntry{Class: SettingEvent}}}
 	s, _, _ = s.Do(c)
 	s, _, _ = s.Do(c)
 	if events := slices.Collect(s.Events()); len(events) != 1 {
@@ -104,7 +104,7 @@ func TestEvents_areBounded(t *testing.T) {
 	w := recordingWorld(t)
 	began := w.state.CompleteSince(EventClasses[:]...)
 	note := func(user string, class EventClass, name string) {
-		w.as(user, &RecordDeed{Deed{Class: class, Name: name}})
+		w.as(user, &RecordAuditEntry{AuditEntry{Class: class, Name: name}})
 	}
 	note("flood", DeletionEvent, "own deletion")
 	note("ada", RoutineEvent, "quiet")
@@ -126,7 +126,7 @@ func TestEvents_areBounded(t *testing.T) {
 	twin := &world{t: t, state: restored, now: w.now}
 	for i := range 2 * EventsMax { // a crowd of users, who then push out the oldest events
 		for _, w := range []*world{w, twin} {
-			w.as(fmt.Sprint("pod-", i), &RecordDeed{Deed{Class: RoutineEvent}})
+			w.as(fmt.Sprint("pod-", i), &RecordAuditEntry{AuditEntry{Class: RoutineEvent}})
 		}
 	}
 	if !bytes.Equal(w.state.Encode(), twin.state.Encode()) {
@@ -191,10 +191,10 @@ func TestEvents_ofAutoDeleteExchanges(t *testing.T) {
 
 func TestEvents_keepTextPlain(t *testing.T) {
 	for _, text := range []string{"a\x1b[2J\nb\u009b", "\xff\xfe", strings.Repeat("ä", 1000), strings.Repeat("\x00", 1000)} {
-		events := New().Foresee(Command{By: Actor{text, text, text, text}, Body: &RecordDeed{Deed{SettingEvent, text, text, text, text}}})
+		events := New().Foresee(Command{By: Actor{text, text, text, text}, Body: &RecordAuditEntry{AuditEntry{SettingEvent, text, text, text, text}}})
 		e := events[0]
 		all := e.By.User + e.By.Address + e.By.Port + e.By.Node + e.Action + e.VHost + e.Name + e.Details
-		if !utf8.ValidString(all) || strings.ContainsFunc(all, unicode.IsControl) || len(all) > 1750 || e.Deed != e.Bounded() {
+		if !utf8.ValidString(all) || strings.ContainsFunc(all, unicode.IsControl) || len(all) > 1750 || e.AuditEntry != e.Bounded() {
 			t.Errorf("%.20q is kept in %d bytes as %q", text, len(all), all)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps the record of who changed what. A user's command names its Actor, and Do adds
-// the events in the same step as the change. events_tell.go says what each command records.
+// the events in the same step as the change. auditor.go says what each command records.
 
 // Actor says who makes a change. It is zero for the cluster's own commands.
 type Actor struct {
@@ -28,13 +28,13 @@ type Event struct {
 	Serial uint64          `json:"serial"` // orders events without a clock
 	At     chunk.Timestamp `json:"at"`
 	By     Actor           `json:"by"`
-	Deed
+	AuditEntry
 	// Created tells the virtual host from a later one of its name, which may have another tenant.
 	Created chunk.Timestamp `json:"created,omitempty"`
 }
 
-// Deed says what was done. Action and Name read as the rest of a sentence: deleted stream, orders.
-type Deed struct {
+// AuditEntry says what was done. Action and Name read as the rest of a sentence: deleted stream, orders.
+type AuditEntry struct {
 	Class   EventClass `json:"class"`
 	Action  string     `json:"action"`
 	VHost   string     `json:"vhost,omitempty"` // empty for a change of the whole cluster
@@ -108,11 +108,11 @@ func (s *State) Foresee(c Command) []Event {
 
 // events returns what a command has done between two states. They have no Serial yet.
 func (c Command) events(before, after *State) (list []Event) {
-	t := telling{before: before, after: after, at: c.At}
+	t := auditor{before: before, after: after, at: c.At}
 	t.tell(c.Body)
 	t.tellSpent(c.Body)
-	for _, d := range joined(t.deeds) {
-		e := Event{At: c.At, By: c.By.bounded(), Deed: d.Bounded()}
+	for _, d := range joined(t.entries) {
+		e := Event{At: c.At, By: c.By.bounded(), AuditEntry: d.Bounded()}
 		for _, s := range []*State{before, after} {
 			if v, ok := s.VHost(d.VHost); ok {
 				e.Created = v.Created
@@ -176,23 +176,23 @@ func (r *record) expendable(class EventClass) *Event {
 	panic("catalog: the counts of events are wrong")
 }
 
-// RecordDeed records a change that a user has made outside the catalog, such as to a stored offset.
-type RecordDeed struct {
-	Deed Deed `json:"deed"`
+// RecordAuditEntry records a change that a user has made outside the catalog, such as to a stored offset.
+type RecordAuditEntry struct {
+	AuditEntry AuditEntry `json:"deed"`
 }
 
-func (*RecordDeed) kind() string { return "deed.record" }
+func (*RecordAuditEntry) kind() string { return "deed.record" }
 
-func (c *RecordDeed) apply(*edit) []Outcome {
-	if c.Deed.Class.index() < 0 {
-		return one(refuse(ErrBadArgument, "%q is no class of events", c.Deed.Class))
+func (c *RecordAuditEntry) apply(*edit) []Outcome {
+	if c.AuditEntry.Class.index() < 0 {
+		return one(refuse(ErrBadArgument, "%q is no class of events", c.AuditEntry.Class))
 	}
 	return one(nil)
 }
 
 // Bounded returns the deed as an event holds it.
-func (d Deed) Bounded() Deed {
-	return Deed{d.Class, plainText(d.Action, labelBytesMax), plainText(d.VHost, maxNameBytes), plainText(d.Name, maxNameBytes), plainText(d.Details, detailsBytesMax)}
+func (d AuditEntry) Bounded() AuditEntry {
+	return AuditEntry{d.Class, plainText(d.Action, labelBytesMax), plainText(d.VHost, maxNameBytes), plainText(d.Name, maxNameBytes), plainText(d.Details, detailsBytesMax)}
 }
 
 func (a Actor) bounded() Actor {
@@ -224,6 +224,6 @@ func Quoted(name string) string { return "“" + name + "”" }
 
 // Concerns reports whether the deed is about a name, or mentions it. A deletion whose list of
 // streams is cut short may concern any name.
-func (d Deed) Concerns(name string) bool {
+func (d AuditEntry) Concerns(name string) bool {
 	return d.Name == name || strings.Contains(d.Details, Quoted(name)) || d.Class == DeletionEvent && strings.HasSuffix(d.Details, "…")
 }
