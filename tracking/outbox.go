@@ -29,10 +29,10 @@ const (
 	// driftShare says that two steady clocks differ by at most one part in so many. NTP slews
 	// each by at most half of that.
 	driftShare = 1000
-	// parcelMax keeps a parcel below 300 KB.
-	parcelMax = 1000
-	// lateParcelsMax leaves most of a link's 1024 requests to publishers.
-	lateParcelsMax = 128
+	// batchMax keeps a parcel below 300 KB.
+	batchMax = 1000
+	// lateBatchesMax leaves most of a link's 1024 requests to publishers.
+	lateBatchesMax = 128
 	// placesMax bounds the streams whose last receipt is kept. Beyond it, some stores are not resent.
 	placesMax = 4096
 )
@@ -56,9 +56,9 @@ type Held struct {
 	Cleared chunk.Epoch
 }
 
-// Parcel is one request to a stream's leader. A late parcel without stores asks for the leader's
+// Batch is one request to a stream's leader. A late parcel without stores asks for the leader's
 // clock.
-type Parcel struct {
+type Batch struct {
 	Stream chunk.Incarnation
 	To     Leader
 	Late   bool
@@ -274,7 +274,7 @@ func (o *Outbox) Waiting(stream chunk.Incarnation, ref string, serial uint64) (w
 //
 // leaderOf returns a stream's leader, and false if the stream is gone. late is false while some
 // node does not know late parcels. A store that would need one is then resent or dropped.
-func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Leader, bool)) (due []Parcel) {
+func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Leader, bool)) (due []Batch) {
 	o.late = late
 	o.order = slices.DeleteFunc(o.order, func(r *route) bool {
 		if r.busy {
@@ -289,7 +289,7 @@ func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Le
 			return true
 		}
 		r.follow(leader)
-		if p, ok := r.parcel(now, late, o.underWay[1] < lateParcelsMax); ok {
+		if p, ok := r.batch(now, late, o.underWay[1] < lateBatchesMax); ok {
 			r.busy = true
 			o.underWay[flag(p.Late, 1)]++
 			due = append(due, p)
@@ -335,8 +335,8 @@ func (r *route) follow(leader Leader) {
 // concerns reports whether the route's leader has yet to judge a store.
 func (r *route) concerns(s *waitingStore) bool { return s.cleared < r.to.Epoch }
 
-// parcel packs the stores that concern the route's leader: the late ones, or else the fresh ones.
-func (r *route) parcel(now Nanos, late, capacity bool) (p Parcel, ok bool) {
+// batch packs the stores that concern the route's leader: the late ones, or else the fresh ones.
+func (r *route) batch(now Nanos, late, capacity bool) (p Batch, ok bool) {
 	if now < r.retryAt {
 		return p, false
 	}
@@ -346,7 +346,7 @@ func (r *route) parcel(now Nanos, late, capacity bool) (p Parcel, ok bool) {
 	}
 	p.Late = slices.ContainsFunc(r.stores, isLate)
 	for _, s := range r.stores {
-		if r.concerns(s) && isLate(s) == p.Late && len(r.sent) < parcelMax {
+		if r.concerns(s) && isLate(s) == p.Late && len(r.sent) < batchMax {
 			r.sent = append(r.sent, sentStore{s, s.serial, s.freshIn})
 		}
 	}
@@ -378,7 +378,7 @@ func (r *route) earliest(at Nanos) uint64 {
 }
 
 // Answered takes the receipt of a parcel from Next.
-func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
+func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 	r := o.streams[p.Stream]
 	r.busy = false
 	o.underWay[flag(p.Late, 1)]--
@@ -429,7 +429,7 @@ func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })
 	// References that were stored again go to the back, so that the next parcel takes the others.
-	if len(r.sent) == parcelMax {
+	if len(r.sent) == batchMax {
 		slices.SortFunc(r.stores, func(a, b *waitingStore) int { return int(a.oldest) - int(b.oldest) })
 	}
 }

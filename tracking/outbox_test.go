@@ -14,7 +14,7 @@ func ledBy(l Leader) func(chunk.Incarnation) (Leader, bool) {
 	return func(chunk.Incarnation) (Leader, bool) { return l, true }
 }
 
-func onlyParcel(t *testing.T, o *Outbox, now Nanos) *Parcel {
+func onlyBatch(t *testing.T, o *Outbox, now Nanos) *Batch {
 	t.Helper()
 	due := o.Next(now, true, ledBy(firstLeader))
 	if len(due) != 1 {
@@ -28,7 +28,7 @@ func TestOutbox_keepsOrderAndNoBytes(t *testing.T) {
 	frame := []byte("r")
 	o.Put(1, firstLeader, unsafe.String(&frame[0], 1), 1, 0)
 	frame[0] = 'x'
-	first, serial := onlyParcel(t, &o, 0), o.Serial()
+	first, serial := onlyBatch(t, &o, 0), o.Serial()
 	o.Put(1, firstLeader, "r", 2, 0)
 	o.Put(1, firstLeader, "r", 3, 0)
 	if due := o.Next(0, true, ledBy(firstLeader)); len(due) > 0 {
@@ -38,7 +38,7 @@ func TestOutbox_keepsOrderAndNoBytes(t *testing.T) {
 	if waiting, _ := o.Waiting(1, "r", serial); waiting {
 		t.Error("a query waits for stores that came after it")
 	}
-	if p := onlyParcel(t, &o, 0); p.Late || len(p.Stores) != 1 || p.Stores[0] != (Held{Ref: "r", Offset: 3}) {
+	if p := onlyBatch(t, &o, 0); p.Late || len(p.Stores) != 1 || p.Stores[0] != (Held{Ref: "r", Offset: 3}) {
 		t.Errorf("the next parcel is %+v", p)
 	}
 }
@@ -47,13 +47,13 @@ func TestOutbox_keepsOrderAndNoBytes(t *testing.T) {
 func TestOutbox_timesOfALateStore(t *testing.T) {
 	var o Outbox
 	o.Put(1, Leader{}, "r", 7, 1e9)
-	probe := onlyParcel(t, &o, 2e9)
+	probe := onlyBatch(t, &o, 2e9)
 	if !probe.Late || len(probe.Stores) > 0 {
 		t.Fatalf("%+v does not ask for the clock", probe)
 	}
 	o.Answered(probe, Receipt{Clock: 1000e9}, 3e9)
 	want := Held{Ref: "r", Offset: 7, Since: 998e9 - 2e6, Age: 2e9 - 2e6}
-	if p := onlyParcel(t, &o, 3e9); p.Stores[0] != want {
+	if p := onlyBatch(t, &o, 3e9); p.Stores[0] != want {
 		t.Errorf("sent %+v, want %+v", p.Stores[0], want)
 	}
 }
@@ -71,7 +71,7 @@ func TestOutbox_asksTheDeposedLeaderFirst(t *testing.T) {
 		}
 		o.Deposed(1, Leader{})
 		next := Leader{"n2", 2}
-		var last Parcel
+		var last Batch
 		for i, to := range []Leader{firstLeader, firstLeader, next, next} { // the clock, then the store
 			due := o.Next(0, true, ledBy(next))
 			if len(due) != 1 || due[0].To != to {
@@ -104,10 +104,10 @@ func TestOutbox_keepsWhatADeposedLeaderTakes(t *testing.T) {
 	}
 }
 
-func TestOutbox_repeatsAnUnsentParcel(t *testing.T) {
+func TestOutbox_repeatsAnUnsentBatch(t *testing.T) {
 	var o Outbox
 	o.Put(1, firstLeader, "r", 7, 0)
-	o.Answered(onlyParcel(t, &o, 0), Receipt{Verdict: Unsent}, 0)
+	o.Answered(onlyBatch(t, &o, 0), Receipt{Verdict: Unsent}, 0)
 	if due := o.Next(retryFirst, false, ledBy(firstLeader)); len(due) != 1 || due[0].Late {
 		t.Errorf("due are %+v, want the same parcel", due)
 	}
@@ -117,8 +117,8 @@ func TestOutbox_repeatsAnUnsentParcel(t *testing.T) {
 func TestOutbox_isFreshOnlyOnce(t *testing.T) {
 	var o Outbox
 	o.Put(1, firstLeader, "r", 7, 0)
-	o.Answered(onlyParcel(t, &o, 0), Receipt{Verdict: Unanswered}, 0)
-	if p := onlyParcel(t, &o, 0); !p.Late {
+	o.Answered(onlyBatch(t, &o, 0), Receipt{Verdict: Unanswered}, 0)
+	if p := onlyBatch(t, &o, 0); !p.Late {
 		t.Errorf("%+v goes out without its time", p)
 	}
 }
@@ -150,14 +150,14 @@ func TestOutbox_bounds(t *testing.T) {
 func TestOutbox_starvesNobody(t *testing.T) {
 	var o Outbox
 	busy := func() {
-		for i := range parcelMax {
+		for i := range batchMax {
 			o.Put(1, firstLeader, strconv.Itoa(i), 1, 0)
 		}
 	}
 	busy()
 	o.Put(1, firstLeader, "quiet", 1, 0)
 	for range 3 {
-		p := onlyParcel(t, &o, 0)
+		p := onlyBatch(t, &o, 0)
 		busy()
 		o.Answered(p, Receipt{}, 0)
 	}
@@ -181,7 +181,7 @@ func TestOutbox_resendsBesideAnOldNode(t *testing.T) {
 		"another leader": {20, Unanswered, Leader{"n1", 2}, false},
 	} {
 		var o Outbox
-		send := func() *Parcel { return &o.Next(0, false, ledBy(firstLeader))[0] }
+		send := func() *Batch { return &o.Next(0, false, ledBy(firstLeader))[0] }
 		o.Put(1, firstLeader, "r", 5, 0)
 		o.Answered(send(), Receipt{Clock: c.position}, 0)
 		o.Put(1, firstLeader, "other", 1, 0)

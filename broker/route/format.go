@@ -43,7 +43,7 @@ const (
 	methodInUse
 	// methodStoreLate: stream u64, epoch u64, and for each offset: since u64, age u64, cleared epoch
 	// u64, value u64, reference text. Answer: verdict u8, clock u64, and the index of each overtaken
-	// offset, u32 and ascending. See tracking.Parcel and tracking.Receipt.
+	// offset, u32 and ascending. See tracking.Batch and tracking.Receipt.
 	methodStoreLate
 	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
 	// empty, and comes when the reference has a committed value.
@@ -193,7 +193,7 @@ func decodePositions(body []byte) map[chunk.Incarnation]uint64 {
 	return positions
 }
 
-func appendLate(body []byte, p *tracking.Parcel) []byte {
+func appendLate(body []byte, p *tracking.Batch) []byte {
 	body = appendU64(body, uint64(p.Stream), uint64(p.To.Epoch))
 	for _, h := range p.Stores {
 		body = appendText(appendU64(body, h.Since, uint64(h.Age), uint64(h.Cleared), uint64(h.Offset)), h.Ref)
@@ -201,7 +201,7 @@ func appendLate(body []byte, p *tracking.Parcel) []byte {
 	return body
 }
 
-func decodeLate(body []byte) (p tracking.Parcel, err error) {
+func decodeLate(body []byte) (p tracking.Batch, err error) {
 	r := fields.NewReader(body)
 	p.Stream, p.To.Epoch, p.Late = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), true
 	for r.More() {

@@ -24,7 +24,7 @@ func goldenRequests() map[string][]byte {
 	since := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 15}}
 	s := stored{stream: 0x0102030405060708, epoch: 9, since: 20, offset: 11, reference: "reader"}
 	taken := storeReceipt{stream: 0x0102030405060708, epoch: 9, position: 21}
-	late := tracking.Parcel{Stream: 0x0102030405060708, To: tracking.Leader{Epoch: 9}, Stores: []tracking.Held{
+	late := tracking.Batch{Stream: 0x0102030405060708, To: tracking.Leader{Epoch: 9}, Stores: []tracking.Held{
 		{Ref: "reader", Offset: 11, Since: 25, Age: 26, Cleared: 8},
 	}}
 	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}

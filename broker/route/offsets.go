@@ -14,9 +14,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// courier takes stored offsets to their streams' leaders, unless a leader on this node takes them
+// offsetSender takes stored offsets to their streams' leaders, unless a leader on this node takes them
 // at once. tracking.Outbox decides what goes where, and explains why.
-type courier struct {
+type offsetSender struct {
 	config   Config
 	wake     chan struct{}
 	progress wait.Broadcast // stores have left the outbox, or a leader has not answered
@@ -31,20 +31,20 @@ type courier struct {
 }
 
 const (
-	// courierEvery is how often the courier looks for new leaders while it holds stores.
-	courierEvery = 5 * time.Millisecond
+	// offsetSenderEvery is how often the courier looks for new leaders while it holds stores.
+	offsetSenderEvery = 5 * time.Millisecond
 	// requestBytes is the approximate size of a full request.
 	requestBytes = 64 << 10
 	// jumpMax is how far the wall clock may jump ahead before the machine counts as having been suspended.
 	jumpMax = time.Second
 )
 
-func newCourier(config Config) *courier {
-	return &courier{config: config, wake: make(chan struct{}, 1), started: time.Now()}
+func newOffsetSender(config Config) *offsetSender {
+	return &offsetSender{config: config, wake: make(chan struct{}, 1), started: time.Now()}
 }
 
 // nowLocked reads the steady clock. It first drops the stores whose age that clock has missed.
-func (c *courier) nowLocked() tracking.Nanos {
+func (c *offsetSender) nowLocked() tracking.Nanos {
 	now := time.Now()
 	steady := now.Sub(c.started)
 	jumped := now.Round(0).Sub(c.started) - steady
@@ -63,7 +63,7 @@ func leaderOf(stream *catalog.Stream) tracking.Leader {
 }
 
 // has reports whether a store of the reference is on its way.
-func (c *courier) has(stream chunk.Incarnation, reference string) bool {
+func (c *offsetSender) has(stream chunk.Incarnation, reference string) bool {
 	if c.held.Load() == 0 {
 		return false
 	}
@@ -73,7 +73,7 @@ func (c *courier) has(stream chunk.Incarnation, reference string) bool {
 }
 
 // put takes a store. It blocks the connection while the outbox is full and a leader is making room.
-func (c *courier) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
+func (c *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
 	c.mu.Lock()
 	for c.outbox.Crowded() {
 		capacity := c.progress.Next()
@@ -95,16 +95,16 @@ func (c *courier) put(w *wait.Waiter, stream *catalog.Stream, reference string, 
 }
 
 // run sends parcels until the outbox is empty.
-func (c *courier) run() {
-	tick := time.NewTicker(courierEvery)
+func (c *offsetSender) run() {
+	tick := time.NewTicker(offsetSenderEvery)
 	defer tick.Stop()
 	for {
-		parcels, more := c.next()
+		batches, more := c.next()
 		c.progress.Announce()
 		if !more {
 			return
 		}
-		c.send(parcels)
+		c.send(batches)
 		select {
 		case <-c.wake:
 		case <-tick.C:
@@ -112,7 +112,7 @@ func (c *courier) run() {
 	}
 }
 
-func (c *courier) next() (due []tracking.Parcel, more bool) {
+func (c *offsetSender) next() (due []tracking.Batch, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	view := c.config.Catalog.View() // under the lock, so that it knows the streams of all stores
@@ -129,13 +129,13 @@ func (c *courier) next() (due []tracking.Parcel, more bool) {
 }
 
 // send sends parcels. The fresh ones for one node share requests.
-func (c *courier) send(parcels []tracking.Parcel) {
+func (c *offsetSender) send(batches []tracking.Batch) {
 	type request struct {
 		body    []byte
-		parcels []tracking.Parcel
+		batches []tracking.Batch
 	}
 	fresh := map[string]request{}
-	for _, p := range parcels {
+	for _, p := range batches {
 		switch node := p.To.Node; {
 		case node == c.config.Node:
 			c.answered(c.storeHere(&p), p)
@@ -147,22 +147,22 @@ func (c *courier) send(parcels []tracking.Parcel) {
 				s := stored{stream: p.Stream, epoch: p.To.Epoch, since: h.Since, offset: h.Offset, reference: h.Ref}
 				r.body = s.append(r.body)
 			}
-			r.parcels = append(r.parcels, p)
+			r.batches = append(r.batches, p)
 			if fresh[node] = r; len(r.body) >= requestBytes {
-				c.ask(node, methodStore, r.body, r.parcels...)
+				c.ask(node, methodStore, r.body, r.batches...)
 				delete(fresh, node)
 			}
 		}
 	}
 	for node, r := range fresh {
-		c.ask(node, methodStore, r.body, r.parcels...)
+		c.ask(node, methodStore, r.body, r.batches...)
 	}
 }
 
 var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 
 // storeHere hands a parcel to the replica on this node.
-func (c *courier) storeHere(p *tracking.Parcel) tracking.Receipt {
+func (c *offsetSender) storeHere(p *tracking.Batch) tracking.Receipt {
 	replica, ok := c.config.Replicas.Replica(p.Stream)
 	if !ok {
 		return unanswered
@@ -179,42 +179,42 @@ func (c *courier) storeHere(p *tracking.Parcel) tracking.Receipt {
 }
 
 // ask sends one request to another node.
-func (c *courier) ask(node string, method Method, body []byte, parcels ...tracking.Parcel) {
+func (c *offsetSender) ask(node string, method Method, body []byte, batches ...tracking.Batch) {
 	if c.config.Peers == nil {
-		c.answered(unanswered, parcels...)
+		c.answered(unanswered, batches...)
 		return
 	}
 	err := c.config.Peers.Ask(node, method, body, time.Now().Add(c.config.RequestTimeout), func(status Status, answer []byte, err error) {
 		switch {
 		case err != nil:
-			c.answered(unanswered, parcels...)
+			c.answered(unanswered, batches...)
 		case method == methodStoreLate:
 			receipt, err := decodeLateReceipt(answer)
 			if err != nil || status != statusDone {
 				receipt = unanswered
 			}
-			c.answered(receipt, parcels...)
+			c.answered(receipt, batches...)
 		case status != statusDone:
-			c.answered(tracking.Receipt{Verdict: tracking.Refused}, parcels...)
+			c.answered(tracking.Receipt{Verdict: tracking.Refused}, batches...)
 		default:
 			positions := decodePositions(answer)
-			for _, p := range parcels {
+			for _, p := range batches {
 				c.answered(tracking.Receipt{Verdict: tracking.Taken, Clock: positions[p.Stream]}, p)
 			}
 		}
 	})
 	if errors.Is(err, ErrPeerBusy) {
-		c.answered(tracking.Receipt{Verdict: tracking.Unsent}, parcels...)
+		c.answered(tracking.Receipt{Verdict: tracking.Unsent}, batches...)
 	} else if err != nil {
-		c.answered(unanswered, parcels...)
+		c.answered(unanswered, batches...)
 	}
 }
 
-func (c *courier) answered(receipt tracking.Receipt, parcels ...tracking.Parcel) {
+func (c *offsetSender) answered(receipt tracking.Receipt, batches ...tracking.Batch) {
 	c.mu.Lock()
 	now := c.nowLocked()
-	for i := range parcels {
-		c.outbox.Answered(&parcels[i], receipt, now)
+	for i := range batches {
+		c.outbox.Answered(&batches[i], receipt, now)
 	}
 	c.held.Store(int64(c.outbox.Len()))
 	c.mu.Unlock()
@@ -225,7 +225,7 @@ func (c *courier) answered(receipt tracking.Receipt, parcels ...tracking.Parcel)
 // await waits until the stores that were made before the call are taken or dropped. stream and
 // reference select them as in tracking.Outbox.Waiting. Unless patient is set, it gives up as soon as
 // their leader does not answer. It reports whether none is left.
-func (c *courier) await(stream chunk.Incarnation, reference string, patient bool, limit time.Duration, cancel <-chan struct{}) bool {
+func (c *offsetSender) await(stream chunk.Incarnation, reference string, patient bool, limit time.Duration, cancel <-chan struct{}) bool {
 	if c.held.Load() == 0 {
 		return true
 	}

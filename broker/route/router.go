@@ -44,7 +44,7 @@ type Router struct {
 	config  Config
 	context context.Context // ends when the broker closes
 	holders holders
-	offsets *courier
+	offsets *offsetSender
 	relays  *relays
 
 	mu    sync.Mutex // guards peers
@@ -55,7 +55,7 @@ type Router struct {
 func New(ctx context.Context, config Config) *Router {
 	return &Router{
 		config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}},
-		offsets: newCourier(config), relays: newRelays(ctx, config), peers: map[string]*peer{},
+		offsets: newOffsetSender(config), relays: newRelays(ctx, config), peers: map[string]*peer{},
 	}
 }
 

@@ -65,7 +65,7 @@ func (b *bookmark) moves(_, _ *stream) {} // it ends with its stream
 func (b *bookmark) settled() bool { return !b.held() }
 
 func (b *bookmark) held() bool {
-	return b.through.up && b.through.courier.outbox.Has(b.stream.inc, b.reference)
+	return b.through.up && b.through.offsetSender.outbox.Has(b.stream.inc, b.reference)
 }
 
 func (b *bookmark) act() {
@@ -84,7 +84,7 @@ func (b *bookmark) act() {
 		w.log("store", "%s: %d through %s", b, len(b.takenIn), n.id)
 		w.stats.Stores++
 		b.takenIn = append(b.takenIn, 0)
-		n.courier.store(b.stream, b.reference, bookmarkBase+chunk.Offset(len(b.takenIn)-1))
+		n.offsetSender.store(b.stream, b.reference, bookmarkBase+chunk.Offset(len(b.takenIn)-1))
 	}
 }
 

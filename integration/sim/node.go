@@ -48,14 +48,14 @@ type node struct {
 	// view is what the node shows of the catalog; it stays while the node is down.
 	view *catalog.State
 	// entered: the view shows all that was committed when this life began.
-	entered  bool
-	joined   bool                     // it has caught up with the metadata; it may still wait for clocks
-	gone     map[protocol.NodeID]bool // whom this node sees as gone
-	linked   map[protocol.NodeID]bool // to whom it has a link now
-	wishes   *planner.Proposals
-	carrying bool // wishes are on their way
-	host     *host
-	courier  *courier
+	entered      bool
+	joined       bool                     // it has caught up with the metadata; it may still wait for clocks
+	gone         map[protocol.NodeID]bool // whom this node sees as gone
+	linked       map[protocol.NodeID]bool // to whom it has a link now
+	wishes       *planner.Proposals
+	carrying     bool // wishes are on their way
+	host         *host
+	offsetSender *offsetSender
 
 	known map[chunk.Incarnation]*replicaGhost
 	// given is what was known of replicas that this node has given up.
@@ -124,7 +124,7 @@ func (n *node) start() {
 	w := n.w
 	n.life++
 	n.up, n.dead, n.turning, n.fuse.changes = true, false, false, 0
-	n.ready, n.courier = nil, &courier{n: n, life: n.life, asked: map[chunk.Incarnation]askedLeader{}}
+	n.ready, n.offsetSender = nil, &offsetSender{n: n, life: n.life, asked: map[chunk.Incarnation]askedLeader{}}
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
@@ -270,7 +270,7 @@ func (n *node) changed(changes []catalog.Change) {
 	if n.wishes.Changed(changes) {
 		n.carrySoon()
 	}
-	n.courier.changed(changes)
+	n.offsetSender.changed(changes)
 	n.host.changed(changes)
 }
 

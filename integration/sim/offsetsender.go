@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// courier stands in for the courier of broker/route during one life of a node. The real Outbox
+// offsetSender stands in for the courier of broker/route during one life of a node. The real Outbox
 // decides and the real replicas judge. Only the goroutine and the requests are replaced by events.
-type courier struct {
+type offsetSender struct {
 	n       *node
 	life    int
 	outbox  tracking.Outbox
@@ -28,11 +28,11 @@ type askedLeader struct {
 	skipped bool
 }
 
-const courierEvery = 5 * millisecond
+const offsetSenderEvery = 5 * millisecond
 
-func (c *courier) now() tracking.Nanos { return tracking.Nanos(c.n.w.now-c.n.began) * 1000 }
+func (c *offsetSender) now() tracking.Nanos { return tracking.Nanos(c.n.w.now-c.n.began) * 1000 }
 
-func (c *courier) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
+func (c *offsetSender) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
 	s, exists := c.n.view.Incarnation(i)
 	if !exists || !s.Led() {
 		return tracking.Leader{}, exists
@@ -41,7 +41,7 @@ func (c *courier) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
 }
 
 // changed does what route.Router.StreamChanged does.
-func (c *courier) changed(changes []catalog.Change) {
+func (c *offsetSender) changed(changes []catalog.Change) {
 	for _, change := range changes {
 		switch before, after := change.Before, change.Stream; {
 		case before == nil:
@@ -54,7 +54,7 @@ func (c *courier) changed(changes []catalog.Change) {
 }
 
 // store takes a client's store. A leader on this node gets it at once.
-func (c *courier) store(s *stream, reference string, offset chunk.Offset) {
+func (c *offsetSender) store(s *stream, reference string, offset chunk.Offset) {
 	n := c.n
 	leader, _ := c.leaderOf(s.inc)
 	if r, ok := n.repl.Replica(s.inc); ok && leader.Node == string(n.id) && !c.outbox.Has(s.inc, reference) {
@@ -76,7 +76,7 @@ func (c *courier) store(s *stream, reference string, offset chunk.Offset) {
 }
 
 // send sends the parcels that are due, and looks again while stores are left.
-func (c *courier) send() {
+func (c *offsetSender) send() {
 	for _, p := range c.outbox.Next(c.now(), true, c.leaderOf) {
 		c.carry(&p)
 	}
@@ -84,7 +84,7 @@ func (c *courier) send() {
 		return
 	}
 	c.ticking = true
-	c.n.w.after(courierEvery, func() {
+	c.n.w.after(offsetSenderEvery, func() {
 		if c.ticking = false; c.n.lives(c.life) {
 			c.send()
 		}
@@ -94,7 +94,7 @@ func (c *courier) send() {
 var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 
 // carry takes a parcel to its leader, and the receipt back. A broken link loses either.
-func (c *courier) carry(p *tracking.Parcel) {
+func (c *offsetSender) carry(p *tracking.Batch) {
 	n, w := c.n, c.n.w
 	to := w.node(protocol.NodeID(p.To.Node))
 	c.turnTo(w.streamOf(p.Stream), p.To.Epoch)
@@ -130,7 +130,7 @@ func (c *courier) carry(p *tracking.Parcel) {
 }
 
 // turnTo notes that a parcel goes to the leader of an epoch.
-func (c *courier) turnTo(s *stream, epoch chunk.Epoch) {
+func (c *offsetSender) turnTo(s *stream, epoch chunk.Epoch) {
 	last := c.asked[s.inc].epoch
 	if epoch <= last {
 		return
@@ -143,7 +143,7 @@ func (c *courier) turnTo(s *stream, epoch chunk.Epoch) {
 }
 
 // judge hands a parcel to the node's replica. from is empty for the node's own.
-func (n *node) judge(from string, p *tracking.Parcel) tracking.Receipt {
+func (n *node) judge(from string, p *tracking.Batch) tracking.Receipt {
 	r, ok := n.repl.Replica(p.Stream)
 	if !ok {
 		return unanswered
