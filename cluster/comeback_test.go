@@ -101,7 +101,7 @@ func TestComeBack_oneNodeIsBehind(t *testing.T) {
 		port := back.bind()
 		go func() { started <- back.open(within(t), port, joins) }()
 		until(t, "it has asked the node that is behind", func() bool {
-			return slices.Contains(knock(t, behind.Cluster, "x", question{Ask: "hello", Me: introduction{Node: "x"}}).Others, back.addr)
+			return slices.Contains(oneShotRPC(t, behind.Cluster, "x", question{Ask: "hello", Me: introduction{Node: "x"}}).Others, back.addr)
 		})
 		third.start(joins)
 		if err := <-started; err != nil {

@@ -17,7 +17,7 @@ import (
 
 // Bad knocks and requests from an authenticated node change nothing and don't stop the
 // node.
-func TestHostile_knocksAndRequests(t *testing.T) {
+func TestHostile_oneShotsAndRequests(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		sites := newTestbed(t).gather("n1", "n2", "n3")
@@ -41,7 +41,7 @@ func TestHostile_knocksAndRequests(t *testing.T) {
 			if typed, ok := q.(question); ok && name != "another's name" {
 				from = typed.Me.Node
 			}
-			w := knock(t, leader.Cluster, from, q)
+			w := oneShotRPC(t, leader.Cluster, from, q)
 			if w.Failure == nil && !(name == "a pledge from a member" && !w.Pledged) {
 				t.Errorf("%s: answered %+v", name, w)
 			}

@@ -187,7 +187,7 @@ func (n *wire) Open(h Host) {
 	secret[0] = n.site.testbed.secret
 	m, err := link.NewMux(link.MuxConfig{
 		Listener: n.listener, Dial: n.site.testbed.network.DialContext, Resolve: noNames,
-		Node: n.site.name, Security: shared{secret}, Address: h.Address, Knocked: h.Knocked,
+		Node: n.site.name, Security: shared{secret}, Address: h.Address, ServeOneShot: h.ServeOneShot,
 		Member:  func(_ link.Purpose, node protocol.NodeID) error { return h.Member(node) },
 		Refused: func(_ net.Addr, err error) { n.site.log.Info("refused", "error", err) },
 	})
@@ -207,8 +207,8 @@ func (n *wire) close() {
 func (n *wire) Certified() (string, error) { return "", nil }
 func (n *wire) Belong(cluster string)      { n.site.mux.Belong(cluster) }
 func (n *wire) Raft() raft.StreamLayer     { return raftLayer{n.site.mux.Raft()} }
-func (n *wire) Knock(ctx context.Context, addr string, q []byte) ([]byte, error) {
-	return n.site.mux.Knock(ctx, addr, q)
+func (n *wire) OneShotRPC(ctx context.Context, addr string, q []byte) ([]byte, error) {
+	return n.site.mux.OneShotRPC(ctx, addr, q)
 }
 
 func (n *wire) Ask(ctx context.Context, node protocol.NodeID, method uint16, body []byte) (uint16, []byte, error) {
@@ -396,10 +396,10 @@ type (
 	proposal struct{ Commands [][]byte }
 )
 
-// knock sends a question to c as if it came from another node.
-func knock(t *testing.T, c *Cluster, from protocol.NodeID, q any) (r response) {
+// oneShotRPC sends a question to c as if it came from another node.
+func oneShotRPC(t *testing.T, c *Cluster, from protocol.NodeID, q any) (r response) {
 	t.Helper()
-	if err := json.Unmarshal(c.local.Knocked(within(t), from, metaraft.Encode(q)), &r); err != nil {
+	if err := json.Unmarshal(c.local.ServeOneShot(within(t), from, metaraft.Encode(q)), &r); err != nil {
 		t.Fatalf("the answer to %+v can't be read: %v", q, err)
 	}
 	return r

@@ -19,7 +19,7 @@ func TestEnter_refusesAnOlderRelease(t *testing.T) {
 			t.Errorf("a new cluster uses version %d of %d", got, catalog.Version)
 		}
 		join := &catalog.PutNode{ID: "n2", Disk: "d", Version: "0.1.0"}
-		r := knock(t, c, "n2", question{Ask: "join", Me: introduction{Node: "n2", Disk: "d", Boot: "b"}, Join: join})
+		r := oneShotRPC(t, c, "n2", question{Ask: "join", Me: introduction{Node: "n2", Disk: "d", Boot: "b"}, Join: join})
 		if r.Failure == nil {
 			t.Fatal("it is admitted")
 		}

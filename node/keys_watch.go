@@ -65,7 +65,7 @@ func (n *Node) otherMembers() (others []protocol.NodeID) {
 func (n *network) shakeHands(ctx context.Context, node protocol.NodeID) error {
 	addr, err := n.addressOf(node)
 	if err == nil {
-		_, err = n.mux.Knock(ctx, addr, nil)
+		_, err = n.mux.OneShotRPC(ctx, addr, nil)
 	}
 	return err
 }

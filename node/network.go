@@ -67,7 +67,7 @@ func (n *network) listen(context.Context) error {
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
 		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
-		Address: n.addressOf, Member: n.member, Knocked: n.knocked,
+		Address: n.addressOf, Member: n.member, ServeOneShot: n.serveOneShot,
 		Refused: func(from net.Addr, err error) {
 			if links := n.transport.opened(); links == nil || !links.Suspended() { // a withdrawn node refuses on purpose
 				refusals.refused(from, err)
@@ -126,8 +126,8 @@ func (n *network) Raft() raft.StreamLayer       { return raftLayer{n.mux.Raft()}
 func (n *network) Connect(node protocol.NodeID) { n.links.Connect(node) }
 func (n *network) Forget(node protocol.NodeID)  { n.links.Forget(node) }
 
-func (n *network) Knock(ctx context.Context, addr string, question []byte) ([]byte, error) {
-	return n.mux.Knock(ctx, addr, question)
+func (n *network) OneShotRPC(ctx context.Context, addr string, question []byte) ([]byte, error) {
+	return n.mux.OneShotRPC(ctx, addr, question)
 }
 
 func (n *network) Ask(ctx context.Context, node protocol.NodeID, method uint16, body []byte) (uint16, []byte, error) {
@@ -158,9 +158,9 @@ func (n *network) member(_ link.Purpose, node protocol.NodeID) error {
 	return errStarting
 }
 
-func (n *network) knocked(ctx context.Context, from protocol.NodeID, question []byte) []byte {
+func (n *network) serveOneShot(ctx context.Context, from protocol.NodeID, question []byte) []byte {
 	if h := n.host.Load(); h != nil {
-		return (*h).Knocked(ctx, from, question)
+		return (*h).ServeOneShot(ctx, from, question)
 	}
 	return nil
 }

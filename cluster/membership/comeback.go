@@ -143,7 +143,7 @@ func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]
 	answers := make(chan answer, len(known)+len(linked))
 	for _, addr := range known {
 		go func() {
-			r, err := p.knock(ctx, addr, question{Ask: askHello})
+			r, err := p.oneShotRPC(ctx, addr, question{Ask: askHello})
 			if errors.Is(err, metaraft.ErrOtherCluster) {
 				p.Log.Error("another cluster's node is at an address that was given for this one's; it is left alone", "address", addr, "error", err)
 			}

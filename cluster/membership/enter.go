@@ -110,14 +110,14 @@ func (l *Local) askToEnter(ctx context.Context, self *catalog.PutNode) (uint64, 
 		err   error
 	}
 	answers := make(chan answer)
-	var knocks sync.WaitGroup
-	defer knocks.Wait()
+	var oneShots sync.WaitGroup
+	defer oneShots.Wait()
 	ctx, cancel := context.WithTimeout(ctx, enterRound)
 	defer cancel()
 	for i, addr := range l.peers.known() {
-		knocks.Go(func() {
+		oneShots.Go(func() {
 			for pause := time.Duration(i) * enterStagger; l.Raft.Pause(ctx, pause, nil) == nil; pause = enterPause {
-				r, err := l.peers.knock(ctx, addr, question{Ask: askJoin, Join: self})
+				r, err := l.peers.oneShotRPC(ctx, addr, question{Ask: askJoin, Join: self})
 				if err == nil {
 					l.addNewcomers(r.Members)
 				}

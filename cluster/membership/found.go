@@ -100,7 +100,7 @@ func (s *search) checkFounder(me introduction, others []introduction) error {
 func (s *search) collectPledges(ctx context.Context, me introduction, others []introduction) (bool, error) {
 	var pledged []introduction
 	for _, x := range others {
-		if r, err := s.peers.knock(ctx, x.Address, question{Ask: askPledge}); err == nil && r.Pledged {
+		if r, err := s.peers.oneShotRPC(ctx, x.Address, question{Ask: askPledge}); err == nil && r.Pledged {
 			pledged = append(pledged, x)
 		}
 	}

@@ -118,12 +118,12 @@ func (s *search) round(ctx context.Context) (done bool, err error) {
 // findMembers knocks at all addresses and returns the responders that are members of a
 // cluster. The error is a permanent refusal from any responder.
 func (s *search) findMembers(ctx context.Context) (members []introduction, refused error) {
-	var knocks sync.WaitGroup
+	var oneShots sync.WaitGroup
 	var mu sync.Mutex // guards the results and s.failures
 	s.failures = map[string]error{}
 	for _, addr := range s.peers.known() {
-		knocks.Go(func() {
-			r, err := s.peers.knock(ctx, addr, question{Ask: askHello})
+		oneShots.Go(func() {
+			r, err := s.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -141,14 +141,14 @@ func (s *search) findMembers(ctx context.Context) (members []introduction, refus
 			}
 		})
 	}
-	knocks.Wait()
+	oneShots.Wait()
 	slices.SortFunc(members, byNode)
 	return members, refused
 }
 
 // joinAt asks the member at an address to have this node admitted.
 func (s *search) joinAt(ctx context.Context, addr string) error {
-	r, err := s.peers.knock(ctx, addr, question{Ask: askJoin, Join: s.self})
+	r, err := s.peers.oneShotRPC(ctx, addr, question{Ask: askJoin, Join: s.self})
 	if err != nil {
 		return err
 	}

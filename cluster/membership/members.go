@@ -147,7 +147,7 @@ func (m *Members) Meet(ctx context.Context, addr string) (protocol.NodeID, error
 	if m.c.Network == nil {
 		return "", fmt.Errorf("%w: this node has no way to talk to others; give it cluster.secret_file or node.tls.cert", catalog.ErrBadArgument)
 	}
-	r, err := m.peers.knock(ctx, addr, question{Ask: askHello})
+	r, err := m.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
 	switch cluster := m.c.Identity.Get().Cluster; {
 	case final(err):
 		return "", err

@@ -24,8 +24,8 @@ type Network interface {
 	// Belong sets this node's cluster. Links and raft's connections work only afterwards.
 	// A change breaks the links.
 	Belong(cluster string)
-	// Knock sends a question to whichever node is at an address.
-	Knock(ctx context.Context, addr string, question []byte) ([]byte, error)
+	// OneShotRPC sends a question to whichever node is at an address.
+	OneShotRPC(ctx context.Context, addr string, question []byte) ([]byte, error)
 	// Connect keeps a link to a node until Forget.
 	Connect(node protocol.NodeID)
 	Forget(node protocol.NodeID)
@@ -33,8 +33,8 @@ type Network interface {
 
 // Host is what a Network calls on its node. Local implements it.
 type Host interface {
-	// Knocked answers a knock.
-	Knocked(ctx context.Context, from protocol.NodeID, question []byte) []byte
+	// ServeOneShot answers a knock.
+	ServeOneShot(ctx context.Context, from protocol.NodeID, question []byte) []byte
 	// Asked answers a request from a linked node.
 	Asked(ctx context.Context, from protocol.NodeID, method uint16, body []byte) (status uint16, answer []byte)
 	// Linked reports that a link came up or broke. It does not block.
@@ -86,8 +86,8 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	})
 }
 
-// Knocked implements Host.
-func (l *Local) Knocked(ctx context.Context, from protocol.NodeID, text []byte) []byte {
+// ServeOneShot implements Host.
+func (l *Local) ServeOneShot(ctx context.Context, from protocol.NodeID, text []byte) []byte {
 	var q question
 	var r response
 	err := json.Unmarshal(text, &q)

@@ -109,7 +109,7 @@ func (l *Local) askForMark(ctx context.Context, records map[protocol.NodeID]reco
 		if !r.entered {
 			continue
 		}
-		if _, err := l.peers.knock(ctx, r.address, question{Ask: askMark}); err == nil {
+		if _, err := l.peers.oneShotRPC(ctx, r.address, question{Ask: askMark}); err == nil {
 			return true
 		}
 	}
@@ -121,7 +121,7 @@ func (l *Local) forwardMark(ctx context.Context, node protocol.NodeID) error {
 	if !l.peers.entered.Load() {
 		return fmt.Errorf("%w: node %s has not been admitted itself yet", metaraft.ErrUnavailable, l.Node)
 	}
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, oneShotTimeout)
 	defer cancel()
 	return l.proposeMark(ctx, node)
 }

@@ -26,9 +26,9 @@ const (
 )
 
 const (
-	// knockTimeout bounds every knock except a join, which needs a commit.
-	knockTimeout  = 2 * time.Second
-	statusTimeout = time.Second
+	// oneShotTimeout bounds every knock except a join, which needs a commit.
+	oneShotTimeout = 2 * time.Second
+	statusTimeout  = time.Second
 )
 
 // introduction is what each side of a knock says about itself.
@@ -113,16 +113,16 @@ func (p *peers) known() []string {
 	return slices.DeleteFunc(slices.Compact(list), func(a string) bool { return a == p.Endpoints.Node })
 }
 
-// knock asks the node at an address, and records the addresses in its response.
-func (p *peers) knock(ctx context.Context, addr string, q question) (response, error) {
-	timeout := knockTimeout
+// oneShotRPC asks the node at an address, and records the addresses in its response.
+func (p *peers) oneShotRPC(ctx context.Context, addr string, q question) (response, error) {
+	timeout := oneShotTimeout
 	if q.Ask == askJoin {
 		timeout = metaraft.CallTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q.Me = p.introduce()
-	text, err := p.Network.Knock(ctx, addr, metaraft.Encode(q))
+	text, err := p.Network.OneShotRPC(ctx, addr, metaraft.Encode(q))
 	if err != nil {
 		return response{}, err
 	}

@@ -110,7 +110,7 @@ func (m *metadata) enter(n *node) {
 		return
 	}
 	leader := w.raft.leader
-	if leader == nil || !w.knocks(n, leader) || !w.raft.leads(leader) {
+	if leader == nil || !w.canDial(n, leader) || !w.raft.leads(leader) {
 		w.after(w.between(retryPause, 10*retryPause), func() {
 			if n.lives(life) {
 				m.enter(n)

@@ -74,8 +74,8 @@ func newRaft(w *World) *raft {
 // leads tells whether a node leads, in the life that it has.
 func (r *raft) leads(n *node) bool { return r.leader == n && n.lives(r.life) }
 
-// knocks tells whether a node can reach another one without being linked to it.
-func (w *World) knocks(a, b *node) bool {
+// canDial tells whether a node can reach another one without being linked to it.
+func (w *World) canDial(a, b *node) bool {
 	if !a.up || !b.up || a.dead || b.dead {
 		return false
 	}
@@ -85,7 +85,7 @@ func (w *World) knocks(a, b *node) bool {
 
 // reaches tells whether two nodes are linked, or one and the same.
 func (w *World) reaches(a, b *node) bool {
-	return w.knocks(a, b) && (a == b || w.link(a, b).up)
+	return w.canDial(a, b) && (a == b || w.link(a, b).up)
 }
 
 // majority tells whether a node reaches a majority of those that vote.

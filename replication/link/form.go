@@ -65,7 +65,7 @@ const firstOfTLS = 0x16
 // accepted is like dialed for an incoming connection. If the dialer does not use TLS, early
 // holds the byte that was read to find that out.
 func (m *Mux) accepted(conn net.Conn, cred *credentials) (over net.Conn, under *cork, binding, early []byte, err error) {
-	names := []string{protocolNames[PurposeLink], protocolNames[PurposeRaft], protocolNames[PurposeKnock]}
+	names := []string{protocolNames[PurposeLink], protocolNames[PurposeRaft], protocolNames[PurposeOneShot]}
 	var config *tls.Config
 	if cred.cert != nil {
 		config = m.tlsConfig(cred.cert, cred.roots, names, x509.ExtKeyUsageClientAuth, cred.cluster, "")

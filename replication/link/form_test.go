@@ -110,11 +110,11 @@ func TestForm_whatGoesOverTheWire(t *testing.T) {
 // An acceptor refuses a hello without TLS from another machine, and both ends report why.
 func TestForm_plainFromElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, purpose := range []Purpose{PurposeRaft, PurposeLink, PurposeKnock} {
+		for _, purpose := range []Purpose{PurposeRaft, PurposeLink, PurposeOneShot} {
 			w := newTown(t)
 			b := w.host(t, "b", withSecret(1), func(c *MuxConfig, k *Config) { elsewhere(c, k); echo(c, k) })
 			h := hello{purpose: purpose, slots: 1, to: "b"}
-			if purpose == PurposeKnock {
+			if purpose == PurposeOneShot {
 				h.to = ""
 			}
 			there, _ := w.address("b")
@@ -452,9 +452,9 @@ func TestForm_flippedBit(t *testing.T) {
 // No input gets in without the secret. The acceptor never hangs, and sends nothing but
 // handshake answers.
 func FuzzAccept(f *testing.F) {
-	for _, purpose := range []Purpose{PurposeLink, PurposeRaft, PurposeKnock} {
+	for _, purpose := range []Purpose{PurposeLink, PurposeRaft, PurposeOneShot} {
 		h := hello{purpose: purpose, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}
-		if purpose == PurposeKnock {
+		if purpose == PurposeOneShot {
 			h.to = ""
 		}
 		f.Add(append(h.append(nil), emptyProof[:]...), true)

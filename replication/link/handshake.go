@@ -214,7 +214,7 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	if len(cred.secrets) > 0 && secret == nil || len(cred.secrets) == 0 && !isEmpty(third) {
 		return nil, nil, refuse(over, fmt.Errorf("%s: %w", h.from, ErrUnproven))
 	}
-	if h.purpose != PurposeKnock { // a knock needs no membership
+	if h.purpose != PurposeOneShot { // a knock needs no membership
 		if err := m.config.Member(h.purpose, h.from); err != nil {
 			return nil, nil, refuse(over, fmt.Errorf("%s: %w: %w", h.from, ErrStranger, err))
 		}
@@ -246,7 +246,7 @@ func (m *Mux) checkHello(conn net.Conn, cred *credentials, h *hello) error {
 	switch cluster := m.belongs(); {
 	case h.max < versionMin || h.min > versionMax:
 		return fmt.Errorf("versions %d to %d: %w", h.min, h.max, ErrVersion)
-	case h.purpose == PurposeKnock: // MuxConfig.Knocked checks the cluster
+	case h.purpose == PurposeOneShot: // MuxConfig.ServeOneShot checks the cluster
 		return nil
 	case h.cluster != cluster || cluster == "":
 		return fmt.Errorf("cluster %q: %w", h.cluster, ErrCluster)

@@ -19,9 +19,9 @@ type Purpose byte
 const (
 	PurposeRaft Purpose = 'R'
 	PurposeLink Purpose = 'L'
-	// PurposeKnock is a single question from an authenticated node, which need not be a
+	// PurposeOneShot is a single question from an authenticated node, which need not be a
 	// member.
-	PurposeKnock Purpose = 'J'
+	PurposeOneShot Purpose = 'J'
 )
 
 // Versions of the link that this program speaks. A connection uses the highest that both ends know.
@@ -96,8 +96,8 @@ func readHello(r io.Reader) (h hello, raw []byte, err error) {
 	h.min, h.max, h.slot, h.slots, h.bundle = c.U8(), c.U8(), c.U8(), c.U8(), c.U64()
 	copy(h.nonce[:], c.Bytes(nonceBytes))
 	h.cluster, h.from, h.to = c.Text(), protocol.NodeID(c.text()), protocol.NodeID(c.Text())
-	knock := h.purpose == PurposeKnock
-	c.Require(knock == (h.to == "") && (knock || h.cluster != ""))
+	oneShot := h.purpose == PurposeOneShot
+	c.Require(oneShot == (h.to == "") && (oneShot || h.cluster != ""))
 	c.Require(h.slot < h.slots && h.slots <= slotsMax && h.min <= h.max)
 	if !c.Done() {
 		return h, nil, fmt.Errorf("hello of %d bytes: %w", n, ErrHandshake)

@@ -30,8 +30,8 @@ type MuxConfig struct {
 	// Member is called for each authenticated connection, and returns an error to refuse
 	// it. nil accepts all.
 	Member func(Purpose, protocol.NodeID) error
-	// Knocked answers a knock. It may block until ctx ends. nil gives empty answers.
-	Knocked func(ctx context.Context, from protocol.NodeID, question []byte) []byte
+	// ServeOneShot answers a knock. It may block until ctx ends. nil gives empty answers.
+	ServeOneShot func(ctx context.Context, from protocol.NodeID, question []byte) []byte
 	// Refused is called for each refused incoming connection. It must not block, and should
 	// limit the rate of its logging.
 	Refused func(from net.Addr, err error)
@@ -63,8 +63,8 @@ func (c *MuxConfig) setDefaults() {
 	if c.Member == nil {
 		c.Member = func(Purpose, protocol.NodeID) error { return nil }
 	}
-	if c.Knocked == nil {
-		c.Knocked = func(context.Context, protocol.NodeID, []byte) []byte { return nil }
+	if c.ServeOneShot == nil {
+		c.ServeOneShot = func(context.Context, protocol.NodeID, []byte) []byte { return nil }
 	}
 	if c.Refused == nil {
 		c.Refused = func(net.Addr, error) {}
@@ -85,7 +85,7 @@ type Mux struct {
 	ctx       context.Context
 	stop      context.CancelFunc
 	wg        sync.WaitGroup
-	knocks    chan struct{}    // holds a token for each knock that is being answered
+	oneShots  chan struct{}    // holds a token for each knock that is being answered
 	ephemeral *tls.Certificate // for TLS when nodes authenticate by the secret
 
 	mu    sync.Mutex // guards config.Cluster and the fields below
@@ -106,7 +106,7 @@ func NewMux(config MuxConfig) (*Mux, error) {
 	if n := len(config.Node); n == 0 || n > nameBytesMax || len(config.Cluster) > nameBytesMax {
 		return nil, fmt.Errorf("link: names of node %q and cluster %q must have 1 to %d bytes", config.Node, config.Cluster, nameBytesMax)
 	}
-	m := &Mux{config: config, knocks: make(chan struct{}, knocksMax)}
+	m := &Mux{config: config, oneShots: make(chan struct{}, oneShotsMax)}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	if _, err := m.credentials(); err != nil {
 		return nil, err
@@ -215,8 +215,8 @@ func (m *Mux) greet(g *greeting) {
 	switch c.hello.purpose {
 	case PurposeRaft:
 		m.layer().put(c)
-	case PurposeKnock:
-		m.answerKnock(c)
+	case PurposeOneShot:
+		m.answerOneShot(c)
 	default:
 		join(c)
 	}

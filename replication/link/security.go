@@ -76,7 +76,7 @@ func secretPermissions(info fs.FileInfo) fs.FileMode {
 }
 
 // protocolNames are the names of ALPN.
-var protocolNames = map[Purpose]string{PurposeRaft: "millrace-raft/1", PurposeLink: "millrace-link/1", PurposeKnock: "millrace-knock/1"}
+var protocolNames = map[Purpose]string{PurposeRaft: "millrace-raft/1", PurposeLink: "millrace-link/1", PurposeOneShot: "millrace-knock/1"}
 
 // identityScheme begins the URI in a certificate that names cluster and node:
 // millrace:///CLUSTER/NODE, both escaped as parts of a path.

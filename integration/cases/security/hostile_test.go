@@ -344,16 +344,16 @@ func (h *hostileTest) wrongNames(n *harness.Node) {
 		}
 	}
 	// A handshake that was good once: the node's nonce is another by now.
-	knock := h.as("n3", 'J', n)
-	knock.To = ""
-	conn, said, err := knock.Dial(n.Peers)
+	oneShot := h.as("n3", 'J', n)
+	oneShot.To = ""
+	conn, said, err := oneShot.Dial(n.Peers)
 	if err != nil {
 		h.T.Fatalf("a knock with good credentials: %v", err)
 	}
 	_ = conn.Close()
 	if h.Cluster.Secret != nil {
-		knock.Hello, knock.Proof = said.Hello, said.Proof
-		h.refused("a recorded handshake", knock, n, refusedUnproven)
+		oneShot.Hello, oneShot.Proof = said.Hello, said.Proof
+		h.refused("a recorded handshake", oneShot, n, refusedUnproven)
 	}
 }
 
@@ -412,9 +412,9 @@ func (h *hostileTest) halfHandshakes(n *harness.Node) {
 			_, _ = c.Write([]byte{0x16, 3, 1, 0x40, 0})
 		}
 	}
-	knock := h.as("n3", 'J', n)
-	knock.To = ""
-	conn, _, err := knock.Dial(n.Peers)
+	oneShot := h.as("n3", 'J', n)
+	oneShot.To = ""
+	conn, _, err := oneShot.Dial(n.Peers)
 	if err != nil {
 		h.T.Errorf("a node among %d that stop half way: %v", held, err)
 	} else {

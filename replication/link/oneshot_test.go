@@ -12,14 +12,14 @@ import (
 
 // echo answers a knock with who asked what.
 func echo(c *MuxConfig, _ *Config) {
-	c.Knocked = func(_ context.Context, from protocol.NodeID, question []byte) []byte {
+	c.ServeOneShot = func(_ context.Context, from protocol.NodeID, question []byte) []byte {
 		return fmt.Appendf(nil, "%s asked %s", from, question)
 	}
 }
 
 // A node that belongs to no cluster yet can ask one that does, if it can prove
 // itself; and nobody else can.
-func TestKnock_whoMayAsk(t *testing.T) {
+func TestOneShot_whoMayAsk(t *testing.T) {
 	ca, other := authority(t, "c1"), authority(t, "c1")
 	rows := map[string]struct {
 		asker, asked Security
@@ -47,7 +47,7 @@ func TestKnock_whoMayAsk(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer asker.Close()
-				answer, err := asker.Knock(t.Context(), addr, []byte("hm"))
+				answer, err := asker.OneShotRPC(t.Context(), addr, []byte("hm"))
 				if r.want == nil {
 					if err != nil || string(answer) != fmt.Sprintf("%s asked hm", r.node) {
 						t.Fatalf("answer %q, %v", answer, err)
@@ -65,16 +65,16 @@ func TestKnock_whoMayAsk(t *testing.T) {
 	}
 }
 
-func TestKnock_bounds(t *testing.T) {
+func TestOneShot_bounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		b := w.host(t, "b", withSecret(1), echo)
 		a := w.host(t, "a", withSecret(1), nil)
 		addr, _ := w.address("b")
-		if _, err := a.mux.Knock(t.Context(), addr, make([]byte, knockBytesMax+1)); !errors.Is(err, ErrTooLarge) {
+		if _, err := a.mux.OneShotRPC(t.Context(), addr, make([]byte, oneShotBytesMax+1)); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("too long a question: %v", err)
 		}
-		c, err := a.mux.dialAt(t.Context(), addr, hello{purpose: PurposeKnock, slots: 1}, func() {})
+		c, err := a.mux.dialAt(t.Context(), addr, hello{purpose: PurposeOneShot, slots: 1}, func() {})
 		if err != nil {
 			t.Fatal(err)
 		}

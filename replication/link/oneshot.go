@@ -23,27 +23,27 @@ import (
 //	| length | text  |
 //	+--------+- - - -+
 const (
-	// knockBytesMax bounds question and answer.
-	knockBytesMax = 256 << 10
-	// knockTimeout bounds the answer to a question.
-	knockTimeout = 30 * time.Second
-	// knocksMax bounds the questions that are being answered.
-	knocksMax = 32
+	// oneShotBytesMax bounds question and answer.
+	oneShotBytesMax = 256 << 10
+	// oneShotTimeout bounds the answer to a question.
+	oneShotTimeout = 30 * time.Second
+	// oneShotsMax bounds the questions that are being answered.
+	oneShotsMax = 32
 )
 
-// Knock asks the node at an address and returns its answer.
-func (m *Mux) Knock(ctx context.Context, addr string, question []byte) ([]byte, error) {
-	if len(question) > knockBytesMax {
+// OneShotRPC asks the node at an address and returns its answer.
+func (m *Mux) OneShotRPC(ctx context.Context, addr string, question []byte) ([]byte, error) {
+	if len(question) > oneShotBytesMax {
 		return nil, fmt.Errorf("knock of %d bytes: %w", len(question), ErrTooLarge)
 	}
-	c, err := m.dialAt(ctx, addr, hello{purpose: PurposeKnock, slots: 1}, func() {})
+	c, err := m.dialAt(ctx, addr, hello{purpose: PurposeOneShot, slots: 1}, func() {})
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
-	if err := c.SetDeadline(time.Now().Add(knockTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(oneShotTimeout)); err != nil {
 		return nil, err
 	}
 	if err := writeText(c, question); err != nil {
@@ -56,19 +56,19 @@ func (m *Mux) Knock(ctx context.Context, addr string, question []byte) ([]byte, 
 	return answer, nil
 }
 
-// answerKnock serves one question.
-func (m *Mux) answerKnock(c *peerConn) {
+// answerOneShot serves one question.
+func (m *Mux) answerOneShot(c *peerConn) {
 	defer c.Close()
 	select {
-	case m.knocks <- struct{}{}:
-		defer func() { <-m.knocks }()
+	case m.oneShots <- struct{}{}:
+		defer func() { <-m.oneShots }()
 	default:
 		m.config.Refused(c.RemoteAddr(), ErrTooMany)
 		return
 	}
 	stop := context.AfterFunc(m.ctx, func() { _ = c.Close() })
 	defer stop()
-	if c.SetDeadline(time.Now().Add(knockTimeout)) != nil {
+	if c.SetDeadline(time.Now().Add(oneShotTimeout)) != nil {
 		return
 	}
 	question, err := readText(c)
@@ -76,9 +76,9 @@ func (m *Mux) answerKnock(c *peerConn) {
 		m.config.Refused(c.RemoteAddr(), err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, knockTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, oneShotTimeout)
 	defer cancel()
-	_ = writeText(c, m.config.Knocked(ctx, c.peer, question)) // an error means that the asker has gone
+	_ = writeText(c, m.config.ServeOneShot(ctx, c.peer, question)) // an error means that the asker has gone
 }
 
 func writeText(c net.Conn, text []byte) error {
@@ -92,7 +92,7 @@ func readText(c net.Conn) ([]byte, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(length[:])
-	if n > knockBytesMax {
+	if n > oneShotBytesMax {
 		return nil, fmt.Errorf("text of %d bytes: %w", n, ErrTooLarge)
 	}
 	text := make([]byte, n)
