@@ -66,7 +66,7 @@ func TestReconcile_keepsTheGoodCopies(t *testing.T) {
 		e.led("s", "n1", "n2", "n3")
 		e.want("s", 2)
 		var got protocol.NodeID
-		for _, x := range Reconcile(e.state, e.eligibility, row.lookup, Evening{}).Retired {
+		for _, x := range Reconcile(e.state, e.eligibility, row.lookup, RebalanceOptions{}).Retired {
 			got = x.Node
 		}
 		if got != row.want {

@@ -40,15 +40,15 @@ const (
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
 //	two in one rack, and a free one → move one there, unless they were placed by hand
-//	uneven nodes                    → move one, as far as evening allows (replica_balance.go)
+//	uneven nodes                    → move one, as far as evening allows (rebalance.go)
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
-func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, evening Evening) Steps {
+func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, rebalance RebalanceOptions) Steps {
 	if s.Agreed() < catalog.Release03 {
 		return Steps{}
 	}
-	r := newReconciler(s, eligibility, lookup, evening)
+	r := newReconciler(s, eligibility, lookup, rebalance)
 	gaps := r.gaps()
 	cautious := r.looksPartitioned()
 	for _, g := range gaps {
@@ -91,7 +91,7 @@ type reconciler struct {
 	lookup      catalog.Lookup
 	nodes       map[protocol.NodeID]*catalog.Node
 	ready       []*catalog.Node // the nodes that may get a replica, in order
-	evening     Evening
+	rebalance   RebalanceOptions
 	spares      func(*catalog.Stream) bool // the streams whose replicas only a repair moves
 	paced       bool                       // false in a plan of all moves
 	steps       Steps
@@ -109,10 +109,10 @@ type copies struct {
 
 func (c copies) with(bytes float64) copies { return copies{c.count + 1, c.bytes + bytes} }
 
-func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, evening Evening) *reconciler {
+func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, rebalance RebalanceOptions) *reconciler {
 	r := &reconciler{
 		state: s, eligibility: eligibility, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
-		evening: evening, spares: func(s *catalog.Stream) bool { return s.Copies.Placed }, paced: true,
+		rebalance: rebalance, spares: func(s *catalog.Stream) bool { return s.Copies.Placed }, paced: true,
 		filling: map[protocol.NodeID]copies{}, feeding: map[protocol.NodeID]copies{},
 	}
 	for n := range s.Nodes() {
@@ -141,7 +141,7 @@ func (r *reconciler) gaps() (gaps []gap) {
 // weigh returns the loads of the nodes, with the steps so far. Most calls need none.
 func (r *reconciler) weigh() *scale {
 	if r.weighed == nil {
-		r.weighed = newScale(r.state, r.evening.Sizes)
+		r.weighed = newScale(r.state, r.rebalance.Sizes)
 	}
 	return r.weighed
 }
@@ -158,7 +158,7 @@ func (r *reconciler) countLearners(s *catalog.Stream) {
 }
 
 func (r *reconciler) countLearner(s *catalog.Stream, node protocol.NodeID) {
-	bytes := r.evening.Sizes.stream(s.Incarnation).bytes
+	bytes := r.rebalance.Sizes.stream(s.Incarnation).bytes
 	r.copying++
 	r.filling[node] = r.filling[node].with(bytes)
 	r.feeding[s.Leader.Node] = r.feeding[s.Leader.Node].with(bytes)

@@ -47,7 +47,7 @@ func (e *estate) up(n protocol.NodeID) bool { return e.eligibility[n] < NodeDown
 // begin starts the steps of one call of Reconcile.
 func (e *estate) begin() Steps {
 	e.t.Helper()
-	steps := Reconcile(e.state, e.eligibility, catalog.NoFindings, Evening{})
+	steps := Reconcile(e.state, e.eligibility, catalog.NoFindings, RebalanceOptions{})
 	e.ok(&catalog.AddReplicas{Replicas: steps.Added})
 	e.ok(&catalog.RetireReplicas{Replicas: steps.Retired})
 	return steps

@@ -46,7 +46,7 @@ type Reconciler struct {
 	// idle, standing and evening are the inputs of the last call, if it found nothing to do.
 	idle        *catalog.State
 	eligibility map[protocol.NodeID]Eligibility
-	evening     Evening
+	rebalance   RebalanceOptions
 }
 
 // Balancing holds the settings by which replicas are evened out. The zero value leaves that to operators.
@@ -125,8 +125,8 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 		nodes[n.ID], eligibility[n.ID] = s, r.eligibilityOf(s, disk, now)
 	}
 	r.nodes = nodes
-	evening := r.eveningOf(view, now)
-	if view == r.idle && maps.Equal(eligibility, r.eligibility) && evening == r.evening {
+	rebalance := r.rebalanceOptions(view, now)
+	if view == r.idle && maps.Equal(eligibility, r.eligibility) && rebalance == r.rebalance {
 		return Steps{Balanced: r.doneOrder(view)}
 	}
 	surveyed := false // findings change although the catalog does not
@@ -136,10 +136,10 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 			return nil, true
 		}
 		return r.Lookup(s)
-	}, evening)
+	}, rebalance)
 	r.idle = nil
 	r.eligibility = eligibility
-	r.evening = evening
+	r.rebalance = rebalance
 	if steps.Empty() && !surveyed {
 		r.idle = view
 	}
@@ -149,8 +149,8 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 	return steps
 }
 
-// eveningOf returns which moves may start now.
-func (r *Reconciler) eveningOf(view *catalog.State, now protocol.Tick) Evening {
+// rebalanceOptions returns which moves may start now.
+func (r *Reconciler) rebalanceOptions(view *catalog.State, now protocol.Tick) RebalanceOptions {
 	fit := map[protocol.NodeID]bool{}
 	for n := range view.Nodes() {
 		fit[n.ID] = r.nodes[n.ID].up && !n.Draining
@@ -167,11 +167,11 @@ func (r *Reconciler) eveningOf(view *catalog.State, now protocol.Tick) Evening {
 	switch {
 	case r.sizes == nil:
 	case view.Balancing().Order != 0:
-		return Evening{Sizes: r.sizes, Relieve: true, Spread: true, Leaders: true}
+		return RebalanceOptions{Sizes: r.sizes, RelieveFullDisks: true, Spread: true, MoveLeaders: true}
 	case r.Automatic(view):
-		return Evening{Sizes: r.sizes, Relieve: true, Spread: now >= r.calmAt, Leaders: r.Leaders, Earlier: r.earlier}
+		return RebalanceOptions{Sizes: r.sizes, RelieveFullDisks: true, Spread: now >= r.calmAt, MoveLeaders: r.Leaders, Earlier: r.earlier}
 	}
-	return Evening{Sizes: r.sizes}
+	return RebalanceOptions{Sizes: r.sizes}
 }
 
 // doneOrder is called when nothing is to move. It returns the operator's order to balance, unless

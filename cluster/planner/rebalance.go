@@ -17,22 +17,22 @@ const (
 	moveBytesMax = 1 << 30
 )
 
-// Evening says how Reconcile weighs the nodes, and which moves it adds to its repairs.
-type Evening struct {
+// RebalanceOptions says how Reconcile weighs the nodes, and which moves it adds to its repairs.
+type RebalanceOptions struct {
 	Sizes *Sizes
-	// Relieve moves replicas off disks that are nearly full.
-	Relieve bool
+	// RelieveFullDisks moves replicas off disks that are nearly full.
+	RelieveFullDisks bool
 	// Spread evens out the bytes and the numbers of replicas.
 	Spread bool
-	// Leaders lets Spread move the replicas that lead, which makes their publishers reconnect.
-	Leaders bool
+	// MoveLeaders lets Spread move the replicas that lead, which makes their publishers reconnect.
+	MoveLeaders bool
 	// Earlier, if set, is an earlier catalog. Spread neither counts nor moves the streams that it
 	// lacks, so that short-lived ones push no others around.
 	Earlier *catalog.State
 }
 
-// evener adds the moves of an Evening to the steps of one call.
-type evener struct {
+// rebalancer adds the moves of an RebalanceOptions to the steps of one call.
+type rebalancer struct {
 	*reconciler
 	*scale
 	measure func(*load) float64
@@ -73,14 +73,14 @@ type route struct {
 
 // even starts the moves that r.evening allows.
 func (r *reconciler) even() {
-	if !r.evening.Relieve && !r.evening.Spread {
+	if !r.rebalance.RelieveFullDisks && !r.rebalance.Spread {
 		return
 	}
-	e := newEvener(r)
-	if r.evening.Relieve {
+	e := newRebalancer(r)
+	if r.rebalance.RelieveFullDisks {
 		e.repeat(e.weight, e.relieve)
 	}
-	if !r.evening.Spread || r.removing() {
+	if !r.rebalance.Spread || r.removing() {
 		return
 	}
 	e.ignoreYoung()
@@ -96,8 +96,8 @@ func (r *reconciler) even() {
 	}
 }
 
-func (e *evener) ignoreYoung() {
-	earlier := e.evening.Earlier
+func (e *rebalancer) ignoreYoung() {
+	earlier := e.rebalance.Earlier
 	if earlier == nil {
 		return
 	}
@@ -125,8 +125,8 @@ func (r *reconciler) removing() bool {
 	return false
 }
 
-func newEvener(r *reconciler) *evener {
-	e := &evener{reconciler: r, scale: r.weigh(), offers: map[*load][]offer{}, changed: map[*catalog.Stream]bool{}, barred: map[route]bool{}}
+func newRebalancer(r *reconciler) *rebalancer {
+	e := &rebalancer{reconciler: r, scale: r.weigh(), offers: map[*load][]offer{}, changed: map[*catalog.Stream]bool{}, barred: map[route]bool{}}
 	for _, a := range r.steps.Added {
 		s, _ := r.state.Incarnation(a.Stream)
 		e.changed[s] = true
@@ -143,7 +143,7 @@ func newEvener(r *reconciler) *evener {
 }
 
 // offer lets a stream's replicas move if all is well with it. During a move it needs three of four.
-func (e *evener) offer(s *catalog.Stream) {
+func (e *rebalancer) offer(s *catalog.Stream) {
 	if e.spares(s) || !s.Led() || !s.Stable() || s.Restoring() || len(s.Replicas) > s.WantedCopies() {
 		return
 	}
@@ -165,7 +165,7 @@ func (e *evener) offer(s *catalog.Stream) {
 	}
 }
 
-func (e *evener) sort() {
+func (e *rebalancer) sort() {
 	slices.SortFunc(e.nodes, func(a, b *load) int {
 		if order := cmp.Compare(e.measure(a), e.measure(b)); order != 0 {
 			return order
@@ -175,7 +175,7 @@ func (e *evener) sort() {
 }
 
 // repeat lets the nodes give one replica away in turn, the heaviest first, until none can.
-func (e *evener) repeat(measure func(*load) float64, giveOne func(from *load) bool) {
+func (e *rebalancer) repeat(measure func(*load) float64, giveOne func(from *load) bool) {
 	e.measure = measure
 	e.sort()
 	givers := slices.Clone(e.nodes)
@@ -188,7 +188,7 @@ func (e *evener) repeat(measure func(*load) float64, giveOne func(from *load) bo
 // relieve moves the smallest replica off a disk that is nearly full. A stream that keeps growing
 // thus ends up alone there, and stops no other. The new node stays clearly emptier than the old
 // one was, so no replica comes back.
-func (e *evener) relieve(from *load) bool {
+func (e *rebalancer) relieve(from *load) bool {
 	if from.fill() <= fillHigh {
 		return false
 	}
@@ -207,7 +207,7 @@ func (e *evener) relieve(from *load) bool {
 }
 
 // spreader returns the step that moves a node's replica to the lightest node that gains by it.
-func (e *evener) spreader(allowed func(from, to *load, x excess) bool) func(from *load) bool {
+func (e *rebalancer) spreader(allowed func(from, to *load, x excess) bool) func(from *load) bool {
 	return func(from *load) bool {
 		for _, to := range e.nodes {
 			excess := excessOf(from, to)
@@ -220,7 +220,7 @@ func (e *evener) spreader(allowed func(from, to *load, x excess) bool) func(from
 					return 0
 				case !o.leads:
 					return gain
-				case e.evening.Leaders && !asksForLocal(o.stream.Arguments):
+				case e.rebalance.MoveLeaders && !asksForLocal(o.stream.Arguments):
 					return gain / 2
 				}
 				return 0
@@ -234,7 +234,7 @@ func (e *evener) spreader(allowed func(from, to *load, x excess) bool) func(from
 
 // acrossTheMean allows the moves from a node above the mean to one below it. Within a rack
 // that is the rack's mean, because racks may differ for good.
-func (e *evener) acrossTheMean(measure func(*load) float64) func(from, to *load) bool {
+func (e *rebalancer) acrossTheMean(measure func(*load) float64) func(from, to *load) bool {
 	var all mean
 	racks := map[string]mean{}
 	for _, n := range e.nodes {
@@ -253,7 +253,7 @@ func (e *evener) acrossTheMean(measure func(*load) float64) func(from, to *load)
 }
 
 // moveBest moves the replica that rate likes best, and tells whether it rated any above 0.
-func (e *evener) moveBest(from, to *load, rate func(offer) float64) bool {
+func (e *rebalancer) moveBest(from, to *load, rate func(offer) float64) bool {
 	if from == to || e.eligibility[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
 		return false
 	}
@@ -276,7 +276,7 @@ func (e *evener) moveBest(from, to *load, rate func(offer) float64) bool {
 }
 
 // opens tells whether the racks allow any replica to go from one node to another.
-func (e *evener) opens(from, to *load) bool {
+func (e *rebalancer) opens(from, to *load) bool {
 	way := route{from, to.Rack}
 	barred, known := e.barred[way]
 	if !known {
@@ -286,7 +286,7 @@ func (e *evener) opens(from, to *load) bool {
 	return !barred
 }
 
-func (e *evener) busy(c copies) bool {
+func (e *rebalancer) busy(c copies) bool {
 	return e.paced && (c.count >= movesMax || c.bytes >= moveBytesMax)
 }
 
@@ -297,9 +297,9 @@ func (m mean) with(x float64) mean { return mean{m.sum + x, m.count + 1} }
 func (m mean) value() float64 { return m.sum / max(m.count, 1) }
 
 // BalanceReplicas returns the moves that follow a catalog.OrderBalance, one for each stream at
-// most: first out of crowded racks, then those of an Evening. It ignores the pace.
+// most: first out of crowded racks, then those of an RebalanceOptions. It ignores the pace.
 func BalanceReplicas(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes *Sizes) (moves []catalog.Move) {
-	r := newReconciler(s, eligibility, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+	r := newReconciler(s, eligibility, catalog.NoFindings, RebalanceOptions{Sizes: sizes, RelieveFullDisks: true, Spread: true, MoveLeaders: true})
 	r.paced = false
 	r.spares = func(*catalog.Stream) bool { return false }
 	for _, g := range r.gaps() {
@@ -321,7 +321,7 @@ func Uneven(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes
 	if sizes == nil || s.Balancing().Order != 0 {
 		return false
 	}
-	r := newReconciler(s, eligibility, catalog.NoFindings, Evening{Sizes: sizes, Relieve: true, Spread: true, Leaders: true})
+	r := newReconciler(s, eligibility, catalog.NoFindings, RebalanceOptions{Sizes: sizes, RelieveFullDisks: true, Spread: true, MoveLeaders: true})
 	r.spares = func(s *catalog.Stream) bool {
 		if s.Copies.Placed {
 			return !s.Copies.Inherited || s.Copies.Moved
