@@ -14,8 +14,8 @@ import (
 
 // This file sends the Relays' requests to other nodes. Unless they say otherwise, its methods need the lock.
 
-// supplier holds what all Relays have under way to one other node.
-type supplier struct {
+// upstream holds what all Relays have under way to one other node.
+type upstream struct {
 	all  *relays
 	node string
 
@@ -42,23 +42,23 @@ const (
 	historicMax = 20 * time.Second
 )
 
-func (rs *relays) supplier(node string) *supplier {
-	s := rs.suppliers[node]
+func (rs *relays) upstream(node string) *upstream {
+	s := rs.upstreams[node]
 	if s == nil {
-		s = &supplier{all: rs, node: node, watches: map[chunk.Incarnation]bool{}}
-		rs.suppliers[node] = s
+		s = &upstream{all: rs, node: node, watches: map[chunk.Incarnation]bool{}}
+		rs.upstreams[node] = s
 	}
 	return s
 }
 
 // watch begins or ends the node's announcements of a stream.
-func (s *supplier) watch(stream chunk.Incarnation, on bool) {
+func (s *upstream) watch(stream chunk.Incarnation, on bool) {
 	s.watches[stream] = on
 	s.sendWatches()
 }
 
 // sendWatches has one request under way, so that thousands of streams change their source with two.
-func (s *supplier) sendWatches() {
+func (s *upstream) sendWatches() {
 	if s.watching || len(s.watches) == 0 {
 		return
 	}
@@ -102,7 +102,7 @@ func (b *block) assign() {
 }
 
 func (b *block) enqueue() {
-	s := b.relay.all.supplier(b.node)
+	s := b.relay.all.upstream(b.node)
 	if b.atTail {
 		s.tails.Push(b)
 	} else {
@@ -135,7 +135,7 @@ func (b *block) pause(cause error) {
 	})
 }
 
-func (s *supplier) list() {
+func (s *upstream) list() {
 	if !s.listed {
 		s.listed = true
 		s.all.turns.Push(s)
@@ -143,7 +143,7 @@ func (s *supplier) list() {
 }
 
 // front returns the queue whose first block is to be asked for now, or nil.
-func (s *supplier) front() *ring.Queue[*block] {
+func (s *upstream) front() *ring.Queue[*block] {
 	for _, q := range [...]*ring.Queue[*block]{&s.tails, &s.others} {
 		for q.Len() > 0 && (*q.At(0)).state == dropped {
 			q.Pop()
@@ -184,14 +184,14 @@ func (rs *relays) dispatch() {
 		b.state = asked
 		s.askedBytes += b.bytes
 		s.list()
-		f := &fetch{supplier: s, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes}
+		f := &fetch{upstream: s, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes}
 		rs.later = append(rs.later, f.start)
 	}
 }
 
 // fetch is one attempt to get a block from one node. Its methods run without the lock.
 type fetch struct {
-	supplier *supplier
+	upstream *upstream
 	block    *block
 	stream   chunk.Incarnation
 	from     chunk.Offset
@@ -208,7 +208,7 @@ func (f *fetch) start() {
 }
 
 func (f *fetch) ask() {
-	config := &f.supplier.all.config
+	config := &f.upstream.all.config
 	q := readRequest{stream: f.stream, offset: f.from, bytes: f.bytes}
 	if f.inParts {
 		q.bytes = min(f.bytes-f.got, askedBytesMax)
@@ -224,12 +224,12 @@ func (f *fetch) ask() {
 			f.finish(nil, contents{}, err)
 			return
 		}
-		f.supplier.all.count(f.supplier.node, len(answer))
+		f.upstream.all.count(f.upstream.node, len(answer))
 		f.got += len(answer)
 		f.answered()
 	}
 	deadline := time.Now().Add(config.RequestTimeout / readPart)
-	if err := config.Peers.AskInto(f.supplier.node, MethodRead, q.append(nil), capacity, deadline, done); err != nil {
+	if err := config.Peers.AskInto(f.upstream.node, MethodRead, q.append(nil), capacity, deadline, done); err != nil {
 		go done(0, nil, err)
 	}
 }
@@ -263,7 +263,7 @@ var errLagging = errors.New("the replica lags")
 // finish ends the attempt. After an error it leaves the buffer to the garbage collector, because the
 // link may still be filling it.
 func (f *fetch) finish(chunks []byte, found contents, err error) {
-	s, b := f.supplier, f.block
+	s, b := f.upstream, f.block
 	s.all.mu.Lock()
 	defer s.all.unlock()
 	s.askedBytes -= f.bytes

@@ -51,8 +51,8 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 		putAnswerHead(answer, q.offset, 0)
 		return answerHead, nil
 	}
-	audience := s.audiences.find(node)
-	reader := audience.unpark(q.stream, q.offset)
+	subscriber := s.subscribers.find(node)
+	reader := subscriber.unpark(q.stream, q.offset)
 	if reader == nil {
 		if reader, err = newSourceReader(replica, q.offset); err != nil {
 			return 0, err
@@ -67,9 +67,9 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 	}
 	reader.Rest()
 	if err == nil {
-		audience.park(q.stream, next, reader)
+		subscriber.park(q.stream, next, reader)
 	} else if errors.Is(err, errFetching) {
-		audience.park(q.stream, q.offset, reader)
+		subscriber.park(q.stream, q.offset, reader)
 	}
 	return n, err
 }

@@ -59,7 +59,7 @@ func (r *Relay) review() {
 	} else if node != "" && r.search.attempt == "" {
 		r.search.attempt = node
 		r.search.attempted = now
-		r.all.supplier(node).watch(r.stream, true)
+		r.all.upstream(node).watch(r.stream, true)
 	}
 	if c, _ := findCandidate(list, r.Source()); !c.behind {
 		r.search.behind = time.Time{}
@@ -141,7 +141,7 @@ func (r *Relay) heard(node string, p progress) {
 	r.advance(p.last, p.next) // first, because a new source lets consumers start
 	if node == r.search.attempt {
 		r.search.attempt = ""
-		r.adopt(&source{node: node, unwatch: func() { r.all.supplier(node).watch(r.stream, false) }})
+		r.adopt(&source{node: node, unwatch: func() { r.all.upstream(node).watch(r.stream, false) }})
 		r.review()
 	}
 }
@@ -179,7 +179,7 @@ func (r *Relay) replaceSource(s *source) {
 func (r *Relay) endAttempt() {
 	if node := r.search.attempt; node != "" {
 		r.search.attempt = ""
-		r.all.supplier(node).watch(r.stream, false)
+		r.all.upstream(node).watch(r.stream, false)
 	}
 }
 

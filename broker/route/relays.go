@@ -26,8 +26,8 @@ type relays struct {
 	mu        sync.Mutex // guards the fields below; see unlock
 	byStream  map[chunk.Incarnation]*Relay
 	behind    replication.Behind
-	suppliers map[string]*supplier
-	turns     ring.Queue[*supplier] // those that may have a block to ask for
+	upstreams map[string]*upstream
+	turns     ring.Queue[*upstream] // those that may have a block to ask for
 	memory    blockMemory
 	counted   int64    // the memory that config.Memory knows of
 	later     []func() // what unlock calls
@@ -42,7 +42,7 @@ const reviewEvery = time.Second
 func newRelays(ctx context.Context, config Config) *relays {
 	return &relays{
 		config: config, context: ctx, memory: blockMemory{max: config.RelayBytes},
-		byStream: map[chunk.Incarnation]*Relay{}, suppliers: map[string]*supplier{},
+		byStream: map[chunk.Incarnation]*Relay{}, upstreams: map[string]*upstream{},
 		searches: make(chan struct{}, searchesMax),
 	}
 }
@@ -143,7 +143,7 @@ func (rs *relays) advanced(node string, body []byte) error {
 	for _, p := range list {
 		switch r := rs.byStream[p.stream]; {
 		case r == nil || !r.follows(node):
-			rs.supplier(node).watch(p.stream, false) // the last such request may have been lost
+			rs.upstream(node).watch(p.stream, false) // the last such request may have been lost
 		case !p.readable:
 			r.fail(node, ErrUnavailable)
 		default:

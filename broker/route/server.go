@@ -18,8 +18,8 @@ type Server struct {
 	quotas *admission.Quotas
 	alarm  func() bool // reports whether an alarm blocks publishers
 	held   alarmQueue
-	// audiences are the nodes whose Relays follow this node's replicas.
-	audiences audiences
+	// subscribers are the nodes whose Relays follow this node's replicas.
+	subscribers subscribers
 	// refusedAt is when a replica last refused a forwarded store, or nil.
 	refusedAt atomic.Pointer[time.Time]
 
@@ -35,7 +35,7 @@ const publishersMax = 4 << 20
 func NewServer(router *Router, quotas *admission.Quotas, alarm func() bool) *Server {
 	return &Server{
 		router: router, quotas: quotas, alarm: alarm,
-		audiences: audiences{byNode: map[string]*audience{}}, publishers: map[string]map[uint64]*localPublisher{},
+		subscribers: subscribers{byNode: map[string]*subscriber{}}, publishers: map[string]map[uint64]*localPublisher{},
 	}
 }
 
@@ -245,7 +245,7 @@ func (s *Server) AlarmEnded() { s.held.publish(time.Now(), s.alarm) }
 
 // PeerGone closes all publishers and watches of a node, because the link to it broke.
 func (s *Server) PeerGone(node string) {
-	s.audiences.remove(node)
+	s.subscribers.remove(node)
 	s.held.forget(node)
 	s.mu.Lock()
 	publishers := s.publishers[node]

@@ -28,17 +28,17 @@ func (c *thousandTest) drain(n *harness.Node, on bool) {
 	}
 }
 
-// audience is a connection with a publisher for each stream, to the node that
+// leaderWatcher is a connection with a publisher for each stream, to the node that
 // leads it.
-type audience struct {
+type leaderWatcher struct {
 	conns []*client.Conn
 	// told counts what each stream's connection heard of it.
 	told map[string]*atomic.Int32
 }
 
-func (c *thousandTest) attend(by map[string]string) *audience {
+func (c *thousandTest) attend(by map[string]string) *leaderWatcher {
 	c.t.Helper()
-	a := &audience{told: map[string]*atomic.Int32{}}
+	a := &leaderWatcher{told: map[string]*atomic.Int32{}}
 	for _, name := range c.names {
 		count := &atomic.Int32{}
 		a.told[name] = count
@@ -57,7 +57,7 @@ func (c *thousandTest) attend(by map[string]string) *audience {
 	return a
 }
 
-func (a *audience) leave() {
+func (a *leaderWatcher) leave() {
 	for _, conn := range a.conns {
 		conn.Abort()
 	}

@@ -14,15 +14,15 @@ import (
 
 // This file tells other nodes' Relays about the commits of this node's replicas.
 
-// audiences has an audience for each node that has watched a stream on its present link.
-type audiences struct {
+// subscribers has an audience for each node that has watched a stream on its present link.
+type subscribers struct {
 	mu     sync.Mutex // guards byNode
-	byNode map[string]*audience
+	byNode map[string]*subscriber
 }
 
-// audience is one other node, with the streams that it watches. Its goroutine has one methodAdvanced under
+// subscriber is one other node, with the streams that it watches. Its goroutine has one methodAdvanced under
 // way at a time, so commits that come meanwhile share the next.
-type audience struct {
+type subscriber struct {
 	config *Config
 	node   string
 	wake   chan struct{}
@@ -46,13 +46,13 @@ type watch struct {
 const parkedMax = 256
 
 // find returns a node's audience, or nil.
-func (all *audiences) find(node string) *audience {
+func (all *subscribers) find(node string) *subscriber {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	return all.byNode[node]
 }
 
-func (all *audiences) remove(node string) {
+func (all *subscribers) remove(node string) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if a := all.byNode[node]; a != nil {
@@ -67,13 +67,13 @@ func (s *Server) watch(node string, body []byte) error {
 	if err != nil || s.router.config.Peers == nil {
 		return errMalformedRequest
 	}
-	all := &s.audiences
+	all := &s.subscribers
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	a := all.byNode[node]
 	if a == nil {
 		ctx, cancel := context.WithCancel(s.router.context)
-		a = &audience{
+		a = &subscriber{
 			config: &s.router.config, node: node, wake: make(chan struct{}, 1), cancel: cancel,
 			watches: map[chunk.Incarnation]*watch{}, due: map[chunk.Incarnation]struct{}{},
 		}
@@ -87,7 +87,7 @@ func (s *Server) watch(node string, body []byte) error {
 }
 
 // change replaces a stream's watch. A stream without a replica gets none, and is announced as unreadable.
-func (a *audience) change(c watchChange) {
+func (a *subscriber) change(c watchChange) {
 	var w *watch
 	if replica, open := a.config.Replicas.Replica(c.stream); c.on && open {
 		w = &watch{replica: replica, unwatch: replica.Watch(func() { a.mark(c.stream) })}
@@ -108,21 +108,21 @@ func (a *audience) change(c watchChange) {
 	}
 }
 
-func (a *audience) mark(stream chunk.Incarnation) {
+func (a *subscriber) mark(stream chunk.Incarnation) {
 	a.mu.Lock()
 	a.due[stream] = struct{}{}
 	a.mu.Unlock()
 	wait.Signal(a.wake)
 }
 
-func (a *audience) all() map[chunk.Incarnation]*watch {
+func (a *subscriber) all() map[chunk.Incarnation]*watch {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.watches)
 }
 
 // run announces until the link or the broker ends.
-func (a *audience) run(ctx, broker context.Context) {
+func (a *subscriber) run(ctx, broker context.Context) {
 	tick := time.NewTicker(reviewEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
@@ -149,13 +149,13 @@ func (a *audience) run(ctx, broker context.Context) {
 }
 
 // serves reports whether a watch is of the stream's present replica.
-func (a *audience) serves(stream chunk.Incarnation, w *watch) bool {
+func (a *subscriber) serves(stream chunk.Incarnation, w *watch) bool {
 	replica, open := a.config.Replicas.Replica(stream)
 	return open && w != nil && replica == w.replica
 }
 
 // announce sends the streams that are due, and waits for the answer. After a failure they stay due.
-func (a *audience) announce(ctx context.Context) {
+func (a *subscriber) announce(ctx context.Context) {
 	a.mu.Lock()
 	due := make(map[chunk.Incarnation]*watch, len(a.due))
 	for stream := range a.due {
@@ -183,7 +183,7 @@ func (a *audience) announce(ctx context.Context) {
 	}
 }
 
-func (a *audience) send(ctx context.Context, body []byte) error {
+func (a *subscriber) send(ctx context.Context, body []byte) error {
 	answer := make(chan error, 1)
 	err := a.config.Peers.Ask(a.node, methodAdvanced, body, time.Now().Add(a.config.RequestTimeout), func(_ Status, _ []byte, err error) {
 		answer <- err
@@ -210,7 +210,7 @@ func progressOf(stream chunk.Incarnation, replica Replica) progress {
 }
 
 // park keeps a Reader for the read that will begin at an offset. The audience may be nil.
-func (a *audience) park(stream chunk.Incarnation, at chunk.Offset, reader *sourceReader) {
+func (a *subscriber) park(stream chunk.Incarnation, at chunk.Offset, reader *sourceReader) {
 	if a == nil {
 		return
 	}
@@ -225,7 +225,7 @@ func (a *audience) park(stream chunk.Incarnation, at chunk.Offset, reader *sourc
 }
 
 // unpark returns a parked Reader, or nil.
-func (a *audience) unpark(stream chunk.Incarnation, at chunk.Offset) *sourceReader {
+func (a *subscriber) unpark(stream chunk.Incarnation, at chunk.Offset) *sourceReader {
 	if a == nil {
 		return nil
 	}
