@@ -450,7 +450,7 @@ func TestCluster_assignedTwice(t *testing.T) {
 }
 
 // If a read makes the leader stop, the reads queued behind it are dropped.
-func TestCluster_readingEndsTheReign(t *testing.T) {
+func TestCluster_readingEndsTheEpoch(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.config.Limits.WindowChunks = 1 })
 	l := c.lead(1, "n1", "n2", "n3")
 	p := l.declare("p")

@@ -230,10 +230,10 @@ func nonNil(err error) error {
 	return nil
 }
 
-// TestReigns: epochs come and go while publishers publish; each sends again
+// TestEpochs: epochs come and go while publishers publish; each sends again
 // what was not confirmed. Nothing is lost, doubled or out of order.
-func TestReigns(t *testing.T) {
-	const publishers, reigns = 4, 20
+func TestEpochs(t *testing.T) {
+	const publishers, epochs = 4, 20
 	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	f.lead(1)
 	var work sync.WaitGroup
@@ -242,7 +242,7 @@ func TestReigns(t *testing.T) {
 	for i := range publishers {
 		work.Go(func() { confirmed[i] = publishUntil(t, f.replica, fmt.Sprint("p", i), &stop) })
 	}
-	for epoch := range chunk.Epoch(reigns) {
+	for epoch := range chunk.Epoch(epochs) {
 		_, before := f.replica.Committed()
 		until(t, "something is committed", func() bool { _, next := f.replica.Committed(); return next > before+50 })
 		f.assign(epoch + 2)

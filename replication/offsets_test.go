@@ -41,7 +41,7 @@ func TestOffsets_areAnsweredAtOnceAndSurviveAGracefulStop(t *testing.T) {
 }
 
 // deltas counts the control chunks that were written beside barriers.
-func deltas(f *fixture, reigns uint64) uint64 { return f.replica.Stats().Controls - reigns }
+func deltas(f *fixture, epochs uint64) uint64 { return f.replica.Stats().Controls - epochs }
 
 func TestOffsets_arePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

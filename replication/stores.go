@@ -23,11 +23,11 @@ const storesEvery = 20 * time.Millisecond
 type stores struct {
 	mu sync.Mutex // guards the fields below
 	// reign is the last epoch that the replica has led, and gate says whether it takes stores.
-	reign
+	epochState
 	gate gate
 	// previous is the reign before that. A leader that is elected again must still judge its late
 	// stores, like any other old leader.
-	previous reign
+	previous epochState
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
 	// moving counts the values that a turn has taken but not yet added to the statistics.
@@ -37,8 +37,8 @@ type stores struct {
 	order  uint64    // the position of the last change
 }
 
-// reign is what a replica knows of the changes in an epoch that it has led.
-type reign struct {
+// epochState is what a replica knows of the changes in an epoch that it has led.
+type epochState struct {
 	epoch  chunk.Epoch
 	latest map[string]*latestStore
 	// For changes up to the position forgotten, the reference and the node are no longer known.
@@ -118,7 +118,7 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	judge, gate := &s.reign, s.gate
+	judge, gate := &s.epochState, s.gate
 	if epoch != s.epoch {
 		judge, gate = &s.previous, gateEnded
 	}
@@ -167,7 +167,7 @@ func (s *stores) set(e *latestStore, offset chunk.Offset, late bool) {
 
 // lastOfOthers returns the latest position at which another node or an operator may have changed
 // the reference in this epoch.
-func (r *reign) lastOfOthers(e *latestStore, node string) uint64 {
+func (r *epochState) lastOfOthers(e *latestStore, node string) uint64 {
 	switch {
 	case e == nil:
 		return r.forgotten
@@ -269,7 +269,7 @@ func (s *stores) lead(epoch chunk.Epoch, before predecessors) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before.position = max(before.position, s.order) // this replica may be its own predecessor
-	s.previous, s.reign = s.reign, reign{epoch: epoch, before: before}
+	s.previous, s.epochState = s.epochState, epochState{epoch: epoch, before: before}
 	s.gate, s.changed, s.moving = gateOpen, nil, 0
 }
 

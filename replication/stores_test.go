@@ -168,7 +168,7 @@ func TestStores_countAtOnce(t *testing.T) {
 
 // A store that was sent to one epoch's leader is refused in later epochs, even by the same
 // replica. Its client may have stored a newer value since.
-func TestStores_ofAnotherReign(t *testing.T) {
+func TestStores_ofAnotherEpoch(t *testing.T) {
 	var s stores
 	s.lead(5, predecessors{})
 	if _, _, _, err := s.put(Origin{Epoch: 5}, "r", 50, 0); err != nil {

@@ -45,7 +45,7 @@ type queue struct {
 
 // job is the queue's knowledge of one stream in one epoch.
 type job struct {
-	*reign
+	*epochState
 	stream   *catalog.Stream
 	terms    uint64
 	progress Progress
@@ -223,7 +223,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 		return j
 	}
 	if j == nil {
-		j = &job{reign: &reign{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
+		j = &job{epochState: &epochState{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
 		j.backlog = s.Restoring() // it gets no cut, whose round would find the parts that the last leader has left
 		q.jobs[s.Incarnation] = j
 	}
@@ -365,7 +365,7 @@ func (q *queue) dispatch(ctx context.Context) {
 }
 
 func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
-	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, reign: j.reign, partsMax: p.partsMax, withRestorePoint: p.withRestorePoint}
+	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, epochState: j.epochState, partsMax: p.partsMax, withRestorePoint: p.withRestorePoint}
 	e := ended{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
 	j.waiters = nil
 	j.running = true

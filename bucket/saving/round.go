@@ -27,7 +27,7 @@ type round struct {
 	config  *Config
 	lease   *lease
 	buffers chan struct{}
-	*reign
+	*epochState
 	// partsMax full parts are uploaded. Without withRestorePoint, the remainder waits.
 	partsMax         int
 	withRestorePoint bool
@@ -38,8 +38,8 @@ type round struct {
 	outcome
 }
 
-// reign is what the rounds of one epoch share. One round runs at a time.
-type reign struct {
+// epochState is what the rounds of one epoch share. One round runs at a time.
+type epochState struct {
 	incarnation chunk.Incarnation
 	epoch       chunk.Epoch
 	log         Log

@@ -405,12 +405,12 @@ type consumer struct {
 	reference string
 	next      chunk.Offset
 	stores    []chunk.Offset // every value ever stored, unique; its index is in its low bits
-	last      reign          // of the last store
+	last      leaderEpoch    // of the last store
 	asking    bool
 }
 
-// reign names a leader's reign at one life of a node.
-type reign struct {
+// leaderEpoch names a leader's reign at one life of a node.
+type leaderEpoch struct {
 	node  *node
 	life  int
 	epoch chunk.Epoch
@@ -418,7 +418,7 @@ type reign struct {
 
 func (c *consumer) moves(from, to *stream) {
 	if c.stream == from {
-		c.stream, c.next, c.stores, c.last, c.asking = to, 0, nil, reign{}, false
+		c.stream, c.next, c.stores, c.last, c.asking = to, 0, nil, leaderEpoch{}, false
 	}
 }
 
@@ -517,7 +517,7 @@ func (c *consumer) store() {
 	}
 	w.stats.Stores++
 	c.stores = append(c.stores, value)
-	c.last = reign{n, n.life, e}
+	c.last = leaderEpoch{n, n.life, e}
 }
 
 func (c *consumer) query() {
@@ -533,7 +533,7 @@ func (c *consumer) query() {
 	// true: such queries ask no majority (F3).
 	known = known && e >= g.at[g.commit-1].tail.Epoch
 	most := len(c.stores)
-	now := reign{n, n.life, e}
+	now := leaderEpoch{n, n.life, e}
 	sameLeader := c.last == now // as of now: a store may follow before the answer comes
 	if c.last.epoch > 0 && c.last.epoch < e {
 		w.reach(markOffsetLater)

@@ -10,10 +10,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// metaReign drives a planner.Planner on one leader of the metadata, as package
+// metaTermState drives a planner.Planner on one leader of the metadata, as package
 // coordinator does on a real node. A deposed leader continues until it learns of
 // its successor, so two may be at work.
-type metaReign struct {
+type metaTermState struct {
 	m     *metadata
 	n     *node
 	life  int
@@ -28,14 +28,14 @@ type metaReign struct {
 
 // begin starts the reign of a new leader, maybe before the last one has heard.
 func (m *metadata) begin(n *node) {
-	if old := m.reign; old != nil && old.lives() {
+	if old := m.termState; old != nil && old.lives() {
 		m.w.reach(markTwoCoordinators)
 		if old.n == n {
 			old.over = true
 		}
 	}
-	r := &metaReign{m: m, n: n, life: n.life, start: m.w.now, plan: planner.New()}
-	m.reign = r
+	r := &metaTermState{m: m, n: n, life: n.life, start: m.w.now, plan: planner.New()}
+	m.termState = r
 	for _, other := range m.w.nodes {
 		if n.gone[other.id] {
 			r.plan.SetPresence(n.view, other.id, planner.Gone)
@@ -50,12 +50,14 @@ func (m *metadata) begin(n *node) {
 	}
 }
 
-func (r *metaReign) lives() bool { return !r.over && r.n.lives(r.life) && r.m.w.failure == nil }
+func (r *metaTermState) lives() bool { return !r.over && r.n.lives(r.life) && r.m.w.failure == nil }
 
-func (r *metaReign) tick() protocol.Tick { return protocol.Tick((r.m.w.now-r.start)/millisecond) + 1 }
+func (r *metaTermState) tick() protocol.Tick {
+	return protocol.Tick((r.m.w.now-r.start)/millisecond) + 1
+}
 
 // sweep has all streams looked at, now and again.
-func (r *metaReign) sweep() {
+func (r *metaTermState) sweep() {
 	if !r.lives() {
 		return
 	}
@@ -63,13 +65,13 @@ func (r *metaReign) sweep() {
 	r.m.w.after(int64(planner.SweepEvery)*millisecond, r.sweep)
 }
 
-func (r *metaReign) touchAll() {
+func (r *metaTermState) touchAll() {
 	r.plan.Sweep(r.n.view)
 	r.soon()
 }
 
 // changed hears of changes in this node's view.
-func (r *metaReign) changed(changes []catalog.Change) {
+func (r *metaTermState) changed(changes []catalog.Change) {
 	if streams := planner.Affected(r.n.view, changes); len(streams) > 0 {
 		r.plan.Touch(streams...)
 		r.soon()
@@ -77,7 +79,7 @@ func (r *metaReign) changed(changes []catalog.Change) {
 }
 
 // soon has a round come.
-func (r *metaReign) soon() {
+func (r *metaTermState) soon() {
 	if r.due || !r.lives() {
 		return
 	}
@@ -86,7 +88,7 @@ func (r *metaReign) soon() {
 }
 
 // round looks once at all that has changed.
-func (r *metaReign) round() {
+func (r *metaTermState) round() {
 	r.due = false
 	if r.busy || !r.lives() {
 		return // its end brings another
@@ -115,7 +117,7 @@ func (r *metaReign) round() {
 }
 
 // propose sends the commands of a round, one after the other.
-func (r *metaReign) propose(commands []planner.Command) {
+func (r *metaTermState) propose(commands []planner.Command) {
 	if r.busy = len(commands) > 0; !r.busy {
 		r.soon()
 		return
@@ -137,7 +139,7 @@ const waitTimeout = 600 * millisecond
 // ask carries a question to a node and one answer back, through delays and losses.
 // If no answer comes in time, take gets an error. A question does not outlive the
 // connection, but may arrive twice. Only the answer to a fence has a report.
-func (r *metaReign) ask(n *node, question func(answer func(planner.FenceAnswer)), take func(planner.FenceAnswer)) {
+func (r *metaTermState) ask(n *node, question func(answer func(planner.FenceAnswer)), take func(planner.FenceAnswer)) {
 	w := r.m.w
 	answered := false
 	reply := func(after int64, a planner.FenceAnswer) {
@@ -183,7 +185,7 @@ func (r *metaReign) ask(n *node, question func(answer func(planner.FenceAnswer))
 	}
 }
 
-func (r *metaReign) fence(n *node, q planner.FenceRequest) {
+func (r *metaTermState) fence(n *node, q planner.FenceRequest) {
 	s := r.m.w.streamOf(q.Stream.Incarnation)
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if err := n.host.startFenced(q.Stream); err != nil {
@@ -203,7 +205,7 @@ func (r *metaReign) fence(n *node, q planner.FenceRequest) {
 	}, func(a planner.FenceAnswer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
 }
 
-func (r *metaReign) install(n *node, i *planner.Installation) {
+func (r *metaTermState) install(n *node, i *planner.Installation) {
 	s := r.m.w.streamOf(i.Stream)
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		local, inheritance := &n.host.local, i.Inheritance
@@ -226,7 +228,7 @@ func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 	return ok && replica.ElectionState().Leads == e
 }
 
-func (r *metaReign) handover(n *node, h planner.Handover) {
+func (r *metaTermState) handover(n *node, h planner.Handover) {
 	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if !n.leadsEpoch(h.Stream, h.Epoch) {
 			answer(planner.FenceAnswer{Err: replication.ErrNotLeader})
@@ -242,7 +244,7 @@ func (r *metaReign) handover(n *node, h planner.Handover) {
 
 // departed ends memberships of nodes that hold nothing any more, beside the
 // coordinator.
-func (r *metaReign) departed() {
+func (r *metaTermState) departed() {
 	if !r.lives() {
 		return
 	}
@@ -268,7 +270,7 @@ func (n *node) see(node protocol.NodeID, p planner.Presence) {
 	}
 	n.gone[node] = p == planner.Gone
 	n.w.log("sees", "%s: %s is %s", n.id, node, p)
-	if r := n.w.meta.reign; r != nil && r.n == n && r.lives() {
+	if r := n.w.meta.termState; r != nil && r.n == n && r.lives() {
 		if p == planner.Gone && n.w.reaches(n, n.w.node(node)) {
 			n.w.reach(markSeenWrongly)
 		}

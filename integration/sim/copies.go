@@ -51,7 +51,7 @@ func (n *node) rack() string {
 }
 
 // reconcile gives streams their wanted replicas, now and again.
-func (r *metaReign) reconcile() {
+func (r *metaTermState) reconcile() {
 	if !r.lives() {
 		return
 	}
@@ -66,7 +66,7 @@ func (r *metaReign) reconcile() {
 
 // measure makes sizes up. While the faults last, one disk after the other is nearly full, so
 // replicas keep moving.
-func (r *metaReign) measure() *planner.Sizes {
+func (r *metaTermState) measure() *planner.Sizes {
 	const streamBytes, fullFor = 1 << 20, 700 * millisecond
 	w := r.m.w
 	reports := map[protocol.NodeID]planner.Usage{}
@@ -85,7 +85,7 @@ func (r *metaReign) measure() *planner.Sizes {
 	return planner.NewSizes(r.n.view.Version(), reports)
 }
 
-func (r *metaReign) proposeReconciled(commands []planner.Command) {
+func (r *metaTermState) proposeReconciled(commands []planner.Command) {
 	if len(commands) == 0 {
 		r.m.w.after(reconcileEvery, r.reconcile)
 		return

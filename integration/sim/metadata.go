@@ -14,9 +14,9 @@ import (
 // wishes, entering, and beside the leader the coordinator. What it decides, the
 // functions of package catalog decide.
 type metadata struct {
-	w       *World
-	reign   *metaReign // the newest
-	request int        // numbers the requests
+	w         *World
+	termState *metaTermState // the newest
+	request   int            // numbers the requests
 }
 
 func (m *metadata) delay() int64 { return m.w.between(200*microsecond, m.w.opts.metaMax) }
@@ -149,7 +149,7 @@ func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 		put.Replace = true
 	}
 	done := func(index int) {
-		if r := m.reign; n != leader && r.n == leader && r.lives() {
+		if r := m.termState; n != leader && r.n == leader && r.lives() {
 			r.plan.Restarted(leader.view, n.id)
 			r.soon()
 		}
@@ -275,7 +275,7 @@ func (n *node) ended(i chunk.Incarnation, e chunk.Epoch, heir protocol.NodeID) {
 			}
 		})
 	}
-	r := w.meta.reign
+	r := w.meta.termState
 	if r == nil || !r.lives() || !w.reaches(n, r.n) || w.meta.lost() {
 		again(w.between(retryPause, 10*retryPause))
 		return

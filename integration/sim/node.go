@@ -264,7 +264,7 @@ func (n *node) down() {
 
 // changed hears of changes that the view shows.
 func (n *node) changed(changes []catalog.Change) {
-	if r := n.w.meta.reign; r != nil && r.n == n {
+	if r := n.w.meta.termState; r != nil && r.n == n {
 		r.changed(changes)
 	}
 	if n.wishes.Changed(changes) {

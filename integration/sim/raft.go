@@ -125,7 +125,7 @@ func (r *raft) depose(why string) {
 		r.w.reach(markMetaMidway)
 	}
 	r.leader = nil
-	if old := r.w.meta.reign; old != nil {
+	if old := r.w.meta.termState; old != nil {
 		r.w.after(r.w.between(0, raftLease), func() { old.over = true }) // it hears of it
 	}
 	r.electAt = r.w.now + r.w.between(20*millisecond, 500*millisecond)

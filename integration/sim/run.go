@@ -166,7 +166,7 @@ func (w *World) isQuiet() bool {
 
 // wakeUp has the coordinator sweep.
 func (w *World) wakeUp() {
-	if r := w.meta.reign; r != nil && r.lives() {
+	if r := w.meta.termState; r != nil && r.lives() {
 		r.touchAll()
 	}
 }

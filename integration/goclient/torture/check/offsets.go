@@ -47,8 +47,8 @@ func storedOffsets(v *verdict, s *stream, several bool) {
 		nextChange := func(q *history.Op) int {
 			return slices.IndexFunc(r.changes, func(c change) bool { return c.to > q.End })
 		}
-		for _, reign := range groupBy(steady, nextChange) {
-			for stretch := range slices.Chunk(reign, stretchMax) {
+		for _, leaderEpoch := range groupBy(steady, nextChange) {
+			for stretch := range slices.Chunk(leaderEpoch, stretchMax) {
 				r.checkStretch(v, stretch)
 			}
 		}
