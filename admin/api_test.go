@@ -116,7 +116,7 @@ func TestAPI_streamLife(t *testing.T) {
 	if _, body = call(t, handler, "watcher", "GET", path+"/segments", nil); len(decode[[]Segment](t, body)) != 1 {
 		t.Errorf("segments: %s", body)
 	}
-	if _, body = call(t, handler, "watcher", "POST", path+"/verify", nil); len(decode[[]Verdict](t, body)) != 1 {
+	if _, body = call(t, handler, "watcher", "POST", path+"/verify", nil); len(decode[[]VerifyResult](t, body)) != 1 {
 		t.Errorf("verify: %s", body)
 	}
 	if res, body = call(t, handler, "root", "DELETE", path, nil); res.StatusCode != 204 {
@@ -139,7 +139,7 @@ func TestAPI_failures(t *testing.T) {
 	_, err = file.WriteAt([]byte("rot"), 5000)
 	h.must(errors.Join(err, file.Close()))
 	h.until("the damage is known", func() bool {
-		ask[[]Verdict](h, "POST", "/api/v1/streams/%2F/damaged/verify", nil)
+		ask[[]VerifyResult](h, "POST", "/api/v1/streams/%2F/damaged/verify", nil)
 		return ask[Stream](h, "GET", "/api/v1/streams/%2F/damaged", nil).DamagedSegments > 0
 	})
 	rows := []struct {

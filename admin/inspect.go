@@ -180,15 +180,15 @@ func (f StreamFolder) Chunks(name string) ([]Chunk, error) {
 
 // Verify reads every byte of the folder. It returns a verdict for each segment, and one for
 // MANIFEST if that has problems.
-func (f StreamFolder) Verify(ctx context.Context) ([]Verdict, error) {
+func (f StreamFolder) Verify(ctx context.Context) ([]VerifyResult, error) {
 	files := f.files()
 	found, err := offline.Inspect(files, f.path, f.inc)
 	if err != nil {
 		return nil, err
 	}
-	list := []Verdict{}
+	list := []VerifyResult{}
 	if len(found.Problems) > 0 {
-		list = append(list, verdictOf("MANIFEST", nil, found.Problems))
+		list = append(list, verifyResultOf("MANIFEST", nil, found.Problems))
 	}
 	for i := range found.Segments {
 		if err := ctx.Err(); err != nil {
@@ -205,33 +205,33 @@ func (f StreamFolder) Verify(ctx context.Context) ([]Verdict, error) {
 	}
 	if f.until == 0 { // a running node has temporary files
 		for _, name := range found.Unnamed {
-			list = append(list, verdictOf(name, nil, []error{errors.New("belongs to no segment of the log")}))
+			list = append(list, verifyResultOf(name, nil, []error{errors.New("belongs to no segment of the log")}))
 		}
 	}
 	return list, nil
 }
 
-func (f StreamFolder) verify(files vfs.FS, s *offline.InspectedSegment) (Verdict, error) {
+func (f StreamFolder) verify(files vfs.FS, s *offline.InspectedSegment) (VerifyResult, error) {
 	var want *manifest.Summary
 	if s.Sealed {
 		want = &s.Summary
 	}
 	_, problems, err := offline.VerifySegment(files, s.File, f.inc, want)
 	if err != nil && !(errors.Is(err, os.ErrNotExist) && f.until == 0) {
-		return Verdict{}, err
+		return VerifyResult{}, err
 	}
 	if len(problems) == 0 {
 		problems = s.Problems // such as a file that is missing
 	}
-	return verdictOf(filepath.Base(s.File), s, problems), nil
+	return verifyResultOf(filepath.Base(s.File), s, problems), nil
 }
 
 // VerifyFile reads every byte of one file. It needs no MANIFEST.
-func (f StreamFolder) VerifyFile(name string) (Verdict, error) {
+func (f StreamFolder) VerifyFile(name string) (VerifyResult, error) {
 	s := &offline.InspectedSegment{File: filepath.Join(f.path, name)}
 	info, err := os.Stat(s.File)
 	if err != nil {
-		return Verdict{}, err
+		return VerifyResult{}, err
 	}
 	s.FileBytes = info.Size()
 	err = offline.DumpFile(f.files(), s.File, f.inc, func(d *offline.DumpedChunk) error {
@@ -248,13 +248,13 @@ func (f StreamFolder) VerifyFile(name string) (Verdict, error) {
 		return nil
 	})
 	if err != nil {
-		return Verdict{}, err
+		return VerifyResult{}, err
 	}
 	return f.verify(f.files(), s)
 }
 
-func verdictOf(file string, s *offline.InspectedSegment, problems []error) Verdict {
-	v := Verdict{File: file, Problems: []string{}}
+func verifyResultOf(file string, s *offline.InspectedSegment, problems []error) VerifyResult {
+	v := VerifyResult{File: file, Problems: []string{}}
 	if s != nil {
 		v.Chunks, v.Records, v.Bytes = s.Chunks(), s.Records, s.FileBytes
 	}

@@ -53,8 +53,8 @@ type Chunk struct {
 	FilterBytes  int    `json:"filter_bytes"`
 }
 
-// Verdict is the result of verifying one file.
-type Verdict struct {
+// VerifyResult is the result of verifying one file.
+type VerifyResult struct {
 	Node     string   `json:"node,omitempty"` // absent for a stopped node
 	File     string   `json:"file"`
 	Chunks   uint64   `json:"chunks"`

@@ -65,7 +65,7 @@ func (s *Streams) Verify(ctx context.Context, stream *catalog.Stream, node proto
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(s.peers.awaitDown(ctx, string(node))) }()
-	verdicts, err := Ask[[]Verdict](ctx, s.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: streamPath(stream) + "/verify"})
+	verdicts, err := Ask[[]VerifyResult](ctx, s.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: streamPath(stream) + "/verify"})
 	for _, v := range verdicts {
 		if len(v.Problems) > 0 && strings.HasSuffix(v.File, ".seg") {
 			return fmt.Errorf("%s: %s", v.File, v.Problems[0])

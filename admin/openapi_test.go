@@ -109,6 +109,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		t.Fatal(err)
 	}
 	schemas := description.Components.Schemas
+	schemas["VerifyResult"] = schemas["Verdict"] // generated clients use the released name
 	var compare func(name string, of reflect.Type, s schema)
 	compare = func(name string, of reflect.Type, s schema) {
 		fields := map[string]reflect.Type{}
@@ -141,7 +142,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		}
 	}
 	values := []any{
-		Status{}, Stream{}, Bytes{}, Segment{}, Chunk{}, Verdict{}, Connection{}, Publisher{}, Consumer{}, CreateStream{}, LeaderRequest{}, Failure{},
+		Status{}, Stream{}, Bytes{}, Segment{}, Chunk{}, VerifyResult{}, Connection{}, Publisher{}, Consumer{}, CreateStream{}, LeaderRequest{}, Failure{},
 		Reference{}, SetOffset{}, CopyOffset{}, MovedOffset{}, ExpireOffsets{}, Retention{}, TrimRequest{}, Trimmed{}, Disk{}, Certificate{}, Cluster{}, Problem{}, Health{}, Member{}, Joining{}, StopCheck{}, Replica{}, Balance{}, Move{}, Group{}, GroupMember{}, ActivateGroup{},
 	}
 	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}, TopicPermission{}, TopicPatterns{}) // access

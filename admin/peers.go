@@ -64,14 +64,14 @@ func (p PeerResponse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(p.Body) // fails only if the client is gone
 }
 
-// A place selects the node that answers a route.
-type place int
+// A routeTarget selects the node that answers a route.
+type routeTarget int
 
 const (
-	here      place = iota // the node that receives the request
-	atLeader               // the leader of the stream
-	atReplica              // the replica that ?node= names, or else the leader
-	atNamed                // the replica that ?node= names, or else the receiving node
+	here      routeTarget = iota // the node that receives the request
+	atLeader                     // the leader of the stream
+	atReplica                    // the replica that ?node= names, or else the leader
+	atNamed                      // the replica that ?node= names, or else the receiving node
 )
 
 // Timeouts for other nodes. A read must not hang together with a hung node, but verifying
@@ -120,7 +120,7 @@ func (r *recorder) Header() http.Header    { return r.header }
 func (r *recorder) WriteHeader(status int) { r.status = status }
 
 // responsible returns the node that must answer a request.
-func (p *Peers) responsible(at place, r *Request) (node string, err error) {
+func (p *Peers) responsible(at routeTarget, r *Request) (node string, err error) {
 	if r.fromPeer || at == here {
 		return p.self, nil
 	}

@@ -205,7 +205,7 @@ func everyReplica(t *testing.T, p, _ *fixture) {
 	handler := p.server().Handler()
 	verdicts := func() (list []string) {
 		_, body := call(t, handler, "root", "POST", ofS+"/verify", nil)
-		for _, v := range decode[[]Verdict](t, body) {
+		for _, v := range decode[[]VerifyResult](t, body) {
 			list = append(list, fmt.Sprint(v.Node, " ", len(v.Problems), v.Unknown))
 		}
 		return list

@@ -61,10 +61,10 @@ func (a segmentsAPI) verify(r *Request, stream *catalog.Stream) (any, error) {
 	if r.forThisReplica() {
 		return a.local.with(a.verifyLocal)(r)
 	}
-	list := []Verdict{}
-	for _, got := range askReplicas[[]Verdict](a.peers, r, stream) {
+	list := []VerifyResult{}
+	for _, got := range askReplicas[[]VerifyResult](a.peers, r, stream) {
 		if got.err != nil {
-			got.value = []Verdict{{Node: got.node, Unknown: true, Problems: []string{"unknown: " + got.err.Error()}}}
+			got.value = []VerifyResult{{Node: got.node, Unknown: true, Problems: []string{"unknown: " + got.err.Error()}}}
 		}
 		list = append(list, got.value...)
 	}
@@ -98,7 +98,7 @@ func (a segmentsAPI) verifyLocal(r *Request, replica *replication.Replica) (any,
 
 // missingFiles returns a verdict for each segment of the log whose file is gone. StreamFolder.Verify
 // leaves these out, because it can't tell them from those that retention has just deleted.
-func missingFiles(replica *replication.Replica, read []Verdict) (list []Verdict) {
+func missingFiles(replica *replication.Replica, read []VerifyResult) (list []VerifyResult) {
 	seen := map[string]bool{}
 	for _, v := range read {
 		seen[v.File] = true
@@ -110,7 +110,7 @@ func missingFiles(replica *replication.Replica, read []Verdict) (list []Verdict)
 			continue
 		}
 		if damage, _ := replica.Check(file); damage != nil { // an error means that the log has dropped it
-			list = append(list, verdictOf(file, nil, []error{damage}))
+			list = append(list, verifyResultOf(file, nil, []error{damage}))
 		}
 	}
 	return list

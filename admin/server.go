@@ -104,7 +104,7 @@ func InQuery(method, address string) string { return routeTable().InQuery(method
 type Route struct {
 	Method, Path string
 	Right        Right
-	place        place
+	place        routeTarget
 	Handle       Handler
 }
 

@@ -20,7 +20,7 @@ type ReliableConsumer struct {
 	link    recovery
 	cfg     ConsumerConfig
 	current atomic.Pointer[Consumer]
-	place   place
+	place   readPosition
 	// calling holds a token while Deliver or Update runs. A lost connection may still be in a
 	// callback when the next one begins.
 	calling chan struct{}
@@ -35,16 +35,16 @@ type ReliableConsumer struct {
 	stored map[string]uint64 // offsets by reference, as StoreOffset got them
 }
 
-// place is how far a consumer has read. Only its newest session may read on, because a lost
+// readPosition is how far a consumer has read. Only its newest session may read on, because a lost
 // connection may still hold chunks that the next one gets again.
-type place struct {
+type readPosition struct {
 	mu    sync.Mutex // guards what follows
 	owner *session
 	next  uint64 // the offset after the last delivered chunk; 0: none yet
 }
 
 // handTo ends the deliveries of earlier sessions, and returns where s goes on.
-func (p *place) handTo(s *session) (next uint64) {
+func (p *readPosition) handTo(s *session) (next uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.owner = s
@@ -52,7 +52,7 @@ func (p *place) handTo(s *session) (next uint64) {
 }
 
 // advance reports whether s may deliver the chunk that ends before next.
-func (p *place) advance(s *session, next uint64) bool {
+func (p *readPosition) advance(s *session, next uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.owner != s {

@@ -19,7 +19,7 @@ type audit struct {
 	// clients is nil if the source was not asked.
 	clients *clients
 	// unmirrored says why streams have no mirror.
-	unmirrored map[place]string
+	unmirrored map[qualifiedName]string
 
 	promoted []*catalog.Stream
 	// named means that the operator has chosen the streams, and so expects others to stay.
@@ -35,7 +35,7 @@ type audit struct {
 }
 
 func (a *audit) run() findingList {
-	offers, byVHost := map[place]*offered{}, map[string][]*catalog.Stream{}
+	offers, byVHost := map[qualifiedName]*offered{}, map[string][]*catalog.Stream{}
 	for i := range a.there.streams {
 		offers[placeOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
 	}
@@ -64,7 +64,7 @@ func (a *audit) run() findingList {
 	for _, name := range slices.Sorted(maps.Keys(vhosts)) {
 		vhost := vhosts[name]
 		if _, exists := a.here.VHost(vhost); !exists {
-			a.add(Refuses, KindLeftOut, place{vhost: vhost}, "the virtual host %q is missing here", vhost)
+			a.add(Refuses, KindLeftOut, qualifiedName{vhost: vhost}, "the virtual host %q is missing here", vhost)
 			continue
 		}
 		section := cmp.Or(sections[name], &definitions.File{})
@@ -133,14 +133,14 @@ func queuesOf(section *definitions.File) (streams, others []string) {
 }
 
 // leftOut finds the queues of a followed virtual host that stay on the source.
-func (a *audit) leftOut(vhost string, section *definitions.File, offers map[place]*offered) {
+func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qualifiedName]*offered) {
 	streams, others := queuesOf(section)
-	promoted := map[place]bool{}
+	promoted := map[qualifiedName]bool{}
 	for _, s := range a.promoted {
 		promoted[placeOf(s)] = true
 	}
 	for _, name := range streams {
-		at := place{vhost, name}
+		at := qualifiedName{vhost, name}
 		twin, exists := a.here.Stream(vhost, name)
 		switch {
 		case promoted[at] || a.feed.Released(vhost, name):
@@ -158,7 +158,7 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[plac
 		}
 	}
 	if len(others) > 0 {
-		a.add(Noted, KindLeftOut, place{vhost: vhost}, "queues that are no streams stay on the source: %s", quoted(others))
+		a.add(Noted, KindLeftOut, qualifiedName{vhost: vhost}, "queues that are no streams stay on the source: %s", quoted(others))
 	}
 }
 
@@ -174,7 +174,7 @@ func (a *audit) unfollowed(name string, section *definitions.File) {
 	if len(streams)+len(others) == 0 {
 		return
 	}
-	at := place{vhost: name}
+	at := qualifiedName{vhost: name}
 	a.add(Noted, KindLeftOut, at, "no feed follows the source's virtual host %q, which has %s", name, quoted(slices.Concat(streams, others)))
 	twins := slices.DeleteFunc(streams, func(stream string) bool {
 		s, exists := a.here.Stream(name, stream)
@@ -199,8 +199,8 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 }
 
 // demotions finds the streams for which both sides would take messages.
-func (a *audit) demotions(offers map[place]*offered) {
-	var open []place
+func (a *audit) demotions(offers map[qualifiedName]*offered) {
+	var open []qualifiedName
 	demoted := 0
 	for _, s := range a.promoted {
 		switch at := placeOf(s); {
@@ -221,7 +221,7 @@ func (a *audit) demotions(offers map[place]*offered) {
 		if a.clients == nil {
 			text = "the source was not demoted at the last comparison, so it may take messages for these streams when it is back"
 		}
-		a.add(Noted, KindWritable, place{}, "%s, and no later message is copied", text)
+		a.add(Noted, KindWritable, qualifiedName{}, "%s, and no later message is copied", text)
 		return
 	}
 	for _, at := range open {
@@ -230,27 +230,27 @@ func (a *audit) demotions(offers map[place]*offered) {
 }
 
 // publishers finds the clients that may still write to a promoted stream on the source.
-func (a *audit) publishers(offers map[place]*offered) {
+func (a *audit) publishers(offers map[qualifiedName]*offered) {
 	if a.clients == nil {
 		return
 	}
-	open := map[place]bool{} // has the streams and their virtual hosts
+	open := map[qualifiedName]bool{} // has the streams and their virtual hosts
 	for _, s := range a.promoted {
 		if source := offers[placeOf(s)]; source != nil && !source.mirrored {
 			open[placeOf(s)] = true
-			open[place{vhost: s.VHost}] = true
+			open[qualifiedName{vhost: s.VHost}] = true
 		}
 	}
 	if len(open) == 0 {
 		return
 	}
 	for _, p := range a.clients.publishers {
-		if vhost, covered := a.localVHost(p.vhost); covered && open[place{vhost, p.stream}] {
-			a.add(Refuses, KindPublisher, place{vhost, p.stream}, "the source still has a publisher%s; stop it", p.describe())
+		if vhost, covered := a.localVHost(p.vhost); covered && open[qualifiedName{vhost, p.stream}] {
+			a.add(Refuses, KindPublisher, qualifiedName{vhost, p.stream}, "the source still has a publisher%s; stop it", p.describe())
 		}
 	}
 	for _, why := range a.clients.unknown {
-		a.add(Noted, KindUnknown, place{}, "the source's publishers are unknown: %s", why)
+		a.add(Noted, KindUnknown, qualifiedName{}, "the source's publishers are unknown: %s", why)
 	}
 	writers := map[[2]string]bool{}
 	for _, p := range a.there.all.Definitions.Permissions {
@@ -259,8 +259,8 @@ func (a *audit) publishers(offers map[place]*offered) {
 	for _, c := range a.clients.connections {
 		// A publisher outlives its permission on RabbitMQ, so only a list of publishers clears a connection.
 		mayWrite, local := writers[[2]string{c.vhost, c.user}]
-		if vhost, covered := a.localVHost(c.vhost); covered && open[place{vhost: vhost}] && (mayWrite || !local || !c.listsPublishers) {
-			a.add(Noted, KindPublisher, place{vhost: vhost}, "user %q is connected to the source (%s), and may publish", c.user, c.name)
+		if vhost, covered := a.localVHost(c.vhost); covered && open[qualifiedName{vhost: vhost}] && (mayWrite || !local || !c.listsPublishers) {
+			a.add(Noted, KindPublisher, qualifiedName{vhost: vhost}, "user %q is connected to the source (%s), and may publish", c.user, c.name)
 		}
 	}
 }

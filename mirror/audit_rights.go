@@ -43,7 +43,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 	}
 	for u := range a.here.Users() {
 		if whole && !known[u.Name] {
-			a.add(Noted, KindRights, place{}, "user %q exists only here, with the tags %q", u.Name, u.Tags)
+			a.add(Noted, KindRights, qualifiedName{}, "user %q exists only here, with the tags %q", u.Name, u.Tags)
 		}
 	}
 	if whole && len(a.feed.Source.Rabbit) > 0 {
@@ -55,7 +55,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			if granted[[2]string{vhost, p.User}] {
 				a.topics(name, p)
 			} else if p.User != a.caller {
-				a.add(Noted, KindRights, place{vhost: vhost}, "user %q has a permission here, and none on the source", p.User)
+				a.add(Noted, KindRights, qualifiedName{vhost: vhost}, "user %q has a permission here, and none on the source", p.User)
 			}
 		}
 	}
@@ -64,12 +64,12 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 // administrators names those of RabbitMQ that few operators mean to keep: guest, and the feed's own user.
 func (a *audit) administrators(uncopied bool) {
 	if _, exists := a.here.User(a.feed.Source.User); uncopied && !exists {
-		a.add(Noted, KindRights, place{}, "the feed's user %q may only read on the source, so it is not copied", a.feed.Source.User)
+		a.add(Noted, KindRights, qualifiedName{}, "the feed's user %q may only read on the source, so it is not copied", a.feed.Source.User)
 	}
 	for _, name := range slices.Compact([]string{"guest", a.feed.Source.User}) {
 		u, exists := a.here.User(name)
 		if exists && name != a.caller && slices.Contains(u.Tags, catalog.AdministratorTag) && a.here.Copied(catalog.Item{Kind: catalog.UserItem, Name: name}) {
-			a.add(Noted, KindRights, place{}, "the feed has copied the administrator %q; unless somebody needs it, remove it afterwards with millrace user delete", name)
+			a.add(Noted, KindRights, qualifiedName{}, "the feed has copied the administrator %q; unless somebody needs it, remove it afterwards with millrace user delete", name)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 	u, exists := a.here.User(there.Name)
 	if !exists {
 		if !hasPermission { // otherwise its permission is reported
-			a.add(Noted, KindRights, place{}, "user %q is missing here", there.Name)
+			a.add(Noted, KindRights, qualifiedName{}, "user %q is missing here", there.Name)
 		}
 		return
 	}
@@ -86,15 +86,15 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 	switch {
 	case here.Hash == there.Hash || u.Name == a.caller:
 	case here.Hash == "":
-		a.add(Refuses, KindRights, place{}, "user %q has no password here; set it with millrace user passwd", u.Name)
+		a.add(Refuses, KindRights, qualifiedName{}, "user %q has no password here; set it with millrace user passwd", u.Name)
 	default:
-		a.add(Noted, KindRights, place{}, "user %q has another password hash here, so its password may differ", u.Name)
+		a.add(Noted, KindRights, qualifiedName{}, "user %q has another password hash here, so its password may differ", u.Name)
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(u.Tags)), slices.Compact(slices.Sorted(slices.Values(there.TagList())))) {
-		a.add(Noted, KindRights, place{}, "user %q has the tags %q here, and %q on the source", u.Name, u.Tags, there.TagList())
+		a.add(Noted, KindRights, qualifiedName{}, "user %q has the tags %q here, and %q on the source", u.Name, u.Tags, there.TagList())
 	}
 	if ours, theirs := limitsIn(here.Limits), limitsIn(there.Limits); !maps.Equal(ours, theirs) {
-		a.add(Noted, KindRights, place{}, "user %q has the limits %s here, and %s on the source", u.Name, here.Limits, cmp.Or(string(there.Limits), "{}"))
+		a.add(Noted, KindRights, qualifiedName{}, "user %q has the limits %s here, and %s on the source", u.Name, here.Limits, cmp.Or(string(there.Limits), "{}"))
 	}
 }
 
@@ -107,7 +107,7 @@ func limitsIn(text json.RawMessage) (limits map[string]int64) {
 
 // permission refuses if the user may do less with one of the resources than on the source.
 func (a *audit) permission(vhost string, there admin.Permission, resources []string) {
-	at := place{vhost: vhost}
+	at := qualifiedName{vhost: vhost}
 	here, exists := a.here.Permission(vhost, there.User)
 	set, untranslatable := definitions.TranslatePermission(a.here, there)
 	if !exists {
@@ -155,7 +155,7 @@ func lost(pattern string, names []string, allowed func(string) bool) []string {
 // topics compares a user's limits on keys. Nobody knows which keys are in use, so every other limit
 // may lock the user out.
 func (a *audit) topics(sourceVHost string, p *catalog.Permission) {
-	at, there := place{vhost: p.VHost}, map[string]catalog.KeyPatterns{}
+	at, there := qualifiedName{vhost: p.VHost}, map[string]catalog.KeyPatterns{}
 	for _, t := range a.there.all.Definitions.TopicPermissions {
 		if t.VHost != sourceVHost || t.User != p.User || t.Exchange == nil {
 			continue

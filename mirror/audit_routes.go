@@ -14,10 +14,10 @@ import (
 const alternateKey = "alternate-exchange"
 
 // differences reports what an import of a part of the source would change here, or would skip.
-func (a *audit) differences(verdict Verdict, kind Kind, vhost string, part *definitions.File) {
+func (a *audit) differences(verdict Severity, kind Kind, vhost string, part *definitions.File) {
 	plan := definitions.NewPlan(part, a.here, definitions.Options{VHost: vhost, ShortenRetention: true})
 	for _, e := range plan.Report.Entries {
-		switch at := (place{vhost: vhost}); e.Outcome {
+		switch at := (qualifiedName{vhost: vhost}); e.Outcome {
 		case definitions.Created:
 			a.add(verdict, kind, at, "the %s %q is missing here", e.Kind, e.Name)
 		case definitions.Updated:
@@ -90,7 +90,7 @@ func (a *audit) routes(vhost string, section *definitions.File, promoted []*cata
 	for x := range a.here.ExchangesOf(vhost) {
 		for _, b := range definitions.BindingsOf(x) {
 			if !there[routeOf(&b)] && (leadsThere(&b) || exchanges[x.Name] || a.ends() && b.DestinationType == definitions.ToExchange) {
-				a.add(Noted, KindRoutes, place{vhost: vhost}, "only this cluster binds %q to %q with the key %q", b.Destination, b.Source, b.RoutingKey)
+				a.add(Noted, KindRoutes, qualifiedName{vhost: vhost}, "only this cluster binds %q to %q with the key %q", b.Destination, b.Source, b.RoutingKey)
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func (a *audit) policies(vhost string, section *definitions.File) {
 	a.differences(Noted, KindLeftOut, vhost, &plugins)
 	for _, p := range a.here.PoliciesOf(vhost) {
 		if !there[p.PolicyName] {
-			a.add(Noted, KindRetention, place{vhost: vhost}, "only this cluster has the %s %q", p.Kind(), p.Name)
+			a.add(Noted, KindRetention, qualifiedName{vhost: vhost}, "only this cluster has the %s %q", p.Kind(), p.Name)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func goingOf(units []retention.Unit) (g going) {
 		if u.Goes() && u.Verdict != retention.Trimmed && u.Records > 0 {
 			g.messages += u.Records
 			g.before = u.NextOffset
-			g.limit = map[retention.Verdict]string{retention.TooOld: "max-age", retention.TooMuch: "max-length-bytes"}[u.Verdict]
+			g.limit = map[retention.Decision]string{retention.TooOld: "max-age", retention.TooMuch: "max-length-bytes"}[u.Verdict]
 		}
 	}
 	return g

@@ -23,7 +23,7 @@ func wantFindings(t *testing.T, name string, got findingList, want ...string) {
 	same := len(got) == len(want)
 	for i := 0; same && i < len(got); i++ {
 		class, part, _ := strings.Cut(want[i], ": ")
-		same = class == fmt.Sprint(got[i].Verdict, " ", got[i].Kind) && strings.Contains(got[i].Text, part)
+		same = class == fmt.Sprint(got[i].Severity, " ", got[i].Kind) && strings.Contains(got[i].Text, part)
 	}
 	if !same {
 		t.Errorf("%s:\n got %+v\nwant %q", name, got, want)
@@ -151,7 +151,7 @@ func TestAudit(t *testing.T) {
 
 func TestAudit_ofOneVirtualHostOfAWholeCluster(t *testing.T) {
 	feed := &catalog.CreateFeed{Feed: catalog.Feed{Name: "dr", All: true, Source: catalog.FeedSource{HTTP: []string{"http://a"}}}}
-	a := &audit{here: auditedCluster(t, feed, &catalog.PutUser{Name: "revoked"}), feed: &feed.Feed, vhost: "/", unmirrored: map[place]string{{"/", "orders"}: "its name is taken"}}
+	a := &audit{here: auditedCluster(t, feed, &catalog.PutUser{Name: "revoked"}), feed: &feed.Feed, vhost: "/", unmirrored: map[qualifiedName]string{{"/", "orders"}: "its name is taken"}}
 	file, _ := definitions.Parse([]byte(auditedSource))
 	a.there, _ = choose(&backup.Catalog{Definitions: file}, a.feed, nil)
 	wantFindings(t, "the last one", a.run(), "refuses left-out: its name is taken", `note rights: user "revoked" exists only here`)
@@ -174,10 +174,10 @@ func overlay(file, with *definitions.File) {
 func TestAudit_waitsForTheLeaderOfADemotedSource(t *testing.T) {
 	orders := &catalog.Stream{VHost: "/", Name: "orders"}
 	a := &audit{promoted: []*catalog.Stream{orders}, clients: &clients{}, there: &offer{all: &backup.Catalog{}}}
-	a.demotions(map[place]*offered{placeOf(orders): {mirrored: true}})
+	a.demotions(map[qualifiedName]*offered{placeOf(orders): {mirrored: true}})
 	wantFindings(t, "without a leader", a.findingList, "refuses changing: has not yet replaced the leader")
 	a.findingList = nil
-	a.demotions(map[place]*offered{placeOf(orders): {mirrored: true, home: "a third site"}})
+	a.demotions(map[qualifiedName]*offered{placeOf(orders): {mirrored: true, home: "a third site"}})
 	wantFindings(t, "a mirror", a.findingList, "note writable: a mirror too")
 }
 
@@ -214,7 +214,7 @@ func TestAudit_asksRabbitMQForPublishers(t *testing.T) {
 		file, _ := definitions.Parse([]byte(`{"permissions": [{"user": "reader", "vhost": "/", "read": ".*"}]}`))
 		a := &audit{feed: f, promoted: []*catalog.Stream{orders}, there: &offer{all: &backup.Catalog{Definitions: file}}}
 		a.clients = a.clientsOf(t.Context(), from)
-		a.publishers(map[place]*offered{placeOf(orders): {}})
+		a.publishers(map[qualifiedName]*offered{placeOf(orders): {}})
 		wantFindings(t, name, a.findingList, c.want...)
 	}
 }
@@ -223,9 +223,9 @@ func TestAudit_asksRabbitMQForPublishers(t *testing.T) {
 func TestFindings_areBoundedWithoutHidingARefusal(t *testing.T) {
 	var list findingList
 	for range findingsMax + 2 {
-		list.add(Refuses, KindRoutes, place{}, "lost")
+		list.add(Refuses, KindRoutes, qualifiedName{}, "lost")
 	}
-	list.add(Refuses, KindRights, place{}, "locked out")
+	list.add(Refuses, KindRights, qualifiedName{}, "locked out")
 	p := Promotion{Findings: list.bounded().judged(&Request{Accept: []Kind{KindRoutes}})}
 	if err := p.Refusal(); len(p.Findings) != findingsMax+2 || err == nil || !strings.HasSuffix(err.Error(), "promoted: locked out") {
 		t.Errorf("%d findings, and %v", len(p.Findings), err)

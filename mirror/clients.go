@@ -18,7 +18,7 @@ type clients struct {
 	// unknown says why the lists may lack somebody.
 	unknown []string
 	// closed has the demoted streams that have a leader. Their old leaders can confirm nothing any more.
-	closed map[place]bool
+	closed map[qualifiedName]bool
 }
 
 type publisher struct{ vhost, stream, user, connection string }
@@ -100,10 +100,10 @@ func (c *clients) askDemoted(ctx context.Context, from *source, localVHost func(
 	if err := from.getList(ctx, "/api/v1/streams", &streams); err != nil {
 		return err
 	}
-	c.closed = map[place]bool{}
+	c.closed = map[qualifiedName]bool{}
 	for _, s := range streams {
 		if vhost, covered := localVHost(s.VHost); covered && s.Mirror && s.Leader != "" {
-			c.closed[place{vhost, s.Name}] = true
+			c.closed[qualifiedName{vhost, s.Name}] = true
 		}
 	}
 	return nil

@@ -128,9 +128,9 @@ func grants(pattern string) bool { return pattern != "" && pattern != "^$" }
 
 // leftBehind names the ordinary streams that were here before the feed, and that the source does not have.
 func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) (list []Definition) {
-	there := map[place]bool{}
+	there := map[qualifiedName]bool{}
 	for _, q := range source.Queues {
-		there[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+		there[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
 	}
 	for s := range view.Streams() {
 		if !s.Mirrored() && s.Created <= f.Created && !there[placeOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
@@ -174,14 +174,14 @@ func follows(view *catalog.State, f *catalog.Feed, vhost, name string) bool {
 // deletable picks the items that the feed deletes, from those that the source no longer has. It adds the
 // exchanges that the source has declared again in another way.
 func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, gone []catalog.Item) []catalog.Item {
-	streams := map[place]bool{}
+	streams := map[qualifiedName]bool{}
 	for _, q := range source.Queues {
-		streams[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+		streams[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
 	}
 	// stays reports whether a stream keeps its bindings, whatever the source does.
 	stays := func(vhost, name string) bool {
 		s, ok := view.Stream(vhost, name)
-		return ok && (s.Mirror.Feed != f.Name || s.Mirror.Halted() || !streams[place{vhost, name}])
+		return ok && (s.Mirror.Feed != f.Name || s.Mirror.Halted() || !streams[qualifiedName{vhost, name}])
 	}
 	for _, x := range source.Exchanges {
 		i := catalog.Item{Kind: catalog.ExchangeItem, VHost: x.VHost, Name: x.Name}
@@ -194,10 +194,10 @@ func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, g
 		return going[catalog.Item{Kind: kind, VHost: vhost, Name: name}]
 	}
 	// An exchange that leads to such a stream stays too, and so keeps the bindings that lead to it.
-	kept := map[place]bool{}
+	kept := map[qualifiedName]bool{}
 	keeps := func(i catalog.Item) bool {
 		if i.Binding.ToExchange {
-			return kept[place{i.VHost, i.Binding.To}]
+			return kept[qualifiedName{i.VHost, i.Binding.To}]
 		}
 		return stays(i.VHost, i.Binding.To)
 	}
@@ -208,12 +208,12 @@ func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, g
 		before = len(kept)
 		for _, b := range bindings {
 			if keeps(b) {
-				kept[place{b.VHost, b.Name}] = true
+				kept[qualifiedName{b.VHost, b.Name}] = true
 			}
 		}
 	}
 	dropped := func(vhost, exchange string) bool {
-		return goes(catalog.ExchangeItem, vhost, exchange) && !kept[place{vhost, exchange}]
+		return goes(catalog.ExchangeItem, vhost, exchange) && !kept[qualifiedName{vhost, exchange}]
 	}
 	gone = slices.DeleteFunc(gone, func(i catalog.Item) bool {
 		switch i.Kind {

@@ -142,10 +142,10 @@ func (m mirrorState) failed() bool { return m.Error != "" }
 // inspect lets the leaders audit their streams. A stream with a finding so far is not compared with its
 // source again, but its retention is audited.
 func (p *promotion) inspect(sourceAnswers bool) {
-	unsettled := map[place]bool{}
+	unsettled := map[qualifiedName]bool{}
 	for _, f := range p.findingList {
 		if f.Kind == KindChanging || f.Kind == KindMessages {
-			unsettled[place{f.VHost, f.Stream}] = true
+			unsettled[qualifiedName{f.VHost, f.Stream}] = true
 		}
 	}
 	for i, stream := range p.streams {
@@ -223,7 +223,7 @@ func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 		err = cluster.ErrNoLeader
 	}
 	if err != nil && p.q.Force {
-		p.add(Noted, KindUnknown, place{}, "the definitions were not compared, so streams, limits, routes and rights may be missing: %v", err)
+		p.add(Noted, KindUnknown, qualifiedName{}, "the definitions were not compared, so streams, limits, routes and rights may be missing: %v", err)
 		return false, nil
 	}
 	p.findingList = append(p.findingList, answer.Findings...)
@@ -240,7 +240,7 @@ func (s *Service) serveAudit(r *admin.Request) (any, error) {
 }
 
 func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer auditAnswer, err error) {
-	a := &audit{named: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[place]string{}}
+	a := &audit{named: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[qualifiedName]string{}}
 	if a.feed, err = s.currentFeed(r.Context(), q.Feed); err != nil {
 		return answer, err
 	}
@@ -255,7 +255,7 @@ func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer aud
 	}
 	report, err := s.report(r, q.Feed)
 	for _, m := range report.Mirrors {
-		a.unmirrored[place{m.VHost, m.Stream}] = m.Reason
+		a.unmirrored[qualifiedName{m.VHost, m.Stream}] = m.Reason
 	}
 	return auditAnswer{a.run(), a.there.at, a.clients != nil}, err
 }
@@ -275,7 +275,7 @@ func (s *Service) askSource(ctx context.Context, a *audit, forced bool) (err err
 		a.there, err = state.source.offer(ctx, a.feed)
 	}
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge && !a.feed.All {
-		a.add(Noted, KindUnknown, place{}, "the source's definitions are too large to compare its rights and its other virtual hosts")
+		a.add(Noted, KindUnknown, qualifiedName{}, "the source's definitions are too large to compare its rights and its other virtual hosts")
 		a.there, err = state.source.narrowOffer(ctx, a.feed)
 	}
 	switch {
@@ -290,7 +290,7 @@ func (s *Service) askSource(ctx context.Context, a *audit, forced bool) (err err
 		return fmt.Errorf("this node has no earlier reading, and %w", err)
 	default:
 		a.there = last
-		a.add(Noted, KindUnknown, place{}, "the source does not answer, so all that it has done since the last comparison is missing here and in this report: %v", err)
+		a.add(Noted, KindUnknown, qualifiedName{}, "the source does not answer, so all that it has done since the last comparison is missing here and in this report: %v", err)
 	}
 	return nil
 }

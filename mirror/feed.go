@@ -232,14 +232,14 @@ func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
 	name := s.Name + keptSuffix
 	for n := 2; ; n++ {
 		_, taken := view.Stream(s.VHost, name)
-		if !taken && !o.has(place{s.VHost, name}) {
+		if !taken && !o.has(qualifiedName{s.VHost, name}) {
 			return name
 		}
 		name = s.Name + keptSuffix + "-" + strconv.Itoa(n)
 	}
 }
 
-func (o *offer) has(at place) bool {
+func (o *offer) has(at qualifiedName) bool {
 	for i := range o.streams {
 		if placeOf(&o.streams[i].Stream) == at {
 			return true

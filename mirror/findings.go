@@ -22,11 +22,11 @@ type Promotion struct {
 
 // A Finding is something that an application would notice after a promotion.
 type Finding struct {
-	Kind    Kind    `json:"kind"`
-	Verdict Verdict `json:"verdict"`
-	VHost   string  `json:"vhost,omitempty"`
-	Stream  string  `json:"stream,omitempty"`
-	Text    string  `json:"text"`
+	Kind     Kind     `json:"kind"`
+	Severity Severity `json:"verdict"`
+	VHost    string   `json:"vhost,omitempty"`
+	Stream   string   `json:"stream,omitempty"`
+	Text     string   `json:"text"`
 	// Accept is the flag with which a promotion goes on in spite of it.
 	Accept string `json:"accept,omitempty"`
 	// LiftHelps means that Request.LiftMaxAge would keep some of the messages.
@@ -53,33 +53,33 @@ const (
 // Acceptable are the kinds that Request.Accept may name.
 var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable}
 
-// Verdict says what a Finding does to a promotion.
-type Verdict string
+// Severity says what a Finding does to a promotion.
+type Severity string
 
 // The verdicts. A finding refuses if messages would be lost or applications locked out.
 const (
-	Refuses  Verdict = "refuses"
-	Accepted Verdict = "accepted" // it would refuse, but a flag has accepted it
-	Noted    Verdict = "note"
+	Refuses  Severity = "refuses"
+	Accepted Severity = "accepted" // it would refuse, but a flag has accepted it
+	Noted    Severity = "note"
 )
 
 // findingList collects those of an audit.
 type findingList []Finding
 
-func placeOf(s *catalog.Stream) place { return place{s.VHost, s.Name} }
+func placeOf(s *catalog.Stream) qualifiedName { return qualifiedName{s.VHost, s.Name} }
 
-func (l *findingList) add(verdict Verdict, kind Kind, at place, format string, args ...any) {
-	*l = append(*l, Finding{Kind: kind, Verdict: verdict, VHost: at.vhost, Stream: at.name, Text: fmt.Sprintf(format, args...)})
+func (l *findingList) add(verdict Severity, kind Kind, at qualifiedName, format string, args ...any) {
+	*l = append(*l, Finding{Kind: kind, Severity: verdict, VHost: at.vhost, Stream: at.name, Text: fmt.Sprintf(format, args...)})
 }
 
-func refusesIf(harmful bool) Verdict {
+func refusesIf(harmful bool) Severity {
 	if harmful {
 		return Refuses
 	}
 	return Noted
 }
 
-func (f Finding) refuses() bool { return f.Verdict == Refuses }
+func (f Finding) refuses() bool { return f.Severity == Refuses }
 
 // acceptance returns the flag that accepts a kind, and whether the request has it.
 func (q *Request) acceptance(kind Kind) (flag string, given bool) {
@@ -99,15 +99,15 @@ func (l findingList) judged(q *Request) []Finding {
 		if f := &list[i]; f.refuses() {
 			flag, given := q.acceptance(f.Kind)
 			if given || q.Force {
-				f.Verdict = Accepted
+				f.Severity = Accepted
 			} else {
 				f.Accept = flag
 			}
 		}
 	}
-	order := []Verdict{Refuses, Accepted, Noted}
+	order := []Severity{Refuses, Accepted, Noted}
 	slices.SortStableFunc(list, func(a, b Finding) int {
-		return cmp.Or(slices.Index(order, a.Verdict)-slices.Index(order, b.Verdict), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream))
+		return cmp.Or(slices.Index(order, a.Severity)-slices.Index(order, b.Severity), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream))
 	})
 	return list
 }
@@ -121,7 +121,7 @@ func (l findingList) bounded() (kept findingList) {
 	counts := map[Finding]int{}
 	var full []Finding
 	for _, f := range l {
-		class := Finding{Kind: f.Kind, Verdict: f.Verdict}
+		class := Finding{Kind: f.Kind, Severity: f.Severity}
 		counts[class]++
 		if counts[class] <= findingsMax {
 			kept = append(kept, f)
@@ -130,7 +130,7 @@ func (l findingList) bounded() (kept findingList) {
 		}
 	}
 	for _, class := range full {
-		kept.add(class.Verdict, class.Kind, place{}, "%d more findings of this kind are not listed", counts[class]-findingsMax)
+		kept.add(class.Severity, class.Kind, qualifiedName{}, "%d more findings of this kind are not listed", counts[class]-findingsMax)
 	}
 	return kept
 }

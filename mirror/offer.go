@@ -38,8 +38,8 @@ type offered struct {
 	note     string // a warning
 }
 
-// place names a stream or an exchange.
-type place struct{ vhost, name string }
+// qualifiedName names a stream or an exchange.
+type qualifiedName struct{ vhost, name string }
 
 var errFollowsBack = fmt.Errorf("%w: the source is this cluster, or follows it with --all", catalog.ErrUnsafe)
 
@@ -55,7 +55,7 @@ func (s *source) narrowOffer(ctx context.Context, f *catalog.Feed) (*offer, erro
 
 func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millracePath string) (_ *offer, err error) {
 	began, all := time.Now(), &backup.Catalog{}
-	var inForce map[place]definitions.Values
+	var inForce map[qualifiedName]definitions.Values
 	if s.rabbit == nil {
 		if err = s.getList(ctx, millracePath, all); errors.Is(err, errNotFound) {
 			err = fmt.Errorf("%w; if it is RabbitMQ, give the address of its stream port too", err)
@@ -95,7 +95,7 @@ func checkSource(all *backup.Catalog, f *catalog.Feed, site string) error {
 
 // policiesInForce asks RabbitMQ what the policies say about each queue. Its definitions don't tell
 // that, because it breaks a tie of priorities by the order in its store.
-func (s *source) policiesInForce(ctx context.Context) (map[place]definitions.Values, error) {
+func (s *source) policiesInForce(ctx context.Context) (map[qualifiedName]definitions.Values, error) {
 	path := "/api/queues"
 	if s.VHost != "" {
 		path += "/" + url.PathEscape(s.VHost)
@@ -108,29 +108,29 @@ func (s *source) policiesInForce(ctx context.Context) (map[place]definitions.Val
 	if err := s.getList(ctx, path+"?disable_stats=true&columns=vhost,name,effective_policy_definition", &queues); err != nil {
 		return nil, err
 	}
-	inForce := map[place]definitions.Values{}
+	inForce := map[qualifiedName]definitions.Values{}
 	for _, q := range queues {
 		if q.Definition != nil {
-			inForce[place{q.VHost, q.Name}] = *q.Definition
+			inForce[qualifiedName{q.VHost, q.Name}] = *q.Definition
 		}
 	}
 	return inForce, nil
 }
 
 // choose picks the streams that match, and all partitions of the super streams that match.
-func choose(all *backup.Catalog, f *catalog.Feed, inForce map[place]definitions.Values) (*offer, error) {
+func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]definitions.Values) (*offer, error) {
 	matcher, err := f.Matcher()
 	if err != nil {
 		return nil, err
 	}
 	file, o := all.Definitions, &offer{all: all}
-	at := func(vhost, name string) place { return place{cmp.Or(vhost, f.Source.VHost), name} } // the export of one virtual host names none
+	at := func(vhost, name string) qualifiedName { return qualifiedName{cmp.Or(vhost, f.Source.VHost), name} } // the export of one virtual host names none
 	outside := func(vhost string) bool { return !f.All && at(vhost, "").vhost != f.Source.VHost }
 	bindings := slices.DeleteFunc(slices.Clone(file.Bindings), func(b definitions.Binding) bool {
 		return f.All || outside(b.VHost) || b.DestinationType == definitions.ToExchange
 	})
 	supers := slices.DeleteFunc(slices.Clone(file.Exchanges), func(x definitions.Exchange) bool { return outside(x.VHost) || x.Type != catalog.Direct })
-	matched, wanted, known := map[string]bool{}, map[string]bool{}, map[place]backup.Stream{}
+	matched, wanted, known := map[string]bool{}, map[string]bool{}, map[qualifiedName]backup.Stream{}
 	for _, x := range supers {
 		matched[x.Name] = matcher.MatchString(x.Name)
 	}

@@ -128,12 +128,12 @@ func (w *switcher) checkOrigin(streams []*catalog.Stream) error {
 	if err := w.source.getList(w.r.Context(), Path, &theirs); err != nil {
 		return err
 	}
-	follows := map[place]string{}
+	follows := map[qualifiedName]string{}
 	for _, m := range theirs.Mirrors {
-		follows[place{m.VHost, m.Stream}] = m.Feed
+		follows[qualifiedName{m.VHost, m.Stream}] = m.Feed
 	}
 	for _, s := range streams {
-		if feed := follows[place{w.feed.SourceVHost(s.VHost), s.Name}]; feed != "" {
+		if feed := follows[qualifiedName{w.feed.SourceVHost(s.VHost), s.Name}]; feed != "" {
 			return fmt.Errorf("%w: the source of %q is a mirror of its feed %q, so a third site takes the messages", catalog.ErrUnsafe, s.Name, feed)
 		}
 	}
@@ -231,7 +231,7 @@ func (w *switcher) demoted() ([]*catalog.Stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	readOnly := map[place]bool{}
+	readOnly := map[qualifiedName]bool{}
 	for i := range o.streams {
 		readOnly[placeOf(&o.streams[i].Stream)] = o.streams[i].mirrored
 	}

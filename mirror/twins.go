@@ -40,9 +40,9 @@ func (s *Service) streamsOf(ctx context.Context, f *catalog.Feed) func(vhost, na
 	if err != nil {
 		return f.Taker()
 	}
-	streams := map[place]bool{}
+	streams := map[qualifiedName]bool{}
 	for _, q := range o.all.Definitions.Queues {
-		streams[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+		streams[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
 	}
-	return func(vhost, name string) bool { return streams[place{f.SourceVHost(vhost), name}] }
+	return func(vhost, name string) bool { return streams[qualifiedName{f.SourceVHost(vhost), name}] }
 }

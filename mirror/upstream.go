@@ -18,7 +18,7 @@ const (
 // that its source has, and is stale all the same.
 type sourceMirrors struct {
 	mu       sync.Mutex
-	troubled map[place]Mirror
+	troubled map[qualifiedName]Mirror
 	asking   bool
 	askAt    time.Time
 }
@@ -32,7 +32,7 @@ func (s *source) upstreamFailure(name string) error {
 		u.asking = true
 		go s.askUpstream()
 	}
-	if m, ok := u.troubled[place{s.VHost, name}]; ok {
+	if m, ok := u.troubled[qualifiedName{s.VHost, name}]; ok {
 		return sourceFailed(fmt.Errorf("its stream is a mirror too, and is %s: %.200s", m.State, m.Reason))
 	}
 	return nil
@@ -49,10 +49,10 @@ func (s *source) askUpstream() {
 	if err != nil { // release 0.2 has no mirrors, and the workers notice a source that is down
 		return
 	}
-	u.troubled = map[place]Mirror{}
+	u.troubled = map[qualifiedName]Mirror{}
 	for _, m := range report.Mirrors {
 		if !m.State.Fine() && m.State != Unknown && m.Leader != "" { // a row without a leader is no mirror
-			u.troubled[place{m.VHost, m.Stream}] = m
+			u.troubled[qualifiedName{m.VHost, m.Stream}] = m
 		}
 	}
 }

@@ -166,7 +166,7 @@ func withHistory(h History, trimAt *retention.Mark, answer func(*RetentionReport
 // not answer, all counts as going, so that no guard lets a limit pass unseen.
 func (r *RetentionReport) pastUnits(trimAt *retention.Mark, search retention.Search) (units []retention.Unit, _ error) {
 	at := r.past.First
-	add := func(to retention.Mark, why retention.Verdict, hold retention.Hold) {
+	add := func(to retention.Mark, why retention.Decision, hold retention.Hold) {
 		if to.Offset > at.Offset {
 			units = append(units, retention.UnitBetween(at, to, why, hold))
 			at = to

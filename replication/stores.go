@@ -125,7 +125,7 @@ func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, n
 	if epoch != judge.epoch || epoch == 0 {
 		return tracking.Receipt{Verdict: tracking.Unanswered}
 	}
-	verdicts := [...]tracking.Verdict{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
+	verdicts := [...]tracking.BatchOutcome{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
 	receipt := tracking.Receipt{Verdict: verdicts[gate], Clock: now}
 	for i, h := range held {
 		e := judge.latest[h.Ref]

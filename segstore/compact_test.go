@@ -317,23 +317,23 @@ func TestCompact_footersAlone(t *testing.T) {
 func TestCompact_placesAreFound(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
-	type place struct {
+	type foundChunk struct {
 		lsn    chunk.LSN
 		offset chunk.Offset
 		header string
 	}
-	find := func(spec Spec) (p place) {
+	find := func(spec Spec) (p foundChunk) {
 		r, err := k.log.Attach(spec, k.log.Commit())
 		must(t, err)
 		defer r.Close()
 		v, ok, err := r.Next(k.log.Commit())
 		must(t, err)
 		if !ok {
-			return place{lsn: r.LSN(), offset: r.Offset()}
+			return foundChunk{lsn: r.LSN(), offset: r.Offset()}
 		}
 		defer v.Release()
 		header, _ := v.Delivery()
-		return place{v.Header.LSN, r.Offset(), string(header)}
+		return foundChunk{v.Header.LSN, r.Offset(), string(header)}
 	}
 	specs := []Spec{{Kind: First}, {Kind: Last}, {Kind: Next}}
 	for o := range k.log.Next() + 2 {
@@ -342,7 +342,7 @@ func TestCompact_placesAreFound(t *testing.T) {
 	for ts := testTime - 10; ts < k.now+20; ts += 5 {
 		specs = append(specs, Spec{Kind: AtTimestamp, Timestamp: ts})
 	}
-	places := map[Spec]place{}
+	places := map[Spec]foundChunk{}
 	for _, s := range specs {
 		places[s] = find(s)
 	}

@@ -35,7 +35,7 @@ type walk struct {
 	rotEach int
 
 	// only is the place that a replay visits, and no other.
-	only *place
+	only *crashStateID
 
 	seen    map[uint64]struct{}
 	scripts int
@@ -72,8 +72,8 @@ var policies = []vfstest.Policy{
 	{Writes: vfstest.KeepPrefix, Names: vfstest.KeepPrefix, Tears: vfstest.TearZero | vfstest.TearGarbage, BordersMax: 2, Grown: true},
 }
 
-// place names one state, so that it can be visited alone.
-type place struct {
+// crashStateID names one state, so that it can be visited alone.
+type crashStateID struct {
 	script script
 	kill   int // the change at which the process is killed first, 0 = none
 	// One crash for each level: at a change (0 = behind the last), under a
@@ -101,7 +101,7 @@ func (c crashAt) String() string {
 }
 
 // String is what -crash.replay takes.
-func (p place) String() string {
+func (p crashStateID) String() string {
 	parts := []string{p.script.String(), strconv.Itoa(p.kill)}
 	for _, c := range p.crashes {
 		parts = append(parts, c.String())
@@ -109,7 +109,7 @@ func (p place) String() string {
 	return strings.Join(parts, " ")
 }
 
-func parsePlace(text string) (p place, err error) {
+func parsePlace(text string) (p crashStateID, err error) {
 	parts := strings.Fields(text)
 	if len(parts) < 2 {
 		return p, fmt.Errorf("place %q is too short", text)
@@ -149,7 +149,7 @@ func parsePlace(text string) (p place, err error) {
 
 // violation is a broken invariant and where.
 type violation struct {
-	place place
+	place crashStateID
 	err   error
 }
 
@@ -180,7 +180,7 @@ func (v *violation) Unwrap() error { return v.err }
 func (k *walk) script(s script) error {
 	w, changes, idle, err := s.run(nil, 0)
 	if err != nil {
-		return &violation{place{script: s}, fmt.Errorf("without a crash: %w", err)}
+		return &violation{crashStateID{script: s}, fmt.Errorf("without a crash: %w", err)}
 	}
 	if idle {
 		return nil
@@ -189,7 +189,7 @@ func (k *walk) script(s script) error {
 	k.nth = 0
 	clear(k.seen) // states of different scripts differ in the journal's id
 	if err := w.expectTail(); err != nil {
-		return &violation{place{script: s}, err}
+		return &violation{crashStateID{script: s}, err}
 	}
 	if k.only != nil && k.only.kill > 0 {
 		return k.kill(s, k.only.kill)
@@ -255,7 +255,7 @@ func (k *walk) crashes(s script) error {
 	var found error
 	visit := func(w *world, n int, what string) {
 		if found == nil {
-			found = k.crashHere(w, place{script: s}, n, what, k.statesMax)
+			found = k.crashHere(w, crashStateID{script: s}, n, what, k.statesMax)
 		}
 	}
 	w, _, _, err := s.run(visit, 0)
@@ -272,7 +272,7 @@ func (k *walk) kill(s script, kill int) error {
 	if err != nil {
 		return err
 	}
-	at := place{script: s, kill: kill}
+	at := crashStateID{script: s, kill: kill}
 	var found error
 	out, err := w.recover(func(n int, what string) {
 		if found == nil {
@@ -292,7 +292,7 @@ func (k *walk) kill(s script, kill int) error {
 }
 
 // crashHere walks the states that a power loss may leave at this moment.
-func (k *walk) crashHere(w *world, at place, change int, what string, statesMax int) error {
+func (k *walk) crashHere(w *world, at crashStateID, change int, what string, statesMax int) error {
 	k.places++
 	ghost := w.ghost.clone()
 	mem := w.disk.(*vfstest.Mem)
@@ -343,7 +343,7 @@ func hashOf(what ...any) uint64 {
 }
 
 // crashOnly returns the crash that a replay wants behind those of at.
-func (k *walk) crashOnly(at place) *crashAt {
+func (k *walk) crashOnly(at crashStateID) *crashAt {
 	if k.only == nil {
 		return nil
 	}
@@ -367,7 +367,7 @@ func (c *crashAt) again() vfstest.Choose {
 }
 
 // judge recovers one state, and holds what comes of it against the ghost.
-func (k *walk) judge(state *vfstest.Mem, ghost *ghost, at place) error {
+func (k *walk) judge(state *vfstest.Mem, ghost *ghost, at crashStateID) error {
 	k.visits++
 	key := hashDisk(state, ghost.key())
 	if _, ok := k.seen[key]; ok {

@@ -21,15 +21,15 @@ func (f *fixture) dropCache() { f.store.cache.truncate(&f.log.cache.own, 0) }
 func TestAttach_byTimestamp(t *testing.T) {
 	f := memFixture(t)
 	clock := []int64{5, 5, 5, 6, 6, 9, 9, 9, 9, 12}
-	type place struct {
+	type chunkStart struct {
 		at   chunk.Timestamp
 		base chunk.Offset
 	}
-	var all []place
+	var all []chunkStart
 	for i, c := range clock {
 		f.now = testTime + chunk.Timestamp(100*c) - 10 // meta adds 10
 		f.append(f.user(1, 20))
-		all = append(all, place{f.now, chunk.Offset(i)})
+		all = append(all, chunkStart{f.now, chunk.Offset(i)})
 		if i%2 == 1 {
 			f.now -= 10
 			f.roll(true)

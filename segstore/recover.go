@@ -302,19 +302,19 @@ func (r *recovery) tidy() error {
 	return nil
 }
 
-type verdict uint8
+type fileStatus uint8
 
 const (
-	unexplained   verdict = iota
-	named                 // a record says what it is
-	superfluous           // its content is elsewhere, or was given up
-	truncatedAway         // an open cut takes it
-	unsealed              // it continues the log
+	unexplained   fileStatus = iota
+	named                    // a record says what it is
+	superfluous              // its content is elsewhere, or was given up
+	truncatedAway            // an open cut takes it
+	unsealed                 // it continues the log
 )
 
 // classify decides what a segment file is. It may be removed only if it was replaced, was
 // cut, lies below the log start, or is covered by a complete recorded file.
-func (r *recovery) classify(name manifest.Name) verdict {
+func (r *recovery) classify(name manifest.Name) fileStatus {
 	state := &r.segments.state
 	end, _, _, _ := state.End()
 	switch {

@@ -57,11 +57,11 @@ func (f *fixture) fileSize(name string) int64 {
 func TestTimestampAt(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
-	type place struct {
+	type chunkTime struct {
 		at    chunk.Timestamp
 		until chunk.Offset
 	}
-	want := map[chunk.Offset]place{}
+	want := map[chunk.Offset]chunkTime{}
 	r, err := k.log.Attach(Spec{Kind: First}, k.log.Tail().LSN)
 	k.must(err)
 	defer r.Close()
@@ -72,7 +72,7 @@ func TestTimestampAt(t *testing.T) {
 			break
 		}
 		for o := v.Header.BaseOffset; o < v.Header.Next(); o++ {
-			want[o] = place{v.Header.Timestamp, v.Header.Next()}
+			want[o] = chunkTime{v.Header.Timestamp, v.Header.Next()}
 		}
 		v.Release()
 	}

@@ -65,12 +65,12 @@ type Batch struct {
 	Stores []Held
 }
 
-// Verdict is what became of a parcel.
-type Verdict uint8
+// BatchOutcome is what became of a parcel.
+type BatchOutcome uint8
 
 const (
 	// Taken: the leader has stored all offsets that were not overtaken.
-	Taken Verdict = iota
+	Taken BatchOutcome = iota
 	// Paused: the leader is handing over. It may yet go on to lead.
 	Paused
 	// Ended: the leader will take no more changes in its epoch.
@@ -85,7 +85,7 @@ const (
 
 // Receipt answers a parcel.
 type Receipt struct {
-	Verdict Verdict
+	Verdict BatchOutcome
 	// Clock is the leader's clock. For a fresh parcel, it is the position of the last store, or 0.
 	Clock uint64
 	// Overtaken lists, ascending, the stores after which the reference may have changed.
@@ -123,13 +123,13 @@ type Outbox struct {
 	dropped  uint64
 	late     bool // all nodes know late parcels
 	// places has each stream's last receipt until they do.
-	places map[chunk.Incarnation]place
+	places map[chunk.Incarnation]storePosition
 	// deposed has the last leader of each stream with an election under way.
 	deposed map[chunk.Incarnation]Leader
 }
 
-// place is the position that follows a store in the order of an epoch's leader.
-type place struct {
+// storePosition is the position that follows a store in the order of an epoch's leader.
+type storePosition struct {
 	epoch chunk.Epoch
 	next  uint64
 }
@@ -165,7 +165,7 @@ type waitingStore struct {
 	// freshIn is the epoch whose leader may get the store without its time, or 0.
 	freshIn chunk.Epoch
 	// after is the stream's place when the client stored. It is zero if the store can't be resent.
-	after place
+	after storePosition
 	// serial numbers this store. Stores of the reference before the number oldest are settled.
 	serial, oldest uint64
 }
@@ -220,7 +220,7 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	}
 	s.offset, s.made, s.serial, s.cleared, s.freshIn = offset, now, o.serial, r.cleared, leader.Epoch
 	if s.after = o.places[stream]; s.after.epoch != leader.Epoch {
-		s.after = place{}
+		s.after = storePosition{}
 	}
 }
 
@@ -397,9 +397,9 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 	}
 	if !o.late && receipt.Clock != 0 {
 		if o.places == nil || len(o.places) >= placesMax {
-			o.places = map[chunk.Incarnation]place{}
+			o.places = map[chunk.Incarnation]storePosition{}
 		}
-		o.places[p.Stream] = place{p.To.Epoch, receipt.Clock + 1}
+		o.places[p.Stream] = storePosition{p.To.Epoch, receipt.Clock + 1}
 	}
 	if r.silent = receipt.Verdict == Unanswered; p.Late && !r.silent {
 		r.reading, r.readAt = receipt.Clock, now
@@ -424,7 +424,7 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		case receipt.Verdict == Ended:
 			s.cleared = p.To.Epoch
 		case receipt.Verdict == Refused:
-			s.after = place{}
+			s.after = storePosition{}
 		}
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })

@@ -78,7 +78,7 @@ func TestOutbox_asksTheDeposedLeaderFirst(t *testing.T) {
 				t.Fatalf("parcel %d is %+v, want one to %v", i, due, to)
 			}
 			last = due[0]
-			o.Answered(&last, Receipt{Verdict: map[Leader]Verdict{firstLeader: Ended, next: Taken}[to], Clock: 1}, 0)
+			o.Answered(&last, Receipt{Verdict: map[Leader]BatchOutcome{firstLeader: Ended, next: Taken}[to], Clock: 1}, 0)
 		}
 		if last.Stores[0].Cleared != firstLeader.Epoch || len(o.deposed) > 0 {
 			t.Errorf("sent %+v, and still knows %v", last.Stores, o.deposed)
@@ -170,7 +170,7 @@ func TestOutbox_starvesNobody(t *testing.T) {
 func TestOutbox_resendsBesideAnOldNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		position uint64
-		verdict  Verdict
+		verdict  BatchOutcome
 		leader   Leader
 		resent   bool
 	}{

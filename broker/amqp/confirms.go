@@ -16,13 +16,13 @@ const verdictBytes = 8
 // confirms are the published messages of a channel that the client has no answer for. They are
 // answered in order, so that one frame with the flag multiple covers many.
 type confirms struct {
-	told    uint64              // the number of the last answered message
-	pending ring.Queue[verdict] // the messages after that one
-	due     bool                // the channel is in outbox.confirmable
+	told    uint64                   // the number of the last answered message
+	pending ring.Queue[confirmState] // the messages after that one
+	due     bool                     // the channel is in outbox.confirmable
 }
 
-// verdict is how far one message has come.
-type verdict struct {
+// confirmState is how far one message has come.
+type confirmState struct {
 	streams int32 // that have not answered
 	failed  bool
 }
@@ -52,7 +52,7 @@ func (o *outbox) expect(ch *channel, streams int, failed bool) receipt {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := &ch.confirms
-	c.pending.Push(verdict{int32(streams), failed})
+	c.pending.Push(confirmState{int32(streams), failed})
 	o.unconfirmed++
 	o.confirmIfDueLocked(ch)
 	return receipt{ch, c.told + uint64(c.pending.Len()), 1}

@@ -222,7 +222,7 @@ func appendLateReceipt(body []byte, receipt tracking.Receipt) []byte {
 
 func decodeLateReceipt(body []byte) (receipt tracking.Receipt, err error) {
 	r := fields.NewReader(body)
-	receipt.Verdict, receipt.Clock = tracking.Verdict(r.U8()), r.U64()
+	receipt.Verdict, receipt.Clock = tracking.BatchOutcome(r.U8()), r.U64()
 	for r.More() {
 		receipt.Overtaken = append(receipt.Overtaken, int(r.U32()))
 	}

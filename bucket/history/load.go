@@ -39,8 +39,8 @@ type load struct {
 	bytes int64 // from the wanted chunk on
 	end   int64 // of the range that it asks for
 
-	at      place  // of the next record
-	filling *block // has the chunks before at that are not in the cache yet; or nil
+	at      seekPoint // of the next record
+	filling *block    // has the chunks before at that are not in the cache yet; or nil
 	filled  int
 	trailer []byte
 
@@ -110,7 +110,7 @@ func (l *load) begin(d *download) error {
 	if err == nil && (stream != l.part.Stream || first != l.part.First) {
 		return l.bad("it has the content of another key")
 	}
-	l.at.Place = at
+	l.at.RecordStart = at
 	return err
 }
 
@@ -158,7 +158,7 @@ func (l *load) read(d *download) error {
 		if found {
 			l.add(&c, space)
 		}
-		l.at = place{next, c.Next(), c.Timestamp}
+		l.at = seekPoint{next, c.Next(), c.Timestamp}
 	}
 	return nil
 }

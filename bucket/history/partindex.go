@@ -54,16 +54,16 @@ type part struct {
 	layout.Part
 	index *partIndex
 
-	places  []place // in order; the first is the object's start
+	places  []seekPoint // in order; the first is the object's start
 	blocks  []*block
 	loading *load          // one at a time, so that readers share it
 	changed wait.Broadcast // announces a block, or the end of a load
 	gone    bool
 }
 
-// place is where a load can begin.
-type place struct {
-	archive.Place
+// seekPoint is where a load can begin.
+type seekPoint struct {
+	archive.RecordStart
 	offset chunk.Offset    // at which the next chunk starts
 	before chunk.Timestamp // of the previous chunk, or 0
 }
@@ -101,7 +101,7 @@ func (s *partIndex) add(listed layout.Part) {
 			return
 		}
 	}
-	s.parts = slices.Insert(s.parts, at, &part{Part: listed, index: s, places: []place{{offset: listed.First}}})
+	s.parts = slices.Insert(s.parts, at, &part{Part: listed, index: s, places: []seekPoint{{offset: listed.First}}})
 }
 
 func (p *part) forget() {
@@ -127,14 +127,14 @@ func (p *part) find(w want) *block {
 }
 
 // remember adds a place. If there are too many, every second one goes.
-func (p *part) remember(at place) {
+func (p *part) remember(at seekPoint) {
 	if len(p.places) >= placesMax {
 		for i := range placesMax / 2 {
 			p.places[i] = p.places[2*i]
 		}
 		p.places = p.places[:placesMax/2]
 	}
-	i, found := slices.BinarySearchFunc(p.places, at.offset, func(q place, o chunk.Offset) int { return cmp.Compare(q.offset, o) })
+	i, found := slices.BinarySearchFunc(p.places, at.offset, func(q seekPoint, o chunk.Offset) int { return cmp.Compare(q.offset, o) })
 	if !found && at.offset < p.Next {
 		p.places = slices.Insert(p.places, i, at)
 	}

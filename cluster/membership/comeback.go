@@ -45,11 +45,11 @@ type record struct {
 	address    string // of that node
 }
 
-// verdict says whether a data directory is its node's newest one.
-type verdict int
+// dirFreshness says whether a data directory is its node's newest one.
+type dirFreshness int
 
 const (
-	unsure verdict = iota
+	unsure dirFreshness = iota
 	current
 	replaced
 )
@@ -61,7 +61,7 @@ const (
 // answered. One answer is not enough, because that node may be out of date and this node's
 // metadata may be needed. The wait costs nothing: the others need a majority of their own to
 // admit this node again.
-func judge(id identity.Identity, records map[protocol.NodeID]record, others int) verdict {
+func judge(id identity.Identity, records map[protocol.NodeID]record, others int) dirFreshness {
 	since := id.Since // the last version that is known to show this directory
 	for _, r := range records {
 		if r.Disk == id.Disk {
@@ -93,7 +93,7 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 
 // comeBack waits for a verdict on this data directory. Its knocks also give the others the
 // node's current address. It returns an ErrTwin if another process has the node's name.
-func (l *Local) comeBack(ctx context.Context) (verdict, error) {
+func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id, others := l.Identity.Get(), l.Addresses.Others(l.Node)
 	records := map[protocol.NodeID]record{}
 	enough := func() bool { return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure }

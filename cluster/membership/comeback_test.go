@@ -18,7 +18,7 @@ func TestIdentity_judge(t *testing.T) {
 		since   uint64
 		records []record
 		of      int // nodes
-		want    verdict
+		want    dirFreshness
 	}{
 		{"nobody answers", 5, nil, 3, unsure},
 		{"one of two agrees", 5, []record{says("mine", 5, false)}, 3, current},

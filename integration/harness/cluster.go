@@ -60,7 +60,7 @@ func NewClusterAt(t testing.TB, host string, n int, args ...string) *Cluster {
 	return prepareCluster(t, onHost(t, host, n), sharedSecret, args)
 }
 
-func onHost(t testing.TB, host string, n int) []place {
+func onHost(t testing.TB, host string, n int) []nodeLocation {
 	t.Helper()
 	places := onLoopback(t, n, nil)
 	for i := range places {
@@ -100,8 +100,8 @@ func sharedSecret(c *Cluster, dir string) func(node string) []string {
 	return func(string) []string { return []string{"--cluster-secret-file", secret} }
 }
 
-// place holds a cluster node's addresses and data directory.
-type place struct {
+// nodeLocation holds a cluster node's addresses and data directory.
+type nodeLocation struct {
 	stream, http, node, gossip string   // host:port to listen on
 	advertised                 string   // host:port that other nodes are told
 	host                       string   // host advertised to clients
@@ -110,13 +110,13 @@ type place struct {
 }
 
 // onLoopback places n nodes on loopback. If network is not nil, their links pass through it.
-func onLoopback(t testing.TB, n int, network *Network) []place {
+func onLoopback(t testing.TB, n int, network *Network) []nodeLocation {
 	t.Helper()
 	ports := freePorts(t, 4*n)
-	var places []place
+	var places []nodeLocation
 	for i := range n {
 		at := ports[4*i : 4*i+4]
-		p := place{stream: at[0], http: at[1], node: at[2], gossip: at[3], advertised: at[2], host: "localhost"}
+		p := nodeLocation{stream: at[0], http: at[1], node: at[2], gossip: at[3], advertised: at[2], host: "localhost"}
 		if network != nil {
 			p.advertised = network.proxy(t, nodeName(i), p.node)
 		}
@@ -125,7 +125,7 @@ func onLoopback(t testing.TB, n int, network *Network) []place {
 	return places
 }
 
-func startCluster(t testing.TB, places []place, prove identity, args []string) *Cluster {
+func startCluster(t testing.TB, places []nodeLocation, prove identity, args []string) *Cluster {
 	t.Helper()
 	c := prepareCluster(t, places, prove, args)
 	if _, err := Binary(); err != nil { // keep the build out of c.Ready
@@ -159,7 +159,7 @@ func (c *Cluster) awaitVoters() {
 }
 
 // prepareCluster creates the nodes without starting them.
-func prepareCluster(t testing.TB, places []place, prove identity, args []string) *Cluster {
+func prepareCluster(t testing.TB, places []nodeLocation, prove identity, args []string) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
 	c := &Cluster{t: t}

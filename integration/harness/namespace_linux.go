@@ -91,9 +91,9 @@ func PrepareInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Clu
 		}
 		w.ended.Wait()
 	})
-	var places []place
+	var places []nodeLocation
 	for _, ns := range nodes {
-		places = append(places, place{
+		places = append(places, nodeLocation{
 			stream: net.JoinHostPort(ns.door(), "5552"), http: net.JoinHostPort(ns.door(), "7080"), host: ns.door(),
 			node: net.JoinHostPort(ns.addr(), "7081"), advertised: net.JoinHostPort(ns.addr(), "7081"), gossip: net.JoinHostPort(ns.addr(), "7946"),
 			// "ip netns exec" would copy all mounts, and so keep a disk alive after its power loss.

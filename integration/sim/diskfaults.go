@@ -243,11 +243,11 @@ func (fl *faults) loseJournalOne() {
 // provenBytes returns how much of an unsealed file its later chunks prove to have been
 // synced. Bit rot beyond that looks like a torn tail.
 func provenBytes(b []byte) uint64 {
-	type place struct {
+	type chunkEnd struct {
 		end         uint64
 		lsn, synced chunk.LSN
 	}
-	var places []place
+	var places []chunkEnd
 	for at := uint64(0); at < uint64(len(b)); {
 		head, data, err := chunk.Peek(b[at:])
 		if err != nil {
@@ -255,7 +255,7 @@ func provenBytes(b []byte) uint64 {
 		}
 		lsn, synced := binary.BigEndian.Uint64(b[at+8:]), binary.BigEndian.Uint64(b[at+16:])
 		at += uint64(head + data)
-		places = append(places, place{at, chunk.LSN(lsn), chunk.LSN(synced)})
+		places = append(places, chunkEnd{at, chunk.LSN(lsn), chunk.LSN(synced)})
 	}
 	synced := chunk.LSN(0)
 	for i := len(places) - 1; i >= 0; i-- {

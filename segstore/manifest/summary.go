@@ -15,15 +15,15 @@ type EpochLine struct {
 	Offset chunk.Offset
 }
 
-// Place is where a chunk lies in its segment's file. LSN 0 means nowhere.
-type Place struct {
+// ChunkPosition is where a chunk lies in its segment's file. LSN 0 means nowhere.
+type ChunkPosition struct {
 	LSN      chunk.LSN
 	Position int64 // bytes from the file's start
 }
 
 // Span locates the first and the last part of a snapshot. Last is zero until the snapshot
 // is complete.
-type Span struct{ First, Last Place }
+type Span struct{ First, Last ChunkPosition }
 
 // SequenceBytes are the shares of trailers and snapshots that publisher sequences take (F7).
 type SequenceBytes struct{ Trailer, Snapshot int64 }
@@ -104,7 +104,7 @@ func (s *Summary) Add(h *chunk.Header, before chunk.Epoch) {
 
 // count adds the chunk at position Size to the totals.
 func (s *Summary) count(h *chunk.Header) {
-	place := Place{LSN: h.LSN, Position: s.Size}
+	place := ChunkPosition{LSN: h.LSN, Position: s.Size}
 	length := int64(h.Length())
 	switch h.Type {
 	case chunk.User:

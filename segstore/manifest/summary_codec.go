@@ -65,9 +65,9 @@ func readSummary(b []byte) (Summary, error) {
 	be := binary.BigEndian
 	at := 24
 	next := func() uint64 { at += 8; return be.Uint64(b[at-8:]) }
-	place := func() Place {
+	place := func() ChunkPosition {
 		lsn := chunk.LSN(next())
-		return Place{LSN: lsn, Position: int64(next())}
+		return ChunkPosition{LSN: lsn, Position: int64(next())}
 	}
 	flags := be.Uint32(b)
 	s := Summary{

@@ -43,12 +43,12 @@ func TestSummary_snapshotCountsWhenComplete(t *testing.T) {
 	first := l.header(chunk.Snapshot, chunk.FlagSegmentStart|chunk.FlagSnapshotFirst, 1000)
 	s := NewSummary(testIncarnation, 0, &first)
 	s.Add(&first, l.epoch)
-	if s.Snapshot.First != (Place{LSN: 3}) || s.Snapshot.Last != (Place{}) {
+	if s.Snapshot.First != (ChunkPosition{LSN: 3}) || s.Snapshot.Last != (ChunkPosition{}) {
 		t.Fatalf("after the first part: %v to %v", s.Snapshot.First, s.Snapshot.Last)
 	}
 	last := l.header(chunk.Snapshot, chunk.FlagSnapshotLast, 500)
 	s.Add(&last, l.epoch)
-	if want := (Place{LSN: 4, Position: 1096}); s.Snapshot.Last != want {
+	if want := (ChunkPosition{LSN: 4, Position: 1096}); s.Snapshot.Last != want {
 		t.Errorf("last part at %v, want %v", s.Snapshot.Last, want)
 	}
 	if s.SnapshotChunks != 2 || s.SnapshotBytes != 1096+596 || s.ControlBytes() != 0 {

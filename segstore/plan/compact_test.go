@@ -48,7 +48,7 @@ func (h *history) add(parts ...part) *history {
 		}
 		if h.lsn > 1 && !p.noSnapshot {
 			s.SnapshotChunks, s.SnapshotBytes = 1, max(p.snapshot, 100)
-			s.Snapshot.First = manifest.Place{LSN: h.lsn}
+			s.Snapshot.First = manifest.ChunkPosition{LSN: h.lsn}
 			if !p.incomplete {
 				s.Snapshot.Last = s.Snapshot.First
 			}

@@ -80,7 +80,7 @@ type Passes func(before, after Mark) bool
 type Search func(from Mark, below chunk.Offset, passes Passes) (Mark, error)
 
 // Expiry returns where the limits want the stream to begin, and why. It ignores the policy's Trim and Floor.
-func (p *Past) Expiry(search Search) (first Mark, why Verdict, err error) {
+func (p *Past) Expiry(search Search) (first Mark, why Decision, err error) {
 	if why = p.judge(p.Last, p.Last); why != Stays {
 		return p.Last, why, nil
 	}
@@ -127,7 +127,7 @@ func (p *Past) clip(m Mark) Mark {
 }
 
 // judge is the rule of withinLimits and unspared for one part.
-func (p *Past) judge(before, after Mark) Verdict {
+func (p *Past) judge(before, after Mark) Decision {
 	source := p.Policy.Source
 	spared := source != nil && after.Offset > source.First
 	bytes := p.EndBytes - min(before.Bytes, p.EndBytes)
@@ -141,7 +141,7 @@ func (p *Past) judge(before, after Mark) Verdict {
 }
 
 // UnitBetween describes the messages between two marks.
-func UnitBetween(from, to Mark, why Verdict, hold Hold) Unit {
+func UnitBetween(from, to Mark, why Decision, hold Hold) Unit {
 	return Unit{
 		FirstOffset: from.Offset, NextOffset: to.Offset, LastTimestamp: to.Time, Verdict: why, Hold: hold, InBucket: true,
 		Records: to.Messages - min(from.Messages, to.Messages), UserBytes: int64(to.Bytes - min(from.Bytes, to.Bytes)),

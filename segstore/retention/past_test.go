@@ -30,7 +30,7 @@ func TestPast_expiry(t *testing.T) {
 	for name, c := range map[string]struct {
 		policy   Policy
 		first    chunk.Offset
-		why      Verdict
+		why      Decision
 		searches int
 	}{
 		"no limit":                  {Policy{}, 0, Stays, 0},

@@ -76,7 +76,7 @@ func Expired(in RetainInput) chunk.Offset {
 
 // wanted returns the first unit that the policy keeps, ignoring E3, and why the earlier ones
 // should go.
-func wanted(in *RetainInput, starts []int) (keep int, why Verdict) {
+func wanted(in *RetainInput, starts []int) (keep int, why Decision) {
 	keep, why = withinLimits(in, starts)
 	if in.Policy.Source != nil {
 		keep = min(keep, unspared(in, starts))
@@ -108,7 +108,7 @@ func unspared(in *RetainInput, starts []int) int {
 }
 
 // withinLimits is wanted for the limits of size and age alone.
-func withinLimits(in *RetainInput, starts []int) (keep int, why Verdict) {
+func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 	keep = len(starts) - 1
 	if keep <= 0 {
 		return 0, Stays

@@ -30,7 +30,7 @@ func logOf(segs ...seg) []manifest.Summary {
 			sum.UserChunks = 1
 		}
 		if s.snapshot {
-			sum.Snapshot.Last = manifest.Place{LSN: sum.FirstLSN + 1}
+			sum.Snapshot.Last = manifest.ChunkPosition{LSN: sum.FirstLSN + 1}
 		}
 		out = append(out, sum)
 	}

@@ -8,13 +8,13 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// Verdict is what retention makes of a unit.
-type Verdict uint8
+// Decision is what retention makes of a unit.
+type Decision uint8
 
 // The verdicts.
 const (
 	// Stays: it is within the policy.
-	Stays Verdict = iota
+	Stays Decision = iota
 	// Newest means that the unit exceeds the size limit, but stays until a newer unit has a
 	// message.
 	Newest
@@ -26,7 +26,7 @@ const (
 	Trimmed
 )
 
-func (v Verdict) String() string {
+func (v Decision) String() string {
 	return [...]string{"stays", "newest", "size", "age", "trim"}[v]
 }
 
@@ -75,7 +75,7 @@ type Unit struct {
 	UserBytes, DiskBytes    int64
 	FirstTimestamp          chunk.Timestamp // of user chunks; 0: it has none
 	LastTimestamp           chunk.Timestamp
-	Verdict                 Verdict
+	Verdict                 Decision
 	Hold                    Hold // of a unit that should go and does not
 	// InBucket marks a run of messages before the log's start. It has no segments, and no message
 	// is younger than its LastTimestamp.

@@ -12,7 +12,7 @@ func TestUnits(t *testing.T) {
 		seg{100, 1000, true, false}, seg{100, 2000, true, true}, seg{100, 3000, true, true}, seg{50, 4000, true, true})
 	bare := logOf(seg{100, 1000, true, false}, seg{100, 2000, true, false})
 	type unit struct {
-		verdict Verdict
+		verdict Decision
 		hold    Hold
 	}
 	for _, c := range []struct {

@@ -17,10 +17,10 @@ import (
 // Some network and FUSE file systems renumber files. There, equal numbers prove that two
 // files are the same, but different numbers need a second check.
 
-// place identifies an open file.
-type place struct{ device, inode uint64 }
+// fileID identifies an open file.
+type fileID struct{ device, inode uint64 }
 
-func placeOf(st *unix.Stat_t) place { return place{uint64(st.Dev), uint64(st.Ino)} } //nolint:unconvert // of other types elsewhere
+func fileIDOf(st *unix.Stat_t) fileID { return fileID{uint64(st.Dev), uint64(st.Ino)} } //nolint:unconvert // of other types elsewhere
 
 // Found implements File. If the inode numbers differ, it compares length and modification
 // time. Directly after a write, no other file has the same.
@@ -36,9 +36,9 @@ func (f *osFile) Found() error {
 	if err != nil {
 		return err
 	}
-	at := placeOf(&opened)
+	at := fileIDOf(&opened)
 	f.at.Store(&at)
-	if at == placeOf(&named) || opened.Size == named.Size && opened.Mtim == named.Mtim {
+	if at == fileIDOf(&named) || opened.Size == named.Size && opened.Mtim == named.Mtim {
 		return nil
 	}
 	return gone(f.Name())
@@ -77,7 +77,7 @@ func gone(name string) error { return &fs.PathError{Op: "find", Path: name, Err:
 // osLock is a locked file. Nobody else writes to it.
 type osLock struct {
 	*os.File
-	at place
+	at fileID
 }
 
 // Found implements Named.
@@ -86,11 +86,11 @@ func (l osLock) Found() error {
 		return nil
 	}
 	var named unix.Stat_t
-	if err := lookUp(l.Name(), &named); err != nil || placeOf(&named) == l.at {
+	if err := lookUp(l.Name(), &named); err != nil || fileIDOf(&named) == l.at {
 		return err
 	}
 	// The open file may have a new number too.
-	if opened, err := fstat(l.File); err != nil || placeOf(&opened) == placeOf(&named) {
+	if opened, err := fstat(l.File); err != nil || fileIDOf(&opened) == fileIDOf(&named) {
 		return err
 	}
 	return l.prove()

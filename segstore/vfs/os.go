@@ -131,7 +131,7 @@ func (OS) Lock(name string) (io.Closer, error) {
 		locked, err = fstat(f)
 	}
 	if err == nil {
-		return osLock{f, placeOf(&locked)}, nil
+		return osLock{f, fileIDOf(&locked)}, nil
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		err = ErrLocked
@@ -145,7 +145,7 @@ type osFile struct {
 	*os.File
 	conn syscall.RawConn
 	// at is the file's place, nil until it was looked for.
-	at atomic.Pointer[place]
+	at atomic.Pointer[fileID]
 }
 
 var _ OSFile = (*osFile)(nil)

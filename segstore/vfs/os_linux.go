@@ -33,8 +33,8 @@ func blockSize(st *unix.Statfs_t) uint64 {
 // leadsTo reports whether a name is known to lead to a place. It does not ask for the file's times.
 // Once somebody has read them, Linux 6.13 and later give the next write an exact time. Every write
 // would then change the inode, and every sync would write it.
-func leadsTo(name string, at place) bool {
+func leadsTo(name string, at fileID) bool {
 	var st unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, unix.STATX_INO, &st)
-	return err == nil && st.Mask&unix.STATX_INO != 0 && at == place{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}
+	return err == nil && st.Mask&unix.STATX_INO != 0 && at == fileID{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}
 }

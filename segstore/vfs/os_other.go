@@ -24,7 +24,7 @@ func (*osFile) Prefetch(_, _ int64) {}
 func (*osFile) Evict(_, _ int64) {}
 
 // leadsTo reports whether a name is known to lead to a place.
-func leadsTo(name string, at place) bool {
+func leadsTo(name string, at fileID) bool {
 	var st unix.Stat_t
-	return unix.Lstat(name, &st) == nil && at == placeOf(&st)
+	return unix.Lstat(name, &st) == nil && at == fileIDOf(&st)
 }

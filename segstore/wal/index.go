@@ -16,12 +16,12 @@ type stream struct {
 	// writing is held during a write-back of the stream.
 	writing sync.Mutex
 	// places are the records that were not written back yet, oldest first.
-	places []place
+	places []recordLocation
 	// in says which files hold records. That outlasts the write-back, until the file is emptied.
 	in [2]bool
 }
 
-type place struct {
+type recordLocation struct {
 	at, length uint32
 	file       uint8
 	doubtful   bool
@@ -33,7 +33,7 @@ func (x index) add(r *Record, file int, at int64) {
 		s = &stream{}
 		x[r.Stream] = s
 	}
-	s.places = append(s.places, place{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
+	s.places = append(s.places, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
 	s.in[file] = true
 }
 
@@ -61,7 +61,7 @@ func (x index) sorted() []chunk.Incarnation { return slices.Sorted(maps.Keys(x))
 // forget removes what an emptied file held.
 func (x index) forget(file int) {
 	for inc, s := range x {
-		s.places = slices.DeleteFunc(s.places, func(p place) bool { return int(p.file) == file })
+		s.places = slices.DeleteFunc(s.places, func(p recordLocation) bool { return int(p.file) == file })
 		if s.in[file] = false; !s.in[1-file] {
 			delete(x, inc)
 		}

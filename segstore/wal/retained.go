@@ -181,7 +181,7 @@ func readRetainedDir(fsys vfs.FS, dir string) (map[chunk.Incarnation]*waiter, er
 
 func (w *waiter) add(r *Record, file int, at int64) {
 	if r.Kind == void {
-		w.voids = append(w.voids, place{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
+		w.voids = append(w.voids, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
 		w.Backlog = Backlog{}
 		w.places = nil
 		return
@@ -190,7 +190,7 @@ func (w *waiter) add(r *Record, file int, at int64) {
 		w.Whole = r.Kind == Create || r.Kind == FirstBytes
 	}
 	w.Bytes += int64(len(r.Data))
-	w.places = append(w.places, place{at: uint32(at), length: uint32(r.length()), file: uint8(file), doubtful: true})
+	w.places = append(w.places, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file), doubtful: true})
 }
 
 // open lends the shelf's files to use. A file that is missing or has a bad head has the size 0.
@@ -224,7 +224,7 @@ func (s *retainedDir) erase(waiters []*waiter) error {
 	if s.erased {
 		return nil
 	}
-	var keep [2][]place
+	var keep [2][]recordLocation
 	for _, w := range waiters {
 		for _, p := range slices.Concat(w.places, w.voids) {
 			keep[p.file] = append(keep[p.file], p)
@@ -242,8 +242,8 @@ func (s *retainedDir) erase(waiters []*waiter) error {
 	return err
 }
 
-func eraseAllBut(f vfs.File, keep []place) error {
-	slices.SortFunc(keep, func(a, b place) int { return cmp.Compare(a.at, b.at) })
+func eraseAllBut(f vfs.File, keep []recordLocation) error {
+	slices.SortFunc(keep, func(a, b recordLocation) int { return cmp.Compare(a.at, b.at) })
 	end := int64(fileHeadLength)
 	for _, p := range keep {
 		if err := writeZeros(f, end, int64(p.at)); err != nil {

@@ -29,8 +29,8 @@ type Waiting struct {
 type waiter struct {
 	Backlog
 	retainedDir *retainedDir
-	places      []place
-	voids       []place
+	places      []recordLocation
+	voids       []recordLocation
 }
 
 // Backlog describes the waiting records of one stream.

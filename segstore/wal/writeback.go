@@ -220,7 +220,7 @@ func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack)
 	files := l.files
 	places := slices.Clone(s.places)
 	l.mu.Unlock()
-	if i := slices.IndexFunc(places, func(p place) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
+	if i := slices.IndexFunc(places, func(p recordLocation) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
 		places = places[:i]
 	}
 	if len(places) == 0 {
@@ -236,7 +236,7 @@ func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack)
 }
 
 // recordsAt reads a stream's records from their places.
-func recordsAt(files *[2]file, inc chunk.Incarnation, places []place) iter.Seq2[*Record, error] {
+func recordsAt(files *[2]file, inc chunk.Incarnation, places []recordLocation) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		var buffer []byte
 		var r Record

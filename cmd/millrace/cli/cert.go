@@ -243,8 +243,8 @@ func certShow(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// verdict is the result of cert check.
-type verdict struct {
+// certCheckResult is the result of cert check.
+type certCheckResult struct {
 	Good     bool     `json:"good"`
 	Problems []string `json:"problems"`
 	Warnings []string `json:"warnings"`
@@ -281,7 +281,7 @@ func certCheck(t *terminal.Terminal) *cobra.Command {
 		if clusterID == "" {
 			clusterID = link.ClusterOf(pair.CertPEM)
 		}
-		v := verdict{Problems: []string{}, Warnings: []string{}}
+		v := certCheckResult{Problems: []string{}, Warnings: []string{}}
 		problems, warnings := link.Check(pair, authorities, clusterID, protocol.NodeID(node), time.Now())
 		for _, err := range problems {
 			v.Problems = append(v.Problems, err.Error())
@@ -304,7 +304,7 @@ func certCheck(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-func showVerdict(w io.Writer, v verdict) error {
+func showVerdict(w io.Writer, v certCheckResult) error {
 	if v.Good && len(v.Warnings) == 0 {
 		_, err := fmt.Fprintln(w, "good")
 		return err

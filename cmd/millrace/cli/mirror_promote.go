@@ -95,7 +95,7 @@ func (q *auditFlags) printFindings(p *mirror.Promotion) error {
 	}
 	out := output.NewListing(output.Left("VERDICT"), output.Left("KIND"), output.Left("VHOST"), output.Left("STREAM"), output.Left("FINDING"))
 	for _, f := range p.Findings {
-		out.Add(f, string(f.Verdict), string(f.Kind), cmp.Or(f.VHost, output.None), cmp.Or(f.Stream, output.None), f.Text)
+		out.Add(f, string(f.Severity), string(f.Kind), cmp.Or(f.VHost, output.None), cmp.Or(f.Stream, output.None), f.Text)
 	}
 	if err := out.Print(q.prose(), "table"); err != nil {
 		return err

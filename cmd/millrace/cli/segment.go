@@ -244,22 +244,22 @@ is wrong, or if a node does not answer.`,
 	return cmd
 }
 
-// fileVerdict adds the stream to a verdict, because file names repeat across streams.
-type fileVerdict struct {
+// streamVerifyResult adds the stream to a verdict, because file names repeat across streams.
+type streamVerifyResult struct {
 	VHost  string `json:"vhost,omitempty"`
 	Stream string `json:"stream"` // with --data-dir, the folder's name instead
-	admin.Verdict
+	admin.VerifyResult
 }
 
-func verdictsOf(vhost, stream string, list []admin.Verdict) []fileVerdict {
-	var of []fileVerdict
+func verdictsOf(vhost, stream string, list []admin.VerifyResult) []streamVerifyResult {
+	var of []streamVerifyResult
 	for _, v := range list {
-		of = append(of, fileVerdict{vhost, stream, v})
+		of = append(of, streamVerifyResult{vhost, stream, v})
 	}
 	return of
 }
 
-func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) error {
+func printVerdicts(t *terminal.Terminal, format string, verdicts []streamVerifyResult) error {
 	out := output.NewListing(output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
 		output.Left("STREAM"), output.Wide(output.Left("VHOST")))
 	bad, files, damaged, size := 0, 0, 0, uint64(0)
@@ -304,14 +304,14 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) 
 	return nil
 }
 
-func (s *source) verdicts(ctx context.Context, args []string) ([]fileVerdict, error) {
+func (s *source) verdicts(ctx context.Context, args []string) ([]streamVerifyResult, error) {
 	if len(args) == 1 && strings.HasSuffix(args[0], ".seg") {
 		folder, err := s.parent(args[0])
 		if err != nil {
 			return nil, err
 		}
 		v, err := folder.VerifyFile(filepath.Base(args[0]))
-		return verdictsOf("", filepath.Base(folder.Path()), []admin.Verdict{v}), err
+		return verdictsOf("", filepath.Base(folder.Path()), []admin.VerifyResult{v}), err
 	}
 	name := ""
 	if len(args) == 1 {
@@ -324,7 +324,7 @@ func (s *source) verdicts(ctx context.Context, args []string) ([]fileVerdict, er
 	if err != nil {
 		return nil, err
 	}
-	var list []fileVerdict
+	var list []streamVerifyResult
 	for _, f := range folders {
 		of, err := f.Verify(ctx)
 		if err != nil {
@@ -336,16 +336,16 @@ func (s *source) verdicts(ctx context.Context, args []string) ([]fileVerdict, er
 }
 
 // remoteVerdicts asks the node to verify one stream, or all streams if name is empty.
-func (s *source) remoteVerdicts(ctx context.Context, name string) ([]fileVerdict, error) {
+func (s *source) remoteVerdicts(ctx context.Context, name string) ([]streamVerifyResult, error) {
 	streams := []admin.Stream{{VHost: s.vhost, Name: name}}
 	if name == "" {
 		if err := s.Call(ctx, "GET", "/api/v1/streams", nil, &streams); err != nil {
 			return nil, err
 		}
 	}
-	var list []fileVerdict
+	var list []streamVerifyResult
 	for _, stream := range streams {
-		var of []admin.Verdict
+		var of []admin.VerifyResult
 		if err := s.Call(ctx, "POST", s.withNode(remote.StreamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
 			return nil, err
 		}

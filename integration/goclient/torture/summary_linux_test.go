@@ -26,11 +26,11 @@ func judge(dir string) (passed string, violated []string, err error) {
 	verdicts := check.All(h)
 	if _, err := os.Stat(filepath.Join(dir, completeFile)); err != nil {
 		finding := history.Finding{Checker: "run", Text: "the run ended early; see " + filepath.Join(dir, outputFile)}
-		verdicts = append(verdicts, history.Verdict{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
+		verdicts = append(verdicts, history.CheckResult{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
 	}
 	if h.Run.Bucket && historyMessages(h) == 0 {
 		finding := history.Finding{Checker: "bucket", Text: "no consumer got a message that had left the disks"}
-		verdicts = append(verdicts, history.Verdict{Checker: "bucket", Claim: "the run reads from the bucket", Unit: "runs", Findings: []history.Finding{finding}})
+		verdicts = append(verdicts, history.CheckResult{Checker: "bucket", Claim: "the run reads from the bucket", Unit: "runs", Findings: []history.Finding{finding}})
 	}
 	var failed, causes []string
 	for _, v := range verdicts {

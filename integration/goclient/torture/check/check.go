@@ -26,8 +26,8 @@ const (
 // checkers holds V1 to V31 in order. A checker judges either each stream or the whole history.
 var checkers = []struct {
 	claim, unit string
-	stream      func(*verdict, *stream)
-	whole       func(*verdict, *history.History)
+	stream      func(*resultBuilder, *stream)
+	whole       func(*resultBuilder, *history.History)
 }{
 	{"no confirmed message is lost", "confirmed messages", noneLost, nil},
 	{"every message was sent, and is unchanged", "delivered messages", noneInvented, nil},
@@ -66,13 +66,13 @@ var checkers = []struct {
 var ofOperator = []string{"V28", "V29", "V31"}
 
 // All runs every checker.
-func All(h *history.History) (verdicts []history.Verdict) {
+func All(h *history.History) (verdicts []history.CheckResult) {
 	var streams []*stream
 	for _, s := range h.Streams {
 		streams = append(streams, indexStream(h, s))
 	}
 	for i, c := range checkers {
-		v := &verdict{Verdict: history.Verdict{Checker: fmt.Sprint("V", i+1), Claim: c.claim, Unit: c.unit}}
+		v := &resultBuilder{CheckResult: history.CheckResult{Checker: fmt.Sprint("V", i+1), Claim: c.claim, Unit: c.unit}}
 		if !h.Run.Operator && slices.Contains(ofOperator, v.Checker) {
 			continue
 		}
@@ -87,20 +87,20 @@ func All(h *history.History) (verdicts []history.Verdict) {
 		if v.Judged == 0 && v.Found == 0 { // Found stays 0, because this is no violation
 			v.Findings = []history.Finding{{Checker: v.Checker, Text: "the history has no " + c.unit + " to judge"}}
 		}
-		verdicts = append(verdicts, v.Verdict)
+		verdicts = append(verdicts, v.CheckResult)
 	}
 	return verdicts
 }
 
-type verdict struct {
-	history.Verdict
+type resultBuilder struct {
+	history.CheckResult
 	prefix string // of each finding's text
 }
 
 type ops = []*history.Op
 
 // fail reports a violation at the end of the first operation. Later operations may be nil.
-func (v *verdict) fail(involved ops, format string, args ...any) *history.Finding {
+func (v *resultBuilder) fail(involved ops, format string, args ...any) *history.Finding {
 	f := v.failAt(involved[0].End, format, args...)
 	for _, op := range involved {
 		if op != nil {
@@ -110,7 +110,7 @@ func (v *verdict) fail(involved ops, format string, args ...any) *history.Findin
 	return f
 }
 
-func (v *verdict) failAt(at time.Duration, format string, args ...any) *history.Finding {
+func (v *resultBuilder) failAt(at time.Duration, format string, args ...any) *history.Finding {
 	if v.Found++; v.Found > findingsMax {
 		return &history.Finding{}
 	}

@@ -55,7 +55,7 @@ func TestEmptyHistoryFails(t *testing.T) {
 func TestUndecidedSearchFails(t *testing.T) {
 	defer func(before time.Duration) { searchTimeout = before }(searchTimeout)
 	searchTimeout = time.Millisecond
-	var v verdict
+	var v resultBuilder
 	streamNames(&v, parse(t, strings.Repeat("delete 1 result=unknown\n", 60)+"lookup 9", "+"))
 	if v.Found != 1 || !strings.Contains(v.Findings[0].Text, "could not decide") {
 		t.Errorf("findings: %+v", v.Findings)

@@ -65,7 +65,7 @@ func (s *stream) wasDue(g grant, end uint64) bool {
 
 // dryRunsTellAll is V28. Messages may go beyond those that a dry run named only if they have
 // exceeded a limit since: by their age, or by the size of newer messages.
-func dryRunsTellAll(v *verdict, s *stream) {
+func dryRunsTellAll(v *resultBuilder, s *stream) {
 	if !s.Operated {
 		return
 	}
@@ -82,7 +82,7 @@ func dryRunsTellAll(v *verdict, s *stream) {
 }
 
 // explainDeletion looks for the grant that allows a deletion, which happened after a given time.
-func (s *stream) explainDeletion(v *verdict, seen logStart, after time.Duration) {
+func (s *stream) explainDeletion(v *resultBuilder, seen logStart, after time.Duration) {
 	why := "no limit allows that"
 	for _, g := range s.grants {
 		allowed := g.until >= after && s.limitsAllow(g, seen.first, seen.to)
@@ -130,7 +130,7 @@ func describe(c *history.Command) string {
 
 // majorityHolds is V29. It judges every census after a command with exit 0, because most commands
 // only begin a change.
-func majorityHolds(v *verdict, s *stream) {
+func majorityHolds(v *resultBuilder, s *stream) {
 	var reported *history.Command
 	for i, census := range s.censuses {
 		var last *history.Command
@@ -186,7 +186,7 @@ func fewestVoters(censuses []*history.Census, since time.Duration) (fewest int) 
 }
 
 // operatorWorked is V31. Without it, the other checkers would pass a cluster that refuses every command.
-func operatorWorked(v *verdict, h *history.History) {
+func operatorWorked(v *resultBuilder, h *history.History) {
 	v.Judged = len(h.Commands)
 	worked := func(c *history.Command) bool {
 		return c.Changed && len(faults(h.Faults).during(c.Start, c.End).harming("")) > 0

@@ -8,7 +8,7 @@ import (
 )
 
 // readersAgree is V6.
-func readersAgree(v *verdict, s *stream) {
+func readersAgree(v *resultBuilder, s *stream) {
 	for offset, e := range entries(s.ops[history.Deliver]...) {
 		other, ok := s.log[offset]
 		if !ok || other.op == e.op {
@@ -22,7 +22,7 @@ func readersAgree(v *verdict, s *stream) {
 }
 
 // noneRevoked is V11.
-func noneRevoked(v *verdict, s *stream) {
+func noneRevoked(v *resultBuilder, s *stream) {
 	for offset, e := range entries(s.ops[history.Deliver]...) {
 		if v.Judged++; s.log[offset].id != e.id {
 			v.fail(ops{e.op, s.log[offset].op}, "%v was delivered at offset %d, but is not there at the end", e, offset)
@@ -39,7 +39,7 @@ func (s *stream) subscriptions() []ops {
 func due(op *history.Op) uint64 { return op.Offset + op.Count() }
 
 // offsetsIncrease is V9.
-func offsetsIncrease(v *verdict, s *stream) {
+func offsetsIncrease(v *resultBuilder, s *stream) {
 	for _, sub := range s.subscriptions() {
 		for i, d := range sub[1:] {
 			if v.Judged++; d.Offset < due(sub[i]) {
@@ -50,14 +50,14 @@ func offsetsIncrease(v *verdict, s *stream) {
 }
 
 // noneSkipped is V10.
-func noneSkipped(v *verdict, s *stream) {
+func noneSkipped(v *resultBuilder, s *stream) {
 	for _, sub := range s.subscriptions() {
 		v.Judged += len(sub) - 1
 		reportGaps(v, s, sub)
 	}
 }
 
-func reportGaps(v *verdict, s *stream, sub ops) {
+func reportGaps(v *resultBuilder, s *stream, sub ops) {
 	wanted := sub[0].Filter
 	for i, d := range sub[1:] {
 		for offset := due(sub[i]); offset < min(d.Offset, s.end); offset++ {
@@ -71,7 +71,7 @@ func reportGaps(v *verdict, s *stream, sub ops) {
 }
 
 // committedOffsets is V12. Each connection has one subscription at a time.
-func committedOffsets(v *verdict, s *stream) {
+func committedOffsets(v *resultBuilder, s *stream) {
 	for _, sub := range s.subscriptions() {
 		for i, d := range sub[1:] {
 			if d.Chunk.Records == 0 {
@@ -88,7 +88,7 @@ func committedOffsets(v *verdict, s *stream) {
 // groups is V25. A delivery can arrive late, so its time proves nothing. But a member was certainly
 // active from its activation until the youngest message that it got was published. These periods
 // must not overlap. A stream has one group.
-func groups(v *verdict, s *stream) {
+func groups(v *resultBuilder, s *stream) {
 	deactivated := map[uint32]*history.Op{}
 	for _, op := range slices.Backward(s.ops[history.Unsubscribe]) {
 		deactivated[op.Session] = op

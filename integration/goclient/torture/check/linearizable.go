@@ -37,7 +37,7 @@ func (s step) apply(value any) (next []any) {
 }
 
 // linearize reports a violation unless the steps have a valid order from one of the initial values.
-func linearize(v *verdict, what string, initial []any, steps []step) {
+func linearize(v *resultBuilder, what string, initial []any, steps []step) {
 	model := (&porcupine.NondeterministicModel{
 		Init: func() []any { return initial },
 		Step: func(value, input, _ any) []any { return input.(step).apply(value) },

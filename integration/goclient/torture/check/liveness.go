@@ -19,7 +19,7 @@ const (
 const confirmBesideSickDisk = 10 * time.Second
 
 // recovered is V23.
-func recovered(v *verdict, h *history.History) {
+func recovered(v *resultBuilder, h *history.History) {
 	for _, r := range h.Recoveries {
 		if v.Judged++; r.Error != "" || r.End-r.Start > tolerance*recoveryWithin {
 			v.failAt(r.End, "%s: not recovered after %v: %s", r.What, (r.End - r.Start).Round(time.Second), r.Error)
@@ -30,7 +30,7 @@ func recovered(v *verdict, h *history.History) {
 var crashed = regexp.MustCompile(`(?m)^(panic|fatal error): `)
 
 // nodesSurvive is V24. A node leaks if it stays far above the peak of all nodes' first samples.
-func nodesSurvive(v *verdict, h *history.History) {
+func nodesSurvive(v *resultBuilder, h *history.History) {
 	const samples = 5
 	for _, e := range h.Exits {
 		if v.Judged++; !e.Expected || crashed.MatchString(e.Log) {
@@ -59,7 +59,7 @@ func nodesSurvive(v *verdict, h *history.History) {
 
 // confirmsFlow is V26. It leaves out the official client, which adds pauses of its own. A wait that
 // never ends is left to V23.
-func confirmsFlow(v *verdict, s *stream) {
+func confirmsFlow(v *resultBuilder, s *stream) {
 	const step = 100 * time.Millisecond
 	confirmed := filter(s.ops[history.Publish], func(op *history.Op) bool { return succeeded(op) && op.Node != "" })
 	for _, confirms := range groupBy(confirmed, func(op *history.Op) string { return op.Client }) {

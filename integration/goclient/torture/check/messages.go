@@ -9,16 +9,16 @@ import (
 )
 
 // noneLost is V1.
-func noneLost(v *verdict, s *stream) { requireStored(v, s, s.sent) }
+func noneLost(v *resultBuilder, s *stream) { requireStored(v, s, s.sent) }
 
 // duplicatesStored is V5.
-func duplicatesStored(v *verdict, s *stream) {
+func duplicatesStored(v *resultBuilder, s *stream) {
 	requireStored(v, s, filter(s.sent, func(m *message) bool { return m.repeated }))
 }
 
 // requireStored reports the confirmed messages that the log lacks. A message is excused if it fits
 // into a hole: a range that retention removed before anybody read it.
-func requireStored(v *verdict, s *stream, messages []*message) {
+func requireStored(v *resultBuilder, s *stream, messages []*message) {
 	type hole struct{ before, after *message }
 	var holes []hole
 	var next uint64
@@ -40,7 +40,7 @@ func requireStored(v *verdict, s *stream, messages []*message) {
 }
 
 // noneInvented is V2.
-func noneInvented(v *verdict, s *stream) {
+func noneInvented(v *resultBuilder, s *stream) {
 	for offset, e := range entries(s.ops[history.Deliver]...) {
 		v.Judged++
 		if m := s.messages[e.id]; e.producer == 0 {
@@ -52,7 +52,7 @@ func noneInvented(v *verdict, s *stream) {
 }
 
 // noneRefused is V3.
-func noneRefused(v *verdict, s *stream) {
+func noneRefused(v *resultBuilder, s *stream) {
 	for _, m := range filter(s.sent, func(m *message) bool { return m.refused }) {
 		if v.Judged++; m.stored != nil {
 			v.fail(ops{m.sent, m.stored}, "%v was refused, but is stored", m)
@@ -61,7 +61,7 @@ func noneRefused(v *verdict, s *stream) {
 }
 
 // noneDoubled is V4. Only named publishers resend, so it holds for every message.
-func noneDoubled(v *verdict, s *stream) {
+func noneDoubled(v *resultBuilder, s *stream) {
 	seen := map[id]uint64{}
 	for offset, m := range s.stored() {
 		v.Judged++
@@ -73,7 +73,7 @@ func noneDoubled(v *verdict, s *stream) {
 }
 
 // publisherOrder is V7. All sessions of a reference count as one publisher.
-func publisherOrder(v *verdict, s *stream) {
+func publisherOrder(v *resultBuilder, s *stream) {
 	last := map[string]*message{}
 	for offset, m := range s.stored() {
 		v.Judged++
@@ -86,7 +86,7 @@ func publisherOrder(v *verdict, s *stream) {
 }
 
 // realTimeOrder is V8.
-func realTimeOrder(v *verdict, s *stream) {
+func realTimeOrder(v *resultBuilder, s *stream) {
 	var youngest *message // of those at lower offsets
 	for offset, m := range s.stored() {
 		if m.confirmed != nil {
@@ -102,7 +102,7 @@ func realTimeOrder(v *verdict, s *stream) {
 }
 
 // sequences is V15.
-func sequences(v *verdict, s *stream) {
+func sequences(v *resultBuilder, s *stream) {
 	for _, queries := range groupBy(filter(s.ops[history.Sequence], succeeded), referenceOf) {
 		publishes := filter(s.ops[history.Publish], func(p *history.Op) bool { return p.Reference == queries[0].Reference })
 		for _, q := range queries {

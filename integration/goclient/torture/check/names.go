@@ -13,7 +13,7 @@ const catalogLag = 500 * time.Millisecond
 // streamNames is V16. Each name is a register that says whether the stream exists. Successful
 // changes are strictly linearizable. A node answers lookups and refusals from its own copy of the
 // metadata, so these may be as old as that copy.
-func streamNames(v *verdict, h *history.History) {
+func streamNames(v *resultBuilder, h *history.History) {
 	all := filter(h.Ops, func(op *history.Op) bool {
 		return op.Kind == history.Create || op.Kind == history.Delete || op.Kind == history.Lookup && op.Result != history.Unknown
 	})

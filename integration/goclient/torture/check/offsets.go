@@ -25,12 +25,12 @@ const (
 )
 
 // singleWriters is V13.
-func singleWriters(v *verdict, s *stream) { storedOffsets(v, s, false) }
+func singleWriters(v *resultBuilder, s *stream) { storedOffsets(v, s, false) }
 
 // severalWriters is V14.
-func severalWriters(v *verdict, s *stream) { storedOffsets(v, s, true) }
+func severalWriters(v *resultBuilder, s *stream) { storedOffsets(v, s, true) }
 
-func storedOffsets(v *verdict, s *stream, several bool) {
+func storedOffsets(v *resultBuilder, s *stream, several bool) {
 	for _, stores := range groupBy(s.ops[history.Store], referenceOf) {
 		if several != slices.ContainsFunc(stores, func(op *history.Op) bool { return op.Client != stores[0].Client }) {
 			continue
@@ -167,7 +167,7 @@ func (r *register) lastSafe(q *history.Op) *store {
 }
 
 // checkAnswer returns true if it has judged the answer and found it possible.
-func (r *register) checkAnswer(v *verdict, q *history.Op) bool {
+func (r *register) checkAnswer(v *resultBuilder, q *history.Op) bool {
 	w := r.stores[q.Value]
 	if w == nil || w.Start > q.End {
 		v.fail(ops{q}, "the offset of %q is %d, which nobody had stored", q.Reference, q.Value)
@@ -186,7 +186,7 @@ func (r *register) checkAnswer(v *verdict, q *history.Op) bool {
 
 // checkStretch checks queries that one leader has answered. The register may start with any earlier
 // value that checkAnswer has accepted.
-func (r *register) checkStretch(v *verdict, queries ops) {
+func (r *register) checkStretch(v *resultBuilder, queries ops) {
 	from, to := queries[0].Start, queries[len(queries)-1].End
 	initial := []any{"an earlier value"}
 	var steps []step

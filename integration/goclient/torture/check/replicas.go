@@ -11,7 +11,7 @@ import (
 )
 
 // replicasAgree is V17. Retention may have got further on one replica than on another.
-func replicasAgree(v *verdict, s *stream) {
+func replicasAgree(v *resultBuilder, s *stream) {
 	if len(s.replicas) == 0 {
 		v.failAt(s.finished, "no replica was read at the end")
 		return
@@ -30,7 +30,7 @@ func replicasAgree(v *verdict, s *stream) {
 }
 
 // trackingAgrees is V18.
-func trackingAgrees(v *verdict, s *stream) {
+func trackingAgrees(v *resultBuilder, s *stream) {
 	for _, r := range s.replicas {
 		v.Judged += len(r.Offsets) + len(r.Sequences)
 		if first := s.replicas[0]; !maps.Equal(r.Offsets, first.Offsets) || !maps.Equal(r.Sequences, first.Sequences) {
@@ -47,7 +47,7 @@ func trackingAgrees(v *verdict, s *stream) {
 }
 
 // chunksUnchanged is V19. It compares the files with the first delivery of each chunk.
-func chunksUnchanged(v *verdict, s *stream) {
+func chunksUnchanged(v *resultBuilder, s *stream) {
 	compacted := slices.ContainsFunc(s.leaders, func(l *history.Leader) bool { return l.Compactions > 0 })
 	first := map[uint64]*history.Op{}
 	for offset, e := range entries(s.ops[history.Deliver]...) {
@@ -72,7 +72,7 @@ func chunksUnchanged(v *verdict, s *stream) {
 }
 
 // filesVerify is V20.
-func filesVerify(v *verdict, s *stream) {
+func filesVerify(v *resultBuilder, s *stream) {
 	for _, r := range s.replicas {
 		if v.Judged++; r.Problem != "" {
 			v.failAt(s.finished, "node %s: %s", r.Node, r.Problem)
@@ -115,7 +115,7 @@ func (s *stream) exceeds(limits history.Limits, first uint64, at time.Duration) 
 }
 
 // retained is V21.
-func retained(v *verdict, s *stream) {
+func retained(v *resultBuilder, s *stream) {
 	overdue := 0
 	for _, l := range s.leaders {
 		if s.BytesMax > 0 || s.AgeMax > 0 || s.Operated {
@@ -137,7 +137,7 @@ func retained(v *verdict, s *stream) {
 
 // oneLeader is V22. Nodes forward publishes, so a client cannot see which node confirms. The checker
 // uses the nodes' own claims.
-func oneLeader(v *verdict, s *stream) {
+func oneLeader(v *resultBuilder, s *stream) {
 	for _, claims := range groupBy(s.leaders, func(l *history.Leader) uint64 { return l.Epoch }) {
 		v.Judged++
 		if i := slices.IndexFunc(claims, func(l *history.Leader) bool { return l.Node != claims[0].Node }); i >= 0 {

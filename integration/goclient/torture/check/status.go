@@ -18,7 +18,7 @@ const (
 )
 
 // statusTellsTheTruth is V27.
-func statusTellsTheTruth(v *verdict, s *stream) {
+func statusTellsTheTruth(v *resultBuilder, s *stream) {
 	v.Judged += len(s.statuses)
 	anyProblem := func(a *history.Status) bool { return len(a.Problems) > 0 }
 	for a := range s.untold(s.silentSince(), anyProblem) {
@@ -28,7 +28,7 @@ func statusTellsTheTruth(v *verdict, s *stream) {
 
 // statusNamesTheStream is V30. A node that is not ready may know nothing about the stream, unless
 // the publisher waits on that very node.
-func statusNamesTheStream(v *verdict, s *stream) {
+func statusNamesTheStream(v *resultBuilder, s *stream) {
 	v.Judged += len(s.statuses)
 	name := regexp.MustCompile(`(^|[ "/])` + regexp.QuoteMeta(s.Name) + `($|[ ",:;)])`)
 	names := func(a *history.Status) bool {

@@ -206,8 +206,8 @@ type Finding struct {
 	HTML    string // porcupine's diagram as a whole page, if there is one
 }
 
-// Verdict is the result of one checker. It has passed if there are no findings.
-type Verdict struct {
+// CheckResult is the result of one checker. It has passed if there are no findings.
+type CheckResult struct {
 	Checker  string // "V1"
 	Claim    string // "no confirmed message is lost"
 	Judged   int    // how many of Unit it has checked

@@ -30,7 +30,7 @@ var layout = template.Must(template.New("").Funcs(template.FuncMap{
 type page struct {
 	*history.History
 	Timeline timeline
-	Verdicts []history.Verdict
+	Verdicts []history.CheckResult
 	Findings []finding
 }
 
@@ -40,7 +40,7 @@ type finding struct {
 }
 
 // Write writes the report of a run to a file.
-func Write(path string, h *history.History, verdicts []history.Verdict) error {
+func Write(path string, h *history.History, verdicts []history.CheckResult) error {
 	p := page{History: h, Timeline: newTimeline(h), Verdicts: verdicts}
 	byEnd := slices.SortedFunc(slices.Values(h.Ops), func(a, b *history.Op) int { return cmp.Compare(a.End, b.End) })
 	for _, v := range verdicts {

@@ -26,7 +26,7 @@ func TestWrite(t *testing.T) {
 		Leaders: []*history.Leader{{Node: "n2", Epoch: 2}, {At: s / 2, Node: "n1", Epoch: 1}, {At: s, Node: "n2", Epoch: 2}},
 	}
 	path := filepath.Join(t.TempDir(), "report.html")
-	if err := Write(path, h, []history.Verdict{{Findings: []history.Finding{{Checker: "V14", At: s, HTML: "<script>"}}}}); err != nil {
+	if err := Write(path, h, []history.CheckResult{{Findings: []history.Finding{{Checker: "V14", At: s, HTML: "<script>"}}}}); err != nil {
 		t.Fatal(err)
 	}
 	text, _ := os.ReadFile(path)

@@ -17,23 +17,23 @@ const (
 	HeadBytes = recordHeadBytes
 )
 
-// Place is the start of a record, with all that is needed to check it.
-type Place struct {
+// RecordStart is the start of a record, with all that is needed to check it.
+type RecordStart struct {
 	Position int64
 	crc      uint32
 }
 
 // Begin reads the BeginBytes of a stream file, and returns the place of its first chunk. Errors: *FormatError.
-func Begin(start []byte) (source chunk.Incarnation, first chunk.Offset, _ Place, _ error) {
+func Begin(start []byte) (source chunk.Incarnation, first chunk.Offset, _ RecordStart, _ error) {
 	r, err := newReader(bytes.NewReader(start))
 	if err != nil {
-		return 0, 0, Place{}, err
+		return 0, 0, RecordStart{}, err
 	}
-	return r.source, r.digester.Next(), Place{r.decoder.position, r.decoder.crc}, nil
+	return r.source, r.digester.Next(), RecordStart{r.decoder.position, r.decoder.crc}, nil
 }
 
 // RecordBytes returns the whole length of the record that begins with head, which has HeadBytes. Errors: *FormatError.
-func (p Place) RecordBytes(head []byte) (int, error) {
+func (p RecordStart) RecordBytes(head []byte) (int, error) {
 	length := be.Uint32(head[1:])
 	if length > payloadBytesMax {
 		return 0, p.bad("the record is damaged: it claims too many bytes")
@@ -43,9 +43,9 @@ func (p Place) RecordBytes(head []byte) (int, error) {
 
 // Chunk checks a record of RecordBytes, and returns its chunk and the next place. The chunk's data and filter
 // alias the record. Errors: *FormatError.
-func (p Place) Chunk(record []byte) (c Chunk, next Place, _ error) {
+func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 	end := len(record) - crcBytes
-	next = Place{p.Position + int64(len(record)), crc32.Update(p.crc, castagnoli, record[:end])}
+	next = RecordStart{p.Position + int64(len(record)), crc32.Update(p.crc, castagnoli, record[:end])}
 	if next.crc != be.Uint32(record[end:]) {
 		return c, p, p.bad("the record is damaged: its checksum is wrong")
 	}
@@ -64,4 +64,4 @@ func (p Place) Chunk(record []byte) (c Chunk, next Place, _ error) {
 	return c, next, nil
 }
 
-func (p Place) bad(reason string) error { return &FormatError{p.Position, reason} }
+func (p RecordStart) bad(reason string) error { return &FormatError{p.Position, reason} }
