@@ -213,16 +213,19 @@ func sources(t *testing.T, dir string, fset *token.FileSet, mode parser.Mode) []
 	return out
 }
 
-// goFolders lists the folders of this module that hold Go files, leaving out
+// goFolders lists the packages of the product's module.
+func goFolders(t *testing.T) []string { return goFoldersOf(t, root) }
+
+// goFoldersOf lists the folders of a module that hold Go files, leaving out
 // testdata and modules nested in it.
-func goFolders(t *testing.T) []string {
+func goFoldersOf(t *testing.T, module string) []string {
 	t.Helper()
 	var out []string
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(module, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		if path != root {
+		if path != module {
 			name := d.Name()
 			if strings.HasPrefix(name, ".") || strings.HasPrefix(name, "millrace-") || name == "testdata" || name == "build" || name == "bin" {
 				return filepath.SkipDir
