@@ -23,7 +23,7 @@ const methodBehind uint16 = groupDelays<<8 + 1
 // reportAgeMax is how long a report counts unless its sender repeats it. It outlasts one lost report.
 const reportAgeMax = 3 * replication.LookEvery
 
-// timeoutLooks is the number of looks in a row at which a node or the metadata's leader must be
+// timeoutLooks is the number of consecutive link checks at which a node or the metadata's leader must be
 // missing before clients suffer for it. It outlasts an election, and with the link's timeout leaves
 // three seconds to tell them within ten.
 const timeoutLooks = 5
@@ -59,11 +59,11 @@ type delays struct {
 	setObstacles func(broker.Obstacles)
 
 	stuck     atomic.Pointer[[]string] // the streams that this node leads and can't commit
-	unreached atomic.Pointer[[]string] // as of the last look
+	unreached atomic.Pointer[[]string] // as of the last link check
 
 	mu           sync.Mutex // guards the fields below, and orders the calls of setObstacles
 	reports      map[protocol.NodeID]behindReport
-	missing      map[protocol.NodeID]int // looks in a row at which each node was down
+	missing      map[protocol.NodeID]int // consecutive link checks at which each node was down
 	outOfContact int                     // the same for the metadata's leader
 }
 
@@ -121,7 +121,7 @@ func union(a, b []chunk.Incarnation) []chunk.Incarnation {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// lookAtLinks counts one look, and returns what has been missing for long enough. It counts looks and
+// lookAtLinks checks the links once, and returns what has been missing for long enough. It counts checks and
 // not time, so that a node which was paused first gets its links back.
 func (d *delays) lookAtLinks() broker.Obstacles {
 	d.mu.Lock()

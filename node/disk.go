@@ -91,7 +91,8 @@ func (s *storage) diskChanged(disk replication.DiskStatus) {
 // freeSpaceCheckEvery is short beside the second between two measurements, so that it adds little delay.
 const freeSpaceCheckEvery = 250 * time.Millisecond
 
-// watchFreeSpace tells the other nodes whether the disk has room for more replicas, until ctx ends.
+// watchFreeSpace tells the other nodes whether the disk has enough free space for more replicas, until
+// ctx ends.
 func (s *storage) watchFreeSpace(ctx context.Context) {
 	for was := false; sleep(ctx, freeSpaceCheckEvery); {
 		disk, _ := s.replicas.Disk() // without limits it is all zero, which is not tight
@@ -146,7 +147,7 @@ func (s *storage) peerDisksChanged() {
 	})
 }
 
-// diskStatus describes the disk. It measures the free space if the watcher has no figure.
+// diskStatus describes the disk. It measures the free space if the watcher has no measurement.
 func (s *storage) diskStatus() admin.Disk {
 	disk, watched := s.replicas.Disk()
 	d := admin.Disk{

@@ -81,7 +81,7 @@ func (n *Node) leave(clients *broker.Broker) {
 		if clients != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			defer cancel()
-			_ = clients.Close(ctx) // it cuts the remaining connections after the timeout
+			_ = clients.Close(ctx) // Close drops the remaining connections after the timeout
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A disk that hangs blocks whatever touches it: turns, fences, raft's main loop. So a node can't
+// A disk that hangs blocks whatever touches it: the replicas' turns, fences, raft's main loop. So a node can't
 // hand anything over then. It withdraws instead: it closes its clients' connections and cuts its
 // links, and the other nodes do what they do for a dead one. Gossip continues. It tells the others
 // why, and tells this node when they need it back.
@@ -65,7 +65,7 @@ func (n *Node) watchStalls() {
 	})
 }
 
-// withdraw closes the ways to this node, or opens them again. Clients go first: other nodes
+// withdraw closes this node to clients and other nodes, or opens it again. Clients go first: other nodes
 // replace its single active consumers as soon as its links are gone.
 func (n *Node) withdraw(on bool) {
 	n.broker.Suspend(on)

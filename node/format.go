@@ -28,8 +28,8 @@ func (s *storage) hasFormat3() bool { return s.store.Journal().InForce(journal.F
 // the node can go back to the previous release.
 func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {
 	j := s.store.Journal()
-	// A raise reports no change, so a ticker looks too. The changes give a new node's first
-	// stream the new format without that wait.
+	// Subscribers are not notified when the metadata version rises, so a ticker checks it too. The changes
+	// give a new node's first stream the new format without that wait.
 	changed := make(chan struct{}, 1)
 	defer meta.Subscribe(func([]catalog.Change) {
 		select {

@@ -38,8 +38,8 @@ func (f forwarder) AskInto(
 	return peerError(err)
 }
 
-// peerError marks a full link for the broker, which then waits for room. The broker treats all other
-// errors alike: the node was not reached.
+// peerError marks a full link for the broker, which then waits until the link has capacity
+// (backpressure). The broker treats all other errors alike: the node was not reached.
 func peerError(err error) error {
 	if errors.Is(err, link.ErrBacklog) {
 		return errors.Join(broker.ErrPeerBusy, err)

@@ -18,7 +18,7 @@ type startup struct {
 	replicas atomic.Pointer[replication.Node] // nil until the disk is open
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
 	mirrors  atomic.Pointer[mirror.Service]   // nil until the HTTP API is open
-	bucket   atomic.Pointer[bucket.Service]   // the same
+	bucket   atomic.Pointer[bucket.Service]   // nil until the HTTP API is open
 }
 
 const waitsForLeaders = "it waits for the streams to get leaders"

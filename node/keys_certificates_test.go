@@ -138,8 +138,8 @@ func TestCertificates_linkedFolders(t *testing.T) {
 	until(t, "v2 is shown", func() bool { return r.shown() == "v2.example" })
 }
 
-// TestCertificates_whatCannotBeTakenIsNot: half of a rotation, a cut file or none
-// leave what is shown, and are told.
+// TestCertificates_whatCannotBeTakenIsNot: half of a rotation, a truncated file or a missing one is
+// reported, and the node keeps its certificate.
 func TestCertificates_whatCannotBeTakenIsNot(t *testing.T) {
 	t.Parallel()
 	r := newRotating(t)

@@ -31,8 +31,8 @@ const (
 	quorumEvery = time.Second // each check asks all nodes
 	drainEvery  = 50 * time.Millisecond
 	resumeEvery = time.Second
-	// markTimeout bounds one attempt to change the mark. The majority may stop at the same
-	// time as this node, and then no answer comes.
+	// markTimeout bounds one attempt to change this node's drain mark in the catalog. The majority may stop
+	// at the same time as this node, and then no answer comes.
 	markTimeout = 2 * time.Second
 )
 

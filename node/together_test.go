@@ -224,7 +224,7 @@ func TestTogether_strangersCertificate(t *testing.T) {
 	two.HTTPAddr = nettest.FreeAddress(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	go func() { // the stranger would knock for ever
+	go func() { // the stranger would keep asking for ever
 		defer cancel()
 		for !strings.Contains(readiness(two.HTTPAddr), "certificate") && sleep(ctx, 10*time.Millisecond) {
 		}

@@ -311,7 +311,7 @@ func TestResidents_lostFiles(t *testing.T) {
 	if answers[0].Err == nil {
 		t.Fatalf("an emptied replica reports %+v", answers[0].Report)
 	}
-	// The metadata enters it anew; it joins, is set aside, and is filled.
+	// The metadata registers the replica again. It joins as non-voting, and catches up.
 	s.Replicas = append([]catalog.Replica(nil), s.Replicas...)
 	s.Replicas[2].NonVoting, s.Replicas[2].Registration = true, 2
 	s.ConfigVersion, c.stream = 2, s

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// usage tells the coordinator how large this node's replicas are, and how much room is left.
+// usage tells the coordinator how large this node's replicas are, and how much free space is left.
 func (s *storage) usage() (planner.Usage, error) {
 	disk := s.diskStatus()
 	if disk.Error != "" {
@@ -25,7 +25,7 @@ func (s *storage) usage() (planner.Usage, error) {
 	return u, nil
 }
 
-// balancing returns the settings by which replicas are evened out.
+// balancing returns the settings by which replicas are rebalanced.
 func (n *Node) balancing() planner.Balancing {
 	return planner.Balancing{
 		On: n.config.ReplicasBalance == "on", ByDefault: n.config.ReplicasBalance == "auto",

@@ -53,7 +53,7 @@ type Config struct {
 	AdvertisedTLSPort int
 	LogFormat         string // text or json
 	LogLevel          string
-	// PublisherDuplicate decides between two sessions of one reference.
+	// PublisherDuplicate decides between two sessions with the same publisher name.
 	PublisherDuplicate string
 	// Broker holds the limits and timeouts of the stream port.
 	Broker broker.Config
@@ -108,7 +108,7 @@ type Config struct {
 	Dev bool
 }
 
-// Bucket holds the settings of the continuous backup. It is off without a URL.
+// Bucket holds the settings of the continuous backup and tiered storage. It is off without a URL.
 type Bucket struct {
 	URL, Endpoint, Region, CA, Credentials string
 	// Streams is a regular expression for the names of the streams to save.

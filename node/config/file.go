@@ -18,7 +18,7 @@ const (
 	// bracketsMax bounds the nesting of values. The parser is recursive, so a million levels
 	// would overflow the stack.
 	bracketsMax = 10_000
-	// keyBytesMax is more than any setting's key has. Longer keys are cut, so that a long
+	// keyBytesMax is more than any setting's key has. Longer keys are truncated, so that a long
 	// table name costs nothing for each key in it.
 	keyBytesMax = 100
 )

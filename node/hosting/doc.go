@@ -14,8 +14,8 @@
 // uses both. Host adds the goroutines, locks and timers. Fencer carries the coordinator's
 // requests to replicas. Rules such as D1 are in replication/PROTOCOL.md.
 //
-// A Keeper keeps the files of deleted streams for a while, and a Repairer replaces damaged
-// segments with those of other replicas.
+// A Keeper keeps the files of deleted streams for a while, and a Repairer replaces corrupt segments with
+// those of other replicas.
 //
 // Read first: Host, then Local.
 package hosting

@@ -23,8 +23,8 @@ import (
 
 // Host keeps the replicas that run on this node equal to those that the catalog places here.
 type Host struct {
-	// JournalLost says that the node was a member and has lost its journal or its shared log. Set it
-	// before Follow.
+	// JournalLost says that the node was a member and has lost its journal or its shared write-ahead log
+	// (WAL). Set it before Follow.
 	JournalLost bool
 	// LookupEvery is how often streams that are known only from fences are looked up in the
 	// catalog. Change it before Follow.

@@ -24,7 +24,7 @@ import (
 //
 //   - Time. Every node counts the time down by its monotonic clock, and the metadata's leader
 //     records the result. No wall clock is read, so a wrong one can't expire a stream.
-//   - Space. A node with a short disk removes its own copies, oldest first, and tells the
+//   - Space. A node that is low on disk space removes its own copies, oldest first, and tells the
 //     metadata afterwards. That works on a full disk and without a majority.
 //
 // A node that acts without the metadata may not know of an undelete. So an undelete first
@@ -153,7 +153,7 @@ func (k *Keeper) releaseHolds(ctx context.Context) error {
 type KeptCopy struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Bytes  uint64            `json:"bytes"`
-	// NonVoting means that the replica can't vote. The catalog may not know that.
+	// NonVoting means that the replica can't vote. The catalog may not know that. "aside" is the name in JSON.
 	NonVoting bool `json:"aside,omitempty"`
 }
 

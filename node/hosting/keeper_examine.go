@@ -46,7 +46,7 @@ func (k *Keeper) examine(ctx context.Context, list []*catalog.Deleted) error {
 	return err
 }
 
-// hasMessages reads this node's copy. In doubt it has some.
+// hasMessages reports whether this node's copy of a deleted stream has messages. In doubt it returns true.
 func (k *Keeper) hasMessages(s *catalog.Stream) bool {
 	if k.c.Store.Waits(s.Incarnation) {
 		return true // its messages may be only in the waiting records
