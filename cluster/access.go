@@ -55,7 +55,7 @@ func (c *Cluster) LimitVHost(ctx context.Context, name string, limits []catalog.
 	return c.raft.Do(ctx, &catalog.LimitVHost{Name: name, Limits: limits})
 }
 
-// LimitUser does the same for a user.
+// LimitUser changes the given limits of a user. A negative value removes the limit.
 func (c *Cluster) LimitUser(ctx context.Context, name string, limits []catalog.Limit) error {
 	return c.raft.Do(ctx, &catalog.LimitUser{Name: name, Limits: limits})
 }

@@ -50,12 +50,12 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	if dry || len(bodies) == 0 {
 		return b, nil
 	}
-	_, err := c.raft.ProposeAll(ctx, bodies) // a refused move is outdated, which is no error
+	_, err := c.raft.ProposeAll(ctx, bodies) // a move is refused only if it is outdated, so refusals are ignored
 	return b, err
 }
 
 // firstMoves returns the moves that can start at once, and counts the others. A coordinator of an
-// earlier release takes no order.
+// earlier release does not know catalog.OrderBalance.
 func (c *Cluster) firstMoves(ctx context.Context, view *catalog.State, moves []catalog.Move) (now []catalog.Move, later int) {
 	refused := map[chunk.Incarnation]bool{}
 	for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
@@ -65,7 +65,7 @@ func (c *Cluster) firstMoves(ctx context.Context, view *catalog.State, moves []c
 	return now, len(waiting) + len(refused)
 }
 
-// StopBalance withdraws the order of Balance, if there is one. The moves under way go on.
+// StopBalance cancels the rebalancing that Balance has ordered, if there is one. The moves under way go on.
 func (c *Cluster) StopBalance(ctx context.Context) error {
 	if err := c.Current(ctx); err != nil {
 		return err

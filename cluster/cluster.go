@@ -73,7 +73,7 @@ func (c *Cluster) Subscribe(notify func([]catalog.Change)) (cancel func()) {
 
 // Propose applies any command; see metaraft.Raft.Propose.
 func (c *Cluster) Propose(ctx context.Context, body catalog.Body) (catalog.Result, error) {
-	_ = c.announceDeletion(ctx, body, Undoable) // which is never refused
+	_ = c.announceDeletion(ctx, body, Undoable) // an undoable deletion is never refused
 	return c.raft.Propose(ctx, body)
 }
 

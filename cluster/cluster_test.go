@@ -287,7 +287,7 @@ func TestOpen_afterAKill(t *testing.T) {
 	})
 }
 
-// A founding that was cut short is finished by the next start.
+// A founding that was interrupted is finished by the next start.
 func TestOpen_finishesAFounding(t *testing.T) {
 	for _, step := range []string{"identity only", "raft is empty", "commands in part"} {
 		t.Run(step, func(t *testing.T) {

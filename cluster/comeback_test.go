@@ -12,7 +12,7 @@ import (
 )
 
 // TestComeBack_oldDirectory puts a node's first data directory back after the node has
-// run with a second one. Its replicas are set aside, and its raft store begins anew,
+// run with a second one. Its replicas become non-voting, and its raft store begins anew,
 // also if the node is killed in between.
 func TestComeBack_oldDirectory(t *testing.T) {
 	t.Parallel()

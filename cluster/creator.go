@@ -19,7 +19,7 @@ import (
 
 const (
 	// createsMax bounds the queue and one batch. It is far above what clients have in flight.
-	// Further creates wait for room.
+	// Further creates block until the queue has space (backpressure).
 	createsMax = 1_024
 	// undoTimeout bounds the command that takes back the effect of a failed call.
 	undoTimeout = 5 * time.Second

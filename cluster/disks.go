@@ -23,7 +23,7 @@ func (c *Cluster) SetLow(low bool) {
 	c.setDisk(disks.Full, full)
 }
 
-// SetTight tells the other nodes whether this one has too little room for more replicas.
+// SetTight tells the other nodes whether this one has too little free space for more replicas.
 func (c *Cluster) SetTight(is bool) {
 	tight := disks.Sound
 	if is {
@@ -41,7 +41,7 @@ func (c *Cluster) setDisk(mask, s disks.State) {
 	}
 }
 
-// Disks returns what is known of the nodes' disks. It leaves out the sound ones.
+// Disks returns what is known of the nodes' disks. It leaves out the healthy ones.
 func (c *Cluster) Disks() map[protocol.NodeID]disks.State { return c.gossip.Disks() }
 
 // Low returns the nodes that are known to be low on disk space.

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// recordRetryTimeout is how long a caller waits for the record of a change that is already made.
+	// recordRetryTimeout is how long a caller waits for the audit entry of a change that is already made.
 	recordRetryTimeout = 2 * time.Second
-	// recordTimeout ends the attempts after that. It outlasts an election and a restart.
+	// recordTimeout ends the attempts that continue after the caller has stopped waiting. It outlasts an
+	// election and a restart.
 	recordTimeout = time.Minute
 )
 
-// Record records a change that the actor of ctx has made outside the catalog. Such a change works
-// without the metadata, so Record does not fail. It logs a change that it can't record.
+// Record adds to the audit log a change that the actor of ctx has made outside the catalog. Such a
+// change works without the metadata, so Record does not fail. It logs a change that it can't record.
 func (c *Cluster) Record(ctx context.Context, entry catalog.AuditEntry) {
 	body := &catalog.RecordAuditEntry{AuditEntry: entry.Bounded()}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)

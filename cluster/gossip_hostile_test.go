@@ -124,7 +124,7 @@ func TestGossip_messagesThatEndMemberlist(t *testing.T) {
 		}
 		i.stream(nil)
 		i.packet(nil)
-		// Cut at each byte of what would be a message.
+		// Truncate at each byte of what would be a message.
 		whole := i.framed(over+3, func(with []byte) []byte { return i.seal([]byte{gossipUser, 0x80, 0}, with) })
 		for n := range len(whole) {
 			i.rawStream(whole[:n])
@@ -227,7 +227,7 @@ func TestGossip_bombs(t *testing.T) {
 			"2^31 members claimed, none brought":  func() { i.stream(pushPull(1<<31, 0)) },
 			"1 M members claimed, none brought":   func() { i.stream(pushPull(1_000_000, 0)) },
 			"100,000 members brought":             func() { i.stream(pushPull(100_000, 100_000)) },
-			"a bomb that is cut":                  func() { b := compressed(8 << 20); i.stream(b[:len(b)/2]) },
+			"a truncated bomb":                    func() { b := compressed(8 << 20); i.stream(b[:len(b)/2]) },
 			"a length of what does not come":      func() { i.stream(pushPull(10, 3)) },
 			"an unknown message":                  func() { i.stream([]byte{0x7f, 1, 2, 3}) },
 			"an unknown message in a packet":      func() { i.packet([]byte{0x7f, 1, 2, 3}) },

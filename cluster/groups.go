@@ -36,7 +36,7 @@ func (c *Cluster) ActivateGroup(ctx context.Context, group catalog.GroupRef) err
 const (
 	// groupChangesMax bounds one command.
 	groupChangesMax = 4_096
-	// groupsCheckEvery is how often the members' nodes are checked without a known reason.
+	// groupsCheckEvery is how often the members' nodes are checked when no event triggers a check.
 	groupsCheckEvery = time.Second
 )
 
@@ -136,8 +136,8 @@ func (g *groups) watchNodes(ctx context.Context) {
 	}
 }
 
-// away returns how long each node has been gone. A withdrawn node needs no patience, because it
-// has closed its consumers' connections.
+// away returns how long each node has been gone. The group timeout does not apply to a withdrawn node,
+// because that node has closed its consumers' connections.
 func (g *groups) away(since map[protocol.NodeID]time.Time) catalog.Away {
 	away := g.presence.Away(since, time.Now())
 	for node, state := range g.disks() {

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Bad knocks and requests from an authenticated node change nothing and don't stop the
+// Bad one-shot RPCs and requests from an authenticated node change nothing and don't stop the
 // node.
 func TestHostile_oneShotsAndRequests(t *testing.T) {
 	t.Parallel()
@@ -53,7 +53,7 @@ func TestHostile_oneShotsAndRequests(t *testing.T) {
 		}{
 			"no method":                 {0x01ff, nil},
 			"no JSON":                   {metaraft.MethodPropose, []byte{0xff, 0}},
-			"cut short":                 {metaraft.MethodCreate, []byte(`{"VHost":"/","Na`)},
+			"truncated":                 {metaraft.MethodCreate, []byte(`{"VHost":"/","Na`)},
 			"an unknown command":        {metaraft.MethodPropose, unknown},
 			"a later version":           {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":99,"type":"vhost.create","at":1,"body":{}}`)}})},
 			"an unknown field":          {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"vhost.create","at":1,"body":{"name":"v","colour":1}}`)}})},

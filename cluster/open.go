@@ -62,9 +62,9 @@ type Config struct {
 	GroupTimeout time.Duration
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
 	BalanceDelay time.Duration
-	// Balancing says when replicas are evened out.
+	// Balancing says when replicas are rebalanced.
 	Balancing planner.Balancing
-	// Usage reports on this node's replicas. Without it the node takes no part in that. It may block.
+	// Usage reports on this node's replicas. Without it the node takes no part in rebalancing. It may block.
 	Usage func() (planner.Usage, error)
 	// ReplaceAfter is how long a node must be gone before its replicas and its vote go to other
 	// nodes, or 0 for never.

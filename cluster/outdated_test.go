@@ -49,7 +49,7 @@ func launch(t *testing.T, sites ...*site) (await func()) {
 	}
 }
 
-// nonVotingOf returns the nodes whose replicas of "s" are set aside.
+// nonVotingOf returns the nodes whose replicas of "s" are non-voting.
 func nonVotingOf(t *testing.T, asked *site) (nodes string) {
 	if err := asked.Current(within(t)); err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestOutdated_waitsForTheNodeWithNewerData(t *testing.T) {
 		launch(t, n1)()
 		await()
 		if _, kept := n3.View().Stream("/", "late"); !kept || nonVotingOf(t, n3) != "n3" {
-			t.Errorf("the newest stream is kept: %v; set aside are %q", kept, nonVotingOf(t, n3))
+			t.Errorf("the newest stream is kept: %v; the non-voting replicas are on %q", kept, nonVotingOf(t, n3))
 		}
 	})
 }
@@ -109,7 +109,7 @@ func TestOutdated_operatorGivesUpTheMissingNode(t *testing.T) {
 		}
 		await()
 		if _, err := os.Stat(accept); err == nil || nonVotingOf(t, n3) != "n3" {
-			t.Errorf("the file: %v; set aside are %q", err, nonVotingOf(t, n3))
+			t.Errorf("the file: %v; the non-voting replicas are on %q", err, nonVotingOf(t, n3))
 		}
 	})
 }
@@ -131,7 +131,7 @@ func TestOutdated_lateWitness(t *testing.T) {
 		time.Sleep(time.Second)
 		launch(t, n2, n3)()
 		launch(t, n1)()
-		until(t, "n3 is set aside", func() bool { return nonVotingOf(t, n2) == "n3" })
+		until(t, "n3 is non-voting", func() bool { return nonVotingOf(t, n2) == "n3" })
 		if !n3.lines.has("confirmed messages may be lost") {
 			t.Error("n3 does not say what may have happened")
 		}
@@ -151,7 +151,7 @@ func TestOutdated_notAfterAPowerLoss(t *testing.T) {
 		launch(t, back)()
 		time.Sleep(6 * time.Second)
 		if nonVoting := nonVotingOf(t, back); nonVoting != "" || back.lines.has("old copy") {
-			t.Errorf("the node is taken for outdated; set aside are %q", nonVoting)
+			t.Errorf("the node is taken for outdated; the non-voting replicas are on %q", nonVoting)
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestOutdated_snapshotsOfAllNodes(t *testing.T) {
 			}
 			launch(t, sites...)()
 			if nonVoting := nonVotingOf(t, sites[0]); len(nonVoting) > len("n1") || len(names) == 2 && nonVoting != "" {
-				t.Errorf("%v: set aside are %q", names, nonVoting)
+				t.Errorf("%v: the non-voting replicas are on %q", names, nonVoting)
 			}
 			if _, kept := sites[0].View().Stream("/", "before-"+string(names[len(names)-1])); !kept {
 				t.Errorf("%v: the newest stream is lost", names)

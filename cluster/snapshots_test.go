@@ -20,14 +20,14 @@ import (
 // the file.
 func TestSnapshots_damaged(t *testing.T) {
 	harms := map[string]func(snapshot string) error{
-		"state flipped": func(s string) error { return flipIn(filepath.Join(s, "state.bin"), "/") },
-		"state cut":     func(s string) error { return os.Truncate(filepath.Join(s, "state.bin"), 10) },
-		"state missing": func(s string) error { return os.Remove(filepath.Join(s, "state.bin")) },
-		"meta flipped":  func(s string) error { return flipIn(filepath.Join(s, "meta.json"), `"Index":`) },
-		"meta cut":      func(s string) error { return os.Truncate(filepath.Join(s, "meta.json"), 20) },
-		"meta empty":    func(s string) error { return os.Truncate(filepath.Join(s, "meta.json"), 0) },
-		"meta missing":  func(s string) error { return os.Remove(filepath.Join(s, "meta.json")) },
-		"all missing":   os.RemoveAll,
+		"state flipped":   func(s string) error { return flipIn(filepath.Join(s, "state.bin"), "/") },
+		"state truncated": func(s string) error { return os.Truncate(filepath.Join(s, "state.bin"), 10) },
+		"state missing":   func(s string) error { return os.Remove(filepath.Join(s, "state.bin")) },
+		"meta flipped":    func(s string) error { return flipIn(filepath.Join(s, "meta.json"), `"Index":`) },
+		"meta truncated":  func(s string) error { return os.Truncate(filepath.Join(s, "meta.json"), 20) },
+		"meta empty":      func(s string) error { return os.Truncate(filepath.Join(s, "meta.json"), 0) },
+		"meta missing":    func(s string) error { return os.Remove(filepath.Join(s, "meta.json")) },
+		"all missing":     os.RemoveAll,
 	}
 	for _, log := range []string{"whole", "begins behind the older snapshot", "begins behind the newer", "empty", "lost"} {
 		for _, older := range []bool{true, false} {
@@ -67,7 +67,7 @@ func TestSnapshots_damaged(t *testing.T) {
 	}
 }
 
-// What is left of a snapshot that a crash cut short is not taken for one, though
+// What is left of a snapshot that a crash interrupted is not taken for one, though
 // its name is the newest.
 func TestSnapshots_halfWritten(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
@@ -143,17 +143,17 @@ func snapshotted(t *testing.T, log string, older bool) (dir, newest, before stri
 		return list[0].Index
 	}
 	create(t, c, "a")
-	var cut uint64 // the log's last entry that is gone
+	var truncateTo uint64 // the log's last entry that is gone
 	if older {
 		first := snapshot()
 		if log == "begins behind the older snapshot" {
-			cut = first
+			truncateTo = first
 		}
 	}
 	create(t, c, "b")
 	second := snapshot()
 	if log == "begins behind the newer" {
-		cut = second
+		truncateTo = second
 	}
 	if log != "empty" {
 		create(t, c, "c")
@@ -167,10 +167,10 @@ func snapshotted(t *testing.T, log string, older bool) (dir, newest, before stri
 		t.Fatal(err)
 	}
 	if log == "empty" {
-		cut, err = s.Logs.LastIndex()
+		truncateTo, err = s.Logs.LastIndex()
 	}
-	if err == nil && cut > 0 {
-		err = s.Logs.DeleteRange(1, cut)
+	if err == nil && truncateTo > 0 {
+		err = s.Logs.DeleteRange(1, truncateTo)
 	}
 	if err := errors.Join(err, s.Close()); err != nil {
 		t.Fatal(err)

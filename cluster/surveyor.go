@@ -25,9 +25,10 @@ type Inspector interface {
 }
 
 const (
-	// findingsLast is how long findings count. A change that must wait is surveyed that often.
+	// findingsLast is how long the findings about a stream's copies stay valid. A change that must wait is
+	// surveyed that often.
 	findingsLast = time.Second
-	// proofLasts is how long a verification counts after its last use.
+	// proofLasts is how long a replica's verification stays valid after its last use.
 	proofLasts = 10 * time.Minute
 	// proofsMax bounds the replicas that are verified for one node at a time, to spare the disks.
 	proofsMax = 4

@@ -377,7 +377,7 @@ func (l *lines) has(part string) bool {
 	return false
 }
 
-// These types repeat the wire format of knocks and requests, so that tests can pose as a peer.
+// These types repeat the wire format of one-shot RPCs and requests, so that tests can pose as a peer.
 type (
 	introduction struct {
 		Node                         protocol.NodeID

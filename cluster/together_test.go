@@ -247,7 +247,7 @@ func TestFound_oneAtMostInEveryHalf(t *testing.T) {
 	})
 }
 
-// A member's restart behind a cut founds nothing and changes nothing; an emptied
+// A member's restart behind a network partition founds nothing and changes nothing; an emptied
 // one neither.
 func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
 	t.Parallel()
@@ -273,7 +273,7 @@ func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
 }
 
 // More than five nodes: five vote, the others have everything all the same; a
-// voter that is removed makes room for another.
+// voter that is removed is replaced by another.
 func TestTogether_sevenNodes(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
@@ -360,7 +360,7 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 		if err != nil || plan.Node != "n3" || plan.Kept != 1 || len(plan.GivenUp) != 2 || len(plan.Lost) != 0 {
 			t.Fatalf("plan %+v, %v", plan, err)
 		}
-		for range 2 { // it may be cut short and repeated
+		for range 2 { // it may be interrupted and repeated
 			time.Sleep(time.Millisecond) // raft names a snapshot by the millisecond
 			if err := membership.Recover(left.dir); err != nil {
 				t.Fatal(err)

@@ -56,8 +56,8 @@ func (s *State) lockout(c userChange) *Refusal {
 	return refuse(ErrUnsafe, "%q is the last administrator who can log in; give another user a password and the tag %s first", name, AdministratorTag)
 }
 
-// refuseLockout applies that rule in the log, where two concurrent changes can't both pass it.
-// Older releases don't know it, so until they are gone only Permits checks it.
+// refuseLockout applies the rule of lockout when a command is applied, where two concurrent changes
+// can't both pass it. Older releases don't know it, so until they are gone only Permits checks it.
 func (e *edit) refuseLockout(c userChange) *Refusal {
 	if e.Agreed() < Release03 {
 		return nil

@@ -131,7 +131,7 @@ func (e *edit) nodeChanged(id protocol.NodeID) {
 	e.changes = append(e.changes, Change{Kind: NodeChanged, Node: id})
 }
 
-// one is the answer of a command without parts.
+// one returns the Result of a command that has a single outcome.
 func one(r *Refusal) []Outcome { return []Outcome{{Refusal: r}} }
 
 // Bounds on the remembered requests. A retry comes within seconds. A later one is still
@@ -142,7 +142,7 @@ const (
 	outcomesMax = 65_536
 )
 
-// memory remembers the answers to the newest requests.
+// memory remembers the results of the newest requests, which makes retries idempotent.
 type memory struct {
 	by       tree[string, remembered]
 	order    tree[uint64, string] // request by age; the lowest is forgotten first

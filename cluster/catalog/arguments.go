@@ -185,7 +185,7 @@ func (l Locator) String() string {
 	return "client-local"
 }
 
-// Locator returns the wanted place of the leader. Partitions of super streams
+// Locator returns the rule for placing the stream's first leader. Partitions of super streams
 // default to Balanced, which the create of a super stream says explicitly.
 func (a Arguments) Locator() Locator {
 	switch a.filled().LeaderLocator {

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file keeps the record of who changed what. A user's command names its Actor, and Do adds
+// This file keeps the audit log: who changed what. A user's command names its Actor, and Do adds
 // the events in the same step as the change. auditor.go says what each command records.
 
 // Actor says who makes a change. It is zero for the cluster's own commands.
@@ -58,7 +58,7 @@ var EventClasses = [...]EventClass{DeletionEvent, AccessEvent, SettingEvent, Rou
 
 func (c EventClass) index() int { return slices.Index(EventClasses[:], c) }
 
-// Bounds of the record. Only counts decide what is dropped. So releases may word a command's events
+// Bounds of the audit log. Only counts decide what is dropped. So releases may word a command's events
 // differently, but another number or class of them needs a new version.
 const (
 	// EventsMax bounds the events of one class.
@@ -69,7 +69,7 @@ const (
 	labelBytesMax   = 64 // of an action, an address and a port
 )
 
-// record holds the events.
+// record is the audit log. It holds the events.
 type record struct {
 	events tree[uint64, *Event] // by Serial
 	// since says for each class from when on no event is missing.
@@ -109,8 +109,8 @@ func (s *State) Foresee(c Command) []Event {
 // events returns what a command has done between two states. They have no Serial yet.
 func (c Command) events(before, after *State) (list []Event) {
 	t := auditor{before: before, after: after, at: c.At}
-	t.tell(c.Body)
-	t.tellSpent(c.Body)
+	t.audit(c.Body)
+	t.auditAutoDeleted(c.Body)
 	for _, d := range joined(t.entries) {
 		e := Event{At: c.At, By: c.By.bounded(), AuditEntry: d.Bounded()}
 		for _, s := range []*State{before, after} {
@@ -123,7 +123,7 @@ func (c Command) events(before, after *State) (list []Event) {
 	return list
 }
 
-// begin starts the record, when the version rises.
+// begin starts the audit log when the cluster's metadata version rises.
 func (r *record) begin(at chunk.Timestamp) {
 	for i := range r.since {
 		r.since[i] = at
@@ -159,7 +159,7 @@ func (r *record) count(e *Event, more int) {
 
 // expendable returns the oldest event of the user who has the most, so that a busy user can't push
 // out the events of others. If no user has more than eventsShare, it returns the oldest of all.
-// Otherwise a crowd of former users would leave no room for a present one.
+// Otherwise a crowd of former users would fill the log, and push out the events of a present one.
 func (r *record) expendable(class EventClass) *Event {
 	busiest, most := "", eventsShare
 	for k, n := range within(r.byUser, string(class)) {
@@ -176,7 +176,8 @@ func (r *record) expendable(class EventClass) *Event {
 	panic("catalog: the counts of events are wrong")
 }
 
-// RecordAuditEntry records a change that a user has made outside the catalog, such as to a stored offset.
+// RecordAuditEntry records a change that a user has made outside the catalog, such as to a stored
+// offset. "deed" is the stored name of an audit entry.
 type RecordAuditEntry struct {
 	AuditEntry AuditEntry `json:"deed"`
 }
@@ -190,9 +191,9 @@ func (c *RecordAuditEntry) apply(*edit) []Outcome {
 	return one(nil)
 }
 
-// Bounded returns the deed as an event holds it.
-func (d AuditEntry) Bounded() AuditEntry {
-	return AuditEntry{d.Class, plainText(d.Action, labelBytesMax), plainText(d.VHost, maxNameBytes), plainText(d.Name, maxNameBytes), plainText(d.Details, detailsBytesMax)}
+// Bounded returns the audit entry as an event holds it.
+func (a AuditEntry) Bounded() AuditEntry {
+	return AuditEntry{a.Class, plainText(a.Action, labelBytesMax), plainText(a.VHost, maxNameBytes), plainText(a.Name, maxNameBytes), plainText(a.Details, detailsBytesMax)}
 }
 
 func (a Actor) bounded() Actor {
@@ -219,11 +220,11 @@ func plainText(text string, bytesMax int) string {
 	return strings.ToValidUTF8(b.String()[:bytesMax-len("…")], "") + "…"
 }
 
-// Quoted marks a name in the details of a deed, so that Concerns finds it.
+// Quoted marks a name in the details of an audit entry, so that Concerns finds it.
 func Quoted(name string) string { return "“" + name + "”" }
 
-// Concerns reports whether the deed is about a name, or mentions it. A deletion whose list of
-// streams is cut short may concern any name.
-func (d AuditEntry) Concerns(name string) bool {
-	return d.Name == name || strings.Contains(d.Details, Quoted(name)) || d.Class == DeletionEvent && strings.HasSuffix(d.Details, "…")
+// Concerns reports whether the audit entry is about a name, or mentions it. A deletion whose list of
+// streams is truncated may concern any name.
+func (a AuditEntry) Concerns(name string) bool {
+	return a.Name == name || strings.Contains(a.Details, Quoted(name)) || a.Class == DeletionEvent && strings.HasSuffix(a.Details, "…")
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // auditor finds what one command has done. It compares the states before and after, so a command
-// that was refused or has changed nothing yields no deed. Details name single fields and never a
+// that was refused or has changed nothing yields no audit entry. Details name single fields and never a
 // whole command, which may hold a secret.
 type auditor struct {
 	before, after *State
@@ -20,70 +20,71 @@ type auditor struct {
 	entries       []AuditEntry
 }
 
-// tell returns false for a kind of command about which nobody has decided.
-func (t *auditor) tell(body Body) bool {
+// audit adds the audit entries of a command. It returns false if the auditor has no rule for that kind
+// of command.
+func (a *auditor) audit(body Body) bool {
 	switch c := body.(type) {
 	case *RecordAuditEntry:
-		t.add(c.AuditEntry.Class.index() >= 0, c.AuditEntry)
+		a.add(c.AuditEntry.Class.index() >= 0, c.AuditEntry)
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource, *RenameStream,
 		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams:
-		// These are the cluster's own, even if a user's request leads to one.
+		// These commands are the cluster's own, even if a user's request leads to one.
 	default:
-		return t.tellLives(body) || t.tellStreams(body) || t.tellExchanges(body) || t.tellAccess(body) || t.tellCluster(body)
+		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body)
 	}
 	return true
 }
 
-// tellLives covers the commands that create and delete streams.
-func (t *auditor) tellLives(body Body) bool {
+// auditLifecycle covers the commands that create and delete streams.
+func (a *auditor) auditLifecycle(body Body) bool {
 	switch c := body.(type) {
 	case *CreateStreams:
 		for _, n := range c.Streams {
 			action := either(n.Mirror, "created mirror", either(n.Origin.ID != "", "began to restore stream", "created stream"))
-			t.stream(n.Incarnation, RoutineEvent, action, pairsText(n.Arguments.Map()))
+			a.stream(n.Incarnation, RoutineEvent, action, pairsText(n.Arguments.Map()))
 		}
 	case *DeleteStreams:
 		for _, o := range c.Streams {
-			t.stream(o.Incarnation, t.deletionOf(o.VHost, o.Name), either(c.Unled, "gave up creating stream", "deleted stream"), when(!c.Unled, finality(c.KeepMillis)))
+			a.stream(o.Incarnation, a.deletionOf(o.VHost, o.Name), either(c.Unled, "gave up creating stream", "deleted stream"), when(!c.Unled, finality(c.KeepMillis)))
 		}
 	case *CreateSuperStream:
-		if x, created := appeared(t.before.SuperStream, t.after.SuperStream, c.VHost, c.Name); created {
-			t.add(true, AuditEntry{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
+		if x, created := appeared(a.before.SuperStream, a.after.SuperStream, c.VHost, c.Name); created {
+			a.add(true, AuditEntry{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
 		}
 	case *DeleteSuperStream:
-		switch x, deleted := appeared(t.after.SuperStream, t.before.SuperStream, c.VHost, c.Name); {
+		switch x, deleted := appeared(a.after.SuperStream, a.before.SuperStream, c.VHost, c.Name); {
 		case !deleted:
 		case c.Unled:
-			t.add(true, AuditEntry{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
+			a.add(true, AuditEntry{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
 		case c.KeepStreams:
-			t.add(true, AuditEntry{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
+			a.add(true, AuditEntry{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
 		default:
-			t.add(true, AuditEntry{t.deletionOf(c.VHost, x.Streams()...), "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
+			a.add(true, AuditEntry{a.deletionOf(c.VHost, x.Streams()...), "deleted super stream", c.VHost, c.Name, listed(finality(c.KeepMillis), streamsText(x.Streams()))})
 		}
 	case *CreateVHost:
-		t.vhost(c.Name, SettingEvent, "created virtual host", "")
-		t.permission(c.Name, c.Owner)
+		a.vhost(c.Name, SettingEvent, "created virtual host", "")
+		a.permission(c.Name, c.Owner)
 	case *DeleteVHost:
 		var names []string
-		for s := range t.before.StreamsOf(c.Name) {
+		for s := range a.before.StreamsOf(c.Name) {
 			names = append(names, s.Name)
 		}
-		t.vhost(c.Name, DeletionEvent, "deleted virtual host", listed(finality(c.KeepMillis), streamsText(names)))
+		a.vhost(c.Name, DeletionEvent, "deleted virtual host", listed(finality(c.KeepMillis), streamsText(names)))
 	case *UndeleteStreams:
 		for _, x := range c.Streams {
-			if d, ok := t.before.Deleted(x.Stream); ok {
-				t.stream(x.Stream, SettingEvent, "undeleted stream", listed(
+			if d, ok := a.before.Deleted(x.Stream); ok {
+				a.stream(x.Stream, SettingEvent, "undeleted stream", listed(
 					when(c.As != "", "deleted as "+Quoted(d.Stream.Name)), when(c.Super != "", "of super stream "+Quoted(c.Super)), when(c.LiftMaxAge, "without its max-age")))
 			}
 		}
 	case *ExpireDeleted:
 		for _, x := range c.Streams {
-			if d, ok := t.before.Deleted(x.Deletion.Stream); ok {
-				_, kept := t.after.Deleted(x.Deletion.Stream)
+			if d, ok := a.before.Deleted(x.Deletion.Stream); ok {
+				_, kept := a.after.Deleted(x.Deletion.Stream)
 				// The name of a deleted virtual host may belong to another tenant now.
-				t.add(!kept, AuditEntry{DeletionEvent, "purged deleted stream", when(!d.Orphan, d.Stream.VHost), d.Stream.Name, when(d.Orphan, "of the deleted virtual host "+Quoted(d.Stream.VHost))})
+				a.add(!kept, AuditEntry{DeletionEvent, "purged deleted stream", when(!d.Orphan, d.Stream.VHost), d.Stream.Name, when(d.Orphan, "of the deleted virtual host "+Quoted(d.Stream.VHost))})
 			}
 		}
 	default:
@@ -97,33 +98,33 @@ func (t *auditor) tellLives(body Body) bool {
 const scratchMillis = 10 * 60 * 1000
 
 // deletionOf returns the class for the deletion of streams. A copy has messages that are older than itself.
-func (t *auditor) deletionOf(vhost string, names ...string) EventClass {
+func (a *auditor) deletionOf(vhost string, names ...string) EventClass {
 	for _, name := range names {
-		s, ok := t.before.Stream(vhost, name)
-		if ok && (t.at-s.Created >= scratchMillis || s.Origin.ID != "" || s.Mirrored()) {
+		s, ok := a.before.Stream(vhost, name)
+		if ok && (a.at-s.Created >= scratchMillis || s.Origin.ID != "" || s.Mirrored()) {
 			return DeletionEvent
 		}
 	}
 	return RoutineEvent
 }
 
-// tellSpent adds the auto-delete exchanges that have gone with their last binding. Those of a deleted
+// auditAutoDeleted adds the auto-delete exchanges that have gone with their last binding. Those of a deleted
 // virtual host need no mention.
-func (t *auditor) tellSpent(body Body) {
-	if _, all := body.(*DeleteVHost); all || t.after.exchanges.len() >= t.before.exchanges.len() || len(t.entries) == 0 {
+func (a *auditor) auditAutoDeleted(body Body) {
+	if _, all := body.(*DeleteVHost); all || a.after.exchanges.len() >= a.before.exchanges.len() || len(a.entries) == 0 {
 		return
 	}
-	cause := t.entries[0]
-	for _, x := range within(t.before.exchanges, cause.VHost) {
+	cause := a.entries[0]
+	for _, x := range within(a.before.exchanges, cause.VHost) {
 		if _, named := body.(*DeleteExchange); x.Traits.AutoDelete && !(named && x.Name == cause.Name) {
-			_, stays := t.after.Exchange(x.VHost, x.Name)
-			t.add(!stays, AuditEntry{RoutineEvent, "deleted exchange", x.VHost, x.Name, "it was auto-delete, and has lost its last binding"})
+			_, stays := a.after.Exchange(x.VHost, x.Name)
+			a.add(!stays, AuditEntry{RoutineEvent, "deleted exchange", x.VHost, x.Name, "it was auto-delete, and has lost its last binding"})
 		}
 	}
 }
 
-// tellStreams covers the commands that change streams.
-func (t *auditor) tellStreams(body Body) bool {
+// auditStreams covers the commands that change streams.
+func (a *auditor) auditStreams(body Body) bool {
 	switch c := body.(type) {
 	case *SetRetention:
 		limits := c.Change.Map()
@@ -133,47 +134,47 @@ func (t *auditor) tellStreams(body Body) bool {
 		if c.Change.Unset.MaxAge {
 			limits[keyMaxAge] = Default
 		}
-		t.stream(c.Incarnation, SettingEvent, "changed the limits of stream", pairsText(limits))
+		a.stream(c.Incarnation, SettingEvent, "changed the limits of stream", pairsText(limits))
 	case *TrimStream:
-		t.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
+		a.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
 	case *RecoverStreams:
 		for _, x := range c.Streams {
-			t.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), holesText(x.Holes)))
+			a.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), holesText(x.Holes)))
 		}
 	case *FinishRestore:
-		t.stream(c.Stream, RoutineEvent, "restored stream", "")
+		a.stream(c.Stream, RoutineEvent, "restored stream", "")
 	case *ResumeStream:
-		t.stream(c.Stream, SettingEvent, "resumed saving stream", "")
+		a.stream(c.Stream, SettingEvent, "resumed saving stream", "")
 	case *ChangeMirror:
 		if action := mirrorActions[c.Step]; action != "" {
 			class := SettingEvent
 			if c.Step == MirrorAcceptGap {
 				class = DeletionEvent
 			}
-			t.stream(c.Stream, class, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
+			a.stream(c.Stream, class, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
 		}
 	case *TransferLeaders:
 		for _, x := range c.Transfers {
-			t.stream(x.Stream, RoutineEvent, either(x.To != "", "began to move", "gave up moving")+" the leader of stream", when(x.To != "", "to "+string(x.To)))
+			a.stream(x.Stream, RoutineEvent, either(x.To != "", "began to move", "gave up moving")+" the leader of stream", when(x.To != "", "to "+string(x.To)))
 		}
 	case *PinLeader:
-		t.stream(c.Stream, RoutineEvent, either(c.Node != "", "pinned", "unpinned")+" the leader of stream", when(c.Node != "", "on "+string(c.Node)))
+		a.stream(c.Stream, RoutineEvent, either(c.Node != "", "pinned", "unpinned")+" the leader of stream", when(c.Node != "", "on "+string(c.Node)))
 	case *AddReplicas:
 		for _, x := range c.Replicas {
-			t.stream(x.Stream, RoutineEvent, "added a replica of stream", listed("on "+string(x.Node), when(x.Instead != "", "instead of "+string(x.Instead))))
+			a.stream(x.Stream, RoutineEvent, "added a replica of stream", listed("on "+string(x.Node), when(x.Instead != "", "instead of "+string(x.Instead))))
 		}
 	case *RetireReplicas:
 		for _, x := range c.Replicas {
-			t.stream(x.Stream, RoutineEvent, either(x.Stay, "kept", "removed")+" a replica of stream", "on "+string(x.Node))
+			a.stream(x.Stream, RoutineEvent, either(x.Stay, "kept", "removed")+" a replica of stream", "on "+string(x.Node))
 		}
 	case *WantCopies:
 		for _, x := range c.Streams {
-			t.stream(x.Stream, SettingEvent, "set the number of replicas of stream", fmt.Sprint("to ", x.Wanted))
+			a.stream(x.Stream, SettingEvent, "set the number of replicas of stream", fmt.Sprint("to ", x.Wanted))
 		}
 	case *ActivateGroup:
 		g := c.Group
-		changed := differs(func(s *State) (*Group, bool) { return s.Group(g.VHost, g.Stream, g.Name) }, t)
-		t.add(changed, AuditEntry{RoutineEvent, "unblocked a group of stream", g.VHost, g.Stream, "group " + Quoted(g.Name)})
+		changed := differs(func(s *State) (*Group, bool) { return s.Group(g.VHost, g.Stream, g.Name) }, a)
+		a.add(changed, AuditEntry{RoutineEvent, "unblocked a group of stream", g.VHost, g.Stream, "group " + Quoted(g.Name)})
 	default:
 		return false
 	}
@@ -185,27 +186,27 @@ var mirrorActions = map[MirrorStep]string{
 	MirrorResume: "resumed mirror", MirrorAcceptGap: "accepted a gap in mirror", MirrorPromote: "promoted mirror", MirrorDemote: "demoted stream",
 }
 
-func (t *auditor) tellExchanges(body Body) bool {
+func (a *auditor) auditExchanges(body Body) bool {
 	switch c := body.(type) {
 	case *DeclareExchange:
-		_, created := appeared(t.before.Exchange, t.after.Exchange, c.VHost, c.Name)
-		t.add(created, AuditEntry{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
+		_, created := appeared(a.before.Exchange, a.after.Exchange, c.VHost, c.Name)
+		a.add(created, AuditEntry{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
 	case *DeleteExchange:
-		_, deleted := appeared(t.after.Exchange, t.before.Exchange, c.VHost, c.Name)
-		t.add(deleted, AuditEntry{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
+		_, deleted := appeared(a.after.Exchange, a.before.Exchange, c.VHost, c.Name)
+		a.add(deleted, AuditEntry{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
 	case *Bind:
-		t.binding(c.VHost, c.Source, c.Binding)
+		a.binding(c.VHost, c.Source, c.Binding)
 	case *Unbind:
-		t.binding(c.VHost, c.Source, c.Binding)
+		a.binding(c.VHost, c.Source, c.Binding)
 	case *UnbindPartition:
-		t.binding(c.VHost, c.Name, Binding{Key: c.Key, To: c.Stream})
+		a.binding(c.VHost, c.Name, Binding{Key: c.Key, To: c.Stream})
 	case *BindPartition:
 		p := c.Partition
-		t.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
-		if old, ok := t.before.SuperStream(c.VHost, c.Name); ok && old.Index(p.Stream, p.Key) >= 0 {
-			now, _ := t.after.SuperStream(c.VHost, c.Name)
+		a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
+		if old, ok := a.before.SuperStream(c.VHost, c.Name); ok && old.Index(p.Stream, p.Key) >= 0 {
+			now, _ := a.after.SuperStream(c.VHost, c.Name)
 			order := now.Order(now.Index(p.Stream, p.Key))
-			t.add(order != old.Order(old.Index(p.Stream, p.Key)),
+			a.add(order != old.Order(old.Index(p.Stream, p.Key)),
 				AuditEntry{RoutineEvent, "moved a partition of super stream", c.VHost, c.Name, fmt.Sprint(Quoted(p.Stream), " to ", order)})
 		}
 	default:
@@ -214,30 +215,30 @@ func (t *auditor) tellExchanges(body Body) bool {
 	return true
 }
 
-func (t *auditor) tellAccess(body Body) bool {
+func (a *auditor) auditAccess(body Body) bool {
 	switch c := body.(type) {
 	case *PutUser:
-		t.user(c.Name)
+		a.user(c.Name)
 	case *ChangeUser:
-		t.user(c.Name)
+		a.user(c.Name)
 	case *DeleteUser:
-		t.user(c.Name)
+		a.user(c.Name)
 	case *LimitUser:
-		changed := differs(func(s *State) (*User, bool) { return s.User(c.Name) }, t)
-		t.add(changed, AuditEntry{AccessEvent, "changed the limits of user", "", c.Name, limitsText(c.Limits)})
+		changed := differs(func(s *State) (*User, bool) { return s.User(c.Name) }, a)
+		a.add(changed, AuditEntry{AccessEvent, "changed the limits of user", "", c.Name, limitsText(c.Limits)})
 	case *SetPermission:
-		t.permission(c.VHost, c.User)
+		a.permission(c.VHost, c.User)
 	case *ClearPermission:
-		t.permission(c.VHost, c.User)
+		a.permission(c.VHost, c.User)
 	case *SetTopicPermission:
 		p := c.Permission
-		changed := differs(func(s *State) (*TopicPermission, bool) { return s.TopicPermission(p.VHost, p.User, p.Exchange) }, t)
-		t.add(changed, AuditEntry{AccessEvent, "set a topic permission of user", p.VHost, p.User,
+		changed := differs(func(s *State) (*TopicPermission, bool) { return s.TopicPermission(p.VHost, p.User, p.Exchange) }, a)
+		a.add(changed, AuditEntry{AccessEvent, "set a topic permission of user", p.VHost, p.User,
 			listed("exchange "+Quoted(p.Exchange), "write "+Quoted(p.Keys.Write), "read "+Quoted(p.Keys.Read))})
 	case *ClearTopicPermissions:
-		for p := range t.before.TopicPermissionsOf(c.VHost, c.User) {
-			_, stays := t.after.TopicPermission(p.VHost, p.User, p.Exchange)
-			t.add(!stays, AuditEntry{AccessEvent, "cleared a topic permission of user", p.VHost, p.User, "exchange " + Quoted(p.Exchange)})
+		for p := range a.before.TopicPermissionsOf(c.VHost, c.User) {
+			_, stays := a.after.TopicPermission(p.VHost, p.User, p.Exchange)
+			a.add(!stays, AuditEntry{AccessEvent, "cleared a topic permission of user", p.VHost, p.User, "exchange " + Quoted(p.Exchange)})
 		}
 	default:
 		return false
@@ -245,49 +246,49 @@ func (t *auditor) tellAccess(body Body) bool {
 	return true
 }
 
-// tellCluster covers virtual hosts, feeds, nodes and the bucket.
-func (t *auditor) tellCluster(body Body) bool {
+// auditCluster covers virtual hosts, feeds, nodes and the bucket.
+func (a *auditor) auditCluster(body Body) bool {
 	switch c := body.(type) {
 	case *LimitVHost:
-		t.vhost(c.Name, SettingEvent, "changed the limits of virtual host", limitsText(c.Limits))
+		a.vhost(c.Name, SettingEvent, "changed the limits of virtual host", limitsText(c.Limits))
 	case *DescribeVHost:
-		old, _ := t.before.VHost(c.Name)
-		if now, ok := t.after.VHost(c.Name); ok && now.Metadata.Protected != old.Metadata.Protected {
-			t.vhost(c.Name, SettingEvent, either(now.Metadata.Protected, "protected", "unprotected")+" virtual host", "")
+		old, _ := a.before.VHost(c.Name)
+		if now, ok := a.after.VHost(c.Name); ok && now.Metadata.Protected != old.Metadata.Protected {
+			a.vhost(c.Name, SettingEvent, either(now.Metadata.Protected, "protected", "unprotected")+" virtual host", "")
 		} else {
-			t.vhost(c.Name, SettingEvent, "described virtual host", "")
+			a.vhost(c.Name, SettingEvent, "described virtual host", "")
 		}
 	case *ChangePolicies:
-		before, after := t.before.PoliciesOf(c.VHost), t.after.PoliciesOf(c.VHost)
+		before, after := a.before.PoliciesOf(c.VHost), a.after.PoliciesOf(c.VHost)
 		for _, p := range before {
-			t.add(after.Find(p.PolicyName) == nil, AuditEntry{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
+			a.add(after.Find(p.PolicyName) == nil, AuditEntry{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
 		}
 		for _, p := range after {
 			if old := before.Find(p.PolicyName); old == nil || !old.Same(p) {
-				t.add(true, AuditEntry{SettingEvent, "set " + p.Kind(), c.VHost, p.Name, listed("pattern "+Quoted(p.Pattern), fmt.Sprint("priority ", p.Priority), p.Definition)})
+				a.add(true, AuditEntry{SettingEvent, "set " + p.Kind(), c.VHost, p.Name, listed("pattern "+Quoted(p.Pattern), fmt.Sprint("priority ", p.Priority), p.Definition)})
 			}
 		}
 	case *CreateFeed: // the URLs of its source stay out, because one may hold a login
-		t.feed(c.Feed.Name, "created feed", listed(
+		a.feed(c.Feed.Name, "created feed", listed(
 			either(c.Feed.All, "for the whole cluster", "for virtual host "+Quoted(c.Feed.VHost)), when(c.Feed.Replace, "which may rename streams")))
 	case *DeleteFeed:
-		t.feed(c.Name, "deleted feed", "")
+		a.feed(c.Name, "deleted feed", "")
 	case *StepSwitch:
-		t.feed(c.Feed, switchActions[c.To.Step], "")
+		a.feed(c.Feed, switchActions[c.To.Step], "")
 	case *MarkNode:
-		old, _ := t.before.Node(c.ID)
-		if now, ok := t.after.Node(c.ID); ok && *now != *old {
+		old, _ := a.before.Node(c.ID)
+		if now, ok := a.after.Node(c.ID); ok && *now != *old {
 			action := either(now.Leaving, "began to remove node", either(now.Draining, "drained node", "undrained node"))
-			t.add(true, AuditEntry{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
+			a.add(true, AuditEntry{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
 		}
 	case *OrderBalance:
-		t.add(true, AuditEntry{Class: SettingEvent, Action: "began to balance the replicas"})
+		a.add(true, AuditEntry{Class: SettingEvent, Action: "began to balance the replicas"})
 	case *EndBalance:
-		t.add(t.before.balancing != t.after.balancing, AuditEntry{Class: SettingEvent, Action: "stopped balancing the replicas"})
+		a.add(a.before.balancing != a.after.balancing, AuditEntry{Class: SettingEvent, Action: "stopped balancing the replicas"})
 	case *ResumeBucket:
-		t.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, t), AuditEntry{Class: SettingEvent, Action: "resumed saving to the bucket"})
+		a.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, a), AuditEntry{Class: SettingEvent, Action: "resumed saving to the bucket"})
 	case *StopBucket:
-		t.add(t.before.bucket != nil && t.after.bucket == nil, AuditEntry{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
+		a.add(a.before.bucket != nil && a.after.bucket == nil, AuditEntry{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
 	default:
 		return false
 	}
@@ -299,79 +300,79 @@ var switchActions = map[SwitchStep]string{
 	SwitchUndoing: "gave up the switch of feed", SwitchNone: "undid the switch of feed",
 }
 
-func (t *auditor) add(done bool, d AuditEntry) {
+func (a *auditor) add(done bool, d AuditEntry) {
 	if done {
-		t.entries = append(t.entries, d)
+		a.entries = append(a.entries, d)
 	}
 }
 
-// stream adds a deed if the stream is new, gone or different.
-func (t *auditor) stream(i chunk.Incarnation, class EventClass, action, details string) {
-	if !differs(func(s *State) (*Stream, bool) { return s.Incarnation(i) }, t) {
+// stream adds an audit entry if the stream is new, gone or different.
+func (a *auditor) stream(i chunk.Incarnation, class EventClass, action, details string) {
+	if !differs(func(s *State) (*Stream, bool) { return s.Incarnation(i) }, a) {
 		return
 	}
-	s, ok := t.after.Incarnation(i)
+	s, ok := a.after.Incarnation(i)
 	if !ok {
-		s, _ = t.before.Incarnation(i)
+		s, _ = a.before.Incarnation(i)
 	}
-	t.add(true, AuditEntry{class, action, s.VHost, s.Name, details})
+	a.add(true, AuditEntry{class, action, s.VHost, s.Name, details})
 }
 
-func (t *auditor) vhost(name string, class EventClass, action, details string) {
-	t.add(differs(func(s *State) (*VHost, bool) { return s.VHost(name) }, t), AuditEntry{class, action, name, name, details})
+func (a *auditor) vhost(name string, class EventClass, action, details string) {
+	a.add(differs(func(s *State) (*VHost, bool) { return s.VHost(name) }, a), AuditEntry{class, action, name, name, details})
 }
 
-func (t *auditor) feed(name, action, details string) {
-	t.add(differs(func(s *State) (*Feed, bool) { return s.Feed(name) }, t), AuditEntry{SettingEvent, action, "", name, details})
+func (a *auditor) feed(name, action, details string) {
+	a.add(differs(func(s *State) (*Feed, bool) { return s.Feed(name) }, a), AuditEntry{SettingEvent, action, "", name, details})
 }
 
-func (t *auditor) binding(vhost, source string, b Binding) {
+func (a *auditor) binding(vhost, source string, b Binding) {
 	binds := func(s *State) bool {
 		x, ok := s.Exchange(vhost, source)
 		return ok && x.Binds(b)
 	}
-	action := either(binds(t.after), "added a binding to exchange", "removed a binding from exchange")
+	action := either(binds(a.after), "added a binding to exchange", "removed a binding from exchange")
 	details := listed(either(b.ToExchange, "to exchange ", "to stream ")+Quoted(b.To), "key "+Quoted(b.Key))
-	t.add(binds(t.before) != binds(t.after), AuditEntry{RoutineEvent, action, vhost, source, details})
+	a.add(binds(a.before) != binds(a.after), AuditEntry{RoutineEvent, action, vhost, source, details})
 }
 
-func (t *auditor) user(name string) {
-	old, was := t.before.User(name)
-	now, is := t.after.User(name)
+func (a *auditor) user(name string) {
+	old, was := a.before.User(name)
+	now, is := a.after.User(name)
 	if !is {
-		t.add(was, AuditEntry{AccessEvent, "deleted user", "", name, ""})
+		a.add(was, AuditEntry{AccessEvent, "deleted user", "", name, ""})
 		return
 	}
 	tags := either(len(now.Tags) > 0, "tags "+strings.Join(now.Tags, ", "), "no tags")
-	t.add(!was, AuditEntry{AccessEvent, "created user", "", name, tags})
-	t.add(was && old.Hash != now.Hash, AuditEntry{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
-	t.add(was && !slices.Equal(old.Tags, now.Tags), AuditEntry{AccessEvent, "changed the tags of user", "", name, tags})
+	a.add(!was, AuditEntry{AccessEvent, "created user", "", name, tags})
+	a.add(was && old.Hash != now.Hash, AuditEntry{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
+	a.add(was && !slices.Equal(old.Tags, now.Tags), AuditEntry{AccessEvent, "changed the tags of user", "", name, tags})
 }
 
-func (t *auditor) permission(vhost, user string) {
-	if !differs(func(s *State) (*Permission, bool) { return s.Permission(vhost, user) }, t) {
+func (a *auditor) permission(vhost, user string) {
+	if !differs(func(s *State) (*Permission, bool) { return s.Permission(vhost, user) }, a) {
 		return
 	}
-	now, ok := t.after.Permission(vhost, user)
+	now, ok := a.after.Permission(vhost, user)
 	if !ok {
-		t.add(true, AuditEntry{AccessEvent, "cleared the permission of user", vhost, user, ""})
+		a.add(true, AuditEntry{AccessEvent, "cleared the permission of user", vhost, user, ""})
 		return
 	}
 	p := now.AsWritten()
-	t.add(true, AuditEntry{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
+	a.add(true, AuditEntry{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
 }
 
 // differs reports whether something is new, gone or different. It compares what a snapshot would
 // hold, so a node that has started from one decides like the others.
-func differs[T any](find func(*State) (*T, bool), t *auditor) bool {
-	old, _ := find(t.before)
-	now, _ := find(t.after)
+func differs[T any](find func(*State) (*T, bool), a *auditor) bool {
+	old, _ := find(a.before)
+	now, _ := find(a.after)
 	if old == now || old == nil || now == nil {
 		return old != now
 	}
-	a, _ := json.Marshal(old) // every part of a snapshot encodes
-	b, _ := json.Marshal(now)
-	return !bytes.Equal(a, b)
+	was, _ := json.Marshal(old) // every part of a snapshot encodes
+	is, _ := json.Marshal(now)
+	return !bytes.Equal(was, is)
 }
 
 // appeared returns the exchange that the second look-up finds, and whether the first finds none.
@@ -381,10 +382,10 @@ func appeared(first, second func(vhost, name string) (*Exchange, bool), vhost, n
 	return x, is && !was
 }
 
-// separateMax is how many deeds of one command get an event each.
+// separateMax is how many audit entries of one command get an event each.
 const separateMax = 20
 
-// joined keeps one command for thousands of streams from flooding the record. It leaves one deed for
+// joined keeps one command for thousands of streams from flooding the audit log. It leaves one entry for
 // each virtual host and action, which names the others as far as they fit.
 func joined(entries []AuditEntry) (list []AuditEntry) {
 	if len(entries) <= separateMax {

@@ -1,6 +1,6 @@
 package catalog
 
-// Balancing says whether the cluster evens out the replicas over its nodes. The sizes by which
+// Balancing says whether the cluster rebalances the replicas over its nodes. The sizes by which
 // it does so change all the time, so they are not in the catalog.
 type Balancing struct {
 	// ByDefault is set in a cluster that Release04 or a later one has founded. In an older
@@ -10,10 +10,10 @@ type Balancing struct {
 	Order uint64 `json:"order,omitempty"`
 }
 
-// Balancing returns whether replicas are evened out.
+// Balancing returns the cluster's rebalancing state.
 func (s *State) Balancing() Balancing { return s.balancing }
 
-// OrderBalance has the coordinator even out the replicas once. It hands the streams that operators
+// OrderBalance has the coordinator rebalance the replicas once. It hands the streams that operators
 // have placed back to the cluster. A stream that is placed afterwards stays where it is.
 type OrderBalance struct{}
 

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Bucket says where the cluster saves its streams, and whether it may write there.
-// bucket/FORMAT.md explains the claims.
+// Bucket says where the cluster saves its streams for backup and tiered storage, and whether it may
+// write there. bucket/FORMAT.md explains the claims.
 type Bucket struct {
 	URL string `json:"url"`
 	// Cluster names this cluster's folder. It is drawn anew whenever saving is turned on.
@@ -213,7 +213,7 @@ func (c *RecordClaim) apply(e *edit) []Outcome {
 // HoldClaim says that the newest claim is in the bucket, and has no rival.
 type HoldClaim struct {
 	Ref BucketRef `json:"ref"`
-	// ElapsedMillis have passed since the previous claim, by a steady clock.
+	// ElapsedMillis have passed since the previous claim, by a monotonic clock.
 	ElapsedMillis  int64  `json:"elapsed-ms"`
 	IntervalMillis int64  `json:"interval-ms"`
 	Streams        string `json:"streams,omitempty"`
@@ -301,7 +301,7 @@ func (c *ReportBucket) apply(e *edit) []Outcome {
 type NoteSweep struct {
 	Cluster  string         `json:"cluster"`
 	Findings []SweepFinding `json:"findings,omitempty"`
-	// WithoutRestorePoint are streams whose last cut is missing. Their leaders write a new one.
+	// WithoutRestorePoint lists the streams whose last restore point is missing. Their leaders write a new one.
 	WithoutRestorePoint []chunk.Incarnation `json:"uncut,omitempty"`
 }
 

@@ -227,7 +227,7 @@ func TestDecode_refusesWhatItDoesNotKnow(t *testing.T) {
 		{"bad incarnation", `{"v":1,"type":"streams.delete","at":1,"body":{"streams":[{"incarnation":"12"}]}}`, ErrMalformed},
 		{"not JSON", `hello`, ErrMalformed},
 		{"nothing", ``, ErrMalformed},
-		{"cut short", `{"v":1,"type":"vhost.create","at":1,"body":{"na`, ErrMalformed},
+		{"truncated", `{"v":1,"type":"vhost.create","at":1,"body":{"na`, ErrMalformed},
 	} {
 		s := New()
 		next, _, changes, err := s.Apply([]byte(row.command))
@@ -257,7 +257,7 @@ func TestRestore_refuses(t *testing.T) {
 		{"null event", `"format":1`, `"format":1,"events":[null]`, ErrMalformed},
 		{"event of no class", `"format":1`, `"format":1,"events":[{"serial":1}]`, ErrMalformed},
 		{"events out of order", `"format":1`, `"format":1,"events":[{"serial":1,"class":"access"},{"serial":1,"class":"access"}]`, ErrMalformed},
-		{"cut short", `]}`, ``, ErrMalformed},
+		{"truncated", `]}`, ``, ErrMalformed},
 		{"more behind it", `]}`, `]}{}`, ErrMalformed},
 	} {
 		at := strings.LastIndex(good, row.old)

@@ -17,9 +17,9 @@ const CopiesMax = 1_000
 
 // Copies says which replicas a stream should have. It is zero until all nodes know Release03.
 type Copies struct {
-	// Wanted is their number. A smaller cluster keeps one on each node.
+	// Wanted is the replication factor. A cluster with fewer nodes keeps one replica on each.
 	Wanted int `json:"wanted"`
-	// Inherited means that nobody chose Wanted: the stream had so many at the upgrade.
+	// Inherited means that nobody chose Wanted: the stream had that many replicas at the upgrade.
 	Inherited bool `json:"inherited,omitempty"`
 	// Placed means that the cluster moves no replica to spread racks or bytes. OrderBalance ends that.
 	Placed bool `json:"placed,omitempty"`
@@ -36,8 +36,8 @@ func (a Arguments) Copies() int {
 	return replicasDefault
 }
 
-// WantedCopies returns the number of replicas that the stream should have in a cluster that
-// is large enough.
+// WantedCopies returns the replication factor: the number of replicas that the stream should have in a
+// cluster that is large enough.
 func (s *Stream) WantedCopies() int { return cmp.Or(s.Copies.Wanted, s.Staying()) }
 
 // ChosenCopies is WantedCopies, except that it lifts an inherited number to the declared one.

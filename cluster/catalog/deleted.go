@@ -60,9 +60,9 @@ type Deletion struct {
 // Deletion returns the name by which commands refer to d.
 func (d *Deleted) Deletion() Deletion { return Deletion{d.Stream.Incarnation, d.Stream.Epoch} }
 
-// Counting returns the nodes whose copies would count in an election.
+// Counting returns the nodes whose copies would count towards the quorum of an election.
 func (d *Deleted) Counting() (nodes []protocol.NodeID) {
-	sole := len(d.Stream.Voters()) == 1 // a sole voter may lead even while set aside
+	sole := len(d.Stream.Voters()) == 1 // a sole voter may lead even while it is marked NonVoting
 	for _, r := range d.Stream.Replicas {
 		if r.Voter && (!r.NonVoting || sole) && !slices.Contains(d.Lost, r.Node) {
 			nodes = append(nodes, r.Node)

@@ -55,6 +55,6 @@
 //     apply the log from there on (RaiseVersion).
 //   - Stream.Retention alone decides a stream's limits. Stream.Policy and
 //     Stream.OperatorPolicy are what Policies.Govern gives for its name.
-//   - A user's change and its Event are one step, so neither exists alone.
+//   - A user's change and its Event in the audit log are one step, so neither exists alone.
 //   - No message and no stored offset is here: those are in the streams.
 package catalog

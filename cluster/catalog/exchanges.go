@@ -22,7 +22,7 @@ const (
 const (
 	// BindingsMax bounds the bindings of one exchange, because each change copies their list.
 	BindingsMax = 10_000
-	// VHostBindingsMax bounds those of a virtual host, because deleting a stream searches them.
+	// VHostBindingsMax bounds the bindings of a virtual host, because deleting a stream searches them.
 	VHostBindingsMax = 100_000
 )
 
@@ -335,7 +335,7 @@ func (e *edit) dropBindings(old *Exchange, matches func(Binding) bool) (spent bo
 	}
 	x := *old
 	if x.Bindings = slices.DeleteFunc(slices.Clone(old.Bindings), matches); len(x.Bindings) == 0 {
-		x.Bindings = nil // as a snapshot would bring it back
+		x.Bindings = nil // nil, to equal a state that is restored from a snapshot
 	}
 	if x.BuiltIn() && x.Bindings == nil {
 		e.removeExchange(x.VHost, x.Name)

@@ -196,7 +196,7 @@ func TestExchanges_limits(t *testing.T) {
 	}
 	undelete := &UndeleteStreams{Streams: []Deletion{{gone.Incarnation, gone.Epoch}}}
 	if err := w.do(undelete).Err(); !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "under a new name") {
-		t.Errorf("an undelete without room for its binding: %v", err)
+		t.Errorf("an undelete whose binding exceeds the limit: %v", err)
 	}
 }
 

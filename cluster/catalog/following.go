@@ -19,7 +19,7 @@ func (f *Feed) SourceVHost(vhost string) string {
 	return vhost
 }
 
-// Taker returns a test for the streams that the feed would mirror by their own names.
+// Taker returns a predicate for the streams that the feed would mirror by their own names.
 func (f *Feed) Taker() func(vhost, name string) bool {
 	matcher, err := f.Matcher()
 	return func(vhost, name string) bool {

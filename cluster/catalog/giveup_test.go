@@ -8,7 +8,7 @@ func TestGiveUpNodes_keepsWhatTheNodeHas(t *testing.T) {
 	w.ok(&CreateStreams{Streams: []NewStream{newStream("mine", "n1"), newStream("shared", "n1", "n2", "n3"), newStream("theirs", "n2", "n3")}})
 	w.refused(&GiveUpNodes{Keep: "n9"}, ErrNodeMissing)
 	before, _ := w.state.Stream("/", "shared")
-	w.ok(&RegisterReplicas{Node: "n1", Streams: []Registered{{before.Incarnation, 0}}}) // set aside: it counts all the same
+	w.ok(&RegisterReplicas{Node: "n1", Streams: []Registered{{before.Incarnation, 0}}}) // non-voting: it counts all the same
 	w.ok(&GiveUpNodes{Keep: "n1"})
 	if _, ok := w.state.Stream("/", "theirs"); ok {
 		t.Error("a stream without a replica here is still there")

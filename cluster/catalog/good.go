@@ -14,9 +14,9 @@ import (
 // That only explains in advance, because a copy can go bad afterwards. The stream's leader
 // therefore applies the rule again, before the replica loses its vote and before it loses its files.
 
-// Finding is what the nodes report about one copy. The zero value holds nothing against it.
+// Finding is what the nodes report about one copy. The zero value reports no problem.
 type Finding struct {
-	Lag     string // why it is not known to hold the commit
+	Lag     string // why the copy is not known to hold all committed chunks
 	Damaged bool
 }
 
@@ -36,8 +36,8 @@ type Survey struct {
 	Findings Findings
 }
 
-// Flaw says why a copy is not good, or returns "". A good copy counts, holds the commit, and has
-// no known damage.
+// Flaw says why a copy is not good, or returns "". A good copy counts towards the quorum, holds all
+// committed chunks, and has no known damage.
 func (v Survey) Flaw(r Replica) string {
 	switch found := v.Findings[r.Node]; {
 	case r.NonVoting || !r.Voter:
@@ -77,7 +77,7 @@ func (s *State) CanShrink(stream *Stream, v Survey) error {
 		switch {
 		case r.Leaving:
 		case s.Leaving(r.Node):
-			if stream.Staying() == 1 || s.hasPlaceFor(stream, v.Up) { // a sole replica waits for a place
+			if stream.Staying() == 1 || s.hasPlaceFor(stream, v.Up) { // a sole replica waits for a node that can take it
 				coming++
 			}
 		case !r.Voter && v.Up(r.Node):
@@ -103,8 +103,8 @@ func (s *State) CanShrink(stream *Stream, v Survey) error {
 	return nil
 }
 
-// Shrinking tries commands. It returns the state after them, and there the streams from which they
-// take a voter.
+// Shrinking applies commands as a dry run. It returns the resulting state, and the streams in it that
+// lose a voter.
 func (s *State) Shrinking(bodies ...Body) (after *State, streams []*Stream) {
 	after = s
 	for _, body := range bodies {

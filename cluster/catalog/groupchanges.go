@@ -117,7 +117,7 @@ const Unseen = -1
 
 // GroupSteps returns the commands that update the groups after nodes have gone or
 // returned. The members of an absent node are disconnected at once, and presumed down
-// after patience milliseconds. They stay presumed down even if a new observer counts a
+// after timeout milliseconds. They stay presumed down even if a new observer counts a
 // shorter absence. The members of a removed node leave.
 func GroupSteps(s *State, away Away, timeout int64) []Body {
 	var steps []Body

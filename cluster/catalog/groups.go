@@ -12,7 +12,7 @@ import (
 // itself, not as a partition of a super stream.
 const Plain = -1
 
-// Group is the consumers of one stream that share a name, of which one is
+// Group is the consumers of one stream that share a consumer name, of which one is
 // active at a time.
 type Group struct {
 	VHost  string `json:"vhost"`
@@ -32,8 +32,8 @@ type Member struct {
 	MemberID
 	Role  Role  `json:"role"`
 	Reach Reach `json:"reach,omitempty"`
-	// Revoked counts the turns that ended without the member's answer. A node that catches up
-	// skips states, so it may find the member Active both before and after another one's turn.
+	// Revoked counts the member's turns as the active consumer that ended without its answer. A node that
+	// catches up skips states, so it may find the member Active both before and after another one's turn.
 	Revoked uint64 `json:"revoked,omitempty" since:"4"`
 }
 

@@ -23,7 +23,7 @@ type Source struct {
 // SourceKind is a way to give a stream a limit.
 type SourceKind string
 
-// The ways, from the weakest to the strongest.
+// The sources of a limit, from the lowest precedence to the highest.
 const (
 	ByArgument       SourceKind = "argument"
 	ByPolicy         SourceKind = "policy"

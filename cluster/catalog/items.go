@@ -7,7 +7,7 @@ import (
 )
 
 // Item names one definition that a feed of a whole cluster can copy and delete. Streams and virtual
-// hosts are none, because a feed never deletes them.
+// hosts are not items, because a feed never deletes them.
 type Item struct {
 	Kind  ItemKind `json:"kind"`
 	VHost string   `json:"vhost,omitempty"`
@@ -125,7 +125,7 @@ func (s *State) Copied(i Item) bool {
 	return ok
 }
 
-// CopiedItems yields the items with that mark. Some may not exist.
+// CopiedItems yields the items that are marked as copied. Some may not exist.
 func (s *State) CopiedItems() iter.Seq[Item] { return values(s.copied.all()) }
 
 // adoptItems marks all definitions as copied, except those of one user.

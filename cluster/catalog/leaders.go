@@ -104,7 +104,7 @@ func (s *Stream) electable(a Assign) *Refusal {
 	switch {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, a.Node)
-	case !r.Voter || r.NonVoting && len(s.Voters()) > 1: // a sole voter may lead even while set aside
+	case !r.Voter || r.NonVoting && len(s.Voters()) > 1: // a sole voter may lead even while it is marked NonVoting
 		return refuse(ErrUnsafe, "the replica of %q on %q counts for nothing and can't lead", s.Name, a.Node)
 	}
 	return nil
@@ -136,7 +136,7 @@ func (c *TransferLeaders) apply(e *edit) []Outcome {
 			continue
 		}
 		if s.Leader.Node == x.To {
-			x.To = "" // there already
+			x.To = "" // the target already leads
 		}
 		if s.Target != x.To {
 			s.Target = x.To

@@ -53,15 +53,15 @@ type Mirror struct {
 	Since chunk.Timestamp `json:"since"` // never 0
 	// Home is State.Site of the cluster whose ordinary stream it follows, maybe through other mirrors.
 	Home string `json:"home,omitempty" since:"5"`
-	// References holds digests of the references that it has from its source. The others belong to its
-	// own consumers.
+	// References holds digests of the consumer names whose offsets the mirror has from its source. Other
+	// names belong to its own consumers.
 	References string `json:"references,omitempty" since:"5"`
 	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
 	Feed string `json:"feed,omitempty"`
 	Halt Halt   `json:"halt,omitzero"`
 	// Gap, if given, is the end of the mirror at which an operator has accepted a gap.
 	Gap Number `json:"gap,omitzero"`
-	// Demoted means that it was an ordinary stream, and has followed no feed since.
+	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
 	// Switched means that a switch has demoted it, so another site may have continued it.
 	Switched bool `json:"switched,omitempty" since:"5"`
@@ -171,7 +171,7 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 // DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
 type DeleteFeed struct {
 	Name string `json:"name"`
-	// Promoted ends it as its last promotion does: the copied definitions become this cluster's own.
+	// Promoted ends the feed as its last promotion does: the copied definitions become this cluster's own.
 	Promoted bool `json:"promoted,omitempty" since:"5"`
 }
 
@@ -208,7 +208,7 @@ const (
 	MirrorResume MirrorStep = "resume"
 	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
 	MirrorAcceptGap MirrorStep = "accept-gap"
-	// MirrorHoles gives a mirror the holes of its source.
+	// MirrorHoles gives a mirror the offset gaps (holes) of its source.
 	MirrorHoles MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
 	MirrorPromote MirrorStep = "promote"

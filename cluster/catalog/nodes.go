@@ -13,7 +13,7 @@ type PutNode struct {
 	Rack      string          `json:"rack,omitempty"`
 	Version   string          `json:"version,omitempty"`
 	// Replace accepts that the member comes back with another disk: all its
-	// replicas are set aside (D1). Without it such a node is refused, since it
+	// replicas become non-voting (D1). Without it such a node is refused, since it
 	// may be a second one under the same name.
 	Replace bool `json:"replace,omitempty"`
 }
@@ -45,7 +45,7 @@ func (c *PutNode) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// emptied sets all replicas of a node aside.
+// emptied makes all replicas of a node non-voting.
 func (e *edit) emptied(id protocol.NodeID) {
 	before := e.State
 	for _, d := range before.deleted.all() {

@@ -3,7 +3,7 @@ package catalog
 import "github.com/millrace/millrace/replication/protocol"
 
 // MarkOutdated records that a node runs on an earlier copy of its data directory. Its replicas
-// may lack what they have acknowledged, so they are set aside (D1).
+// may lack what they have acknowledged, so they become non-voting (D1).
 //
 // A voter stays if the other voters that count are no majority. Every election then needs all
 // of them, so the newest copy wins. That also lets copies of all nodes start, in any order.
@@ -37,7 +37,7 @@ func (c *MarkOutdated) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// outdateCopy does the same for a deleted stream.
+// outdateCopy applies MarkOutdated to a node's copy of a deleted stream.
 func (e *edit) outdateCopy(d Deleted, node protocol.NodeID) {
 	switch s := *d.Stream; {
 	case len(d.Counting()) > d.Quorum():
@@ -49,7 +49,7 @@ func (e *edit) outdateCopy(d Deleted, node protocol.NodeID) {
 	}
 }
 
-// needsVote tells whether a replica counts, and the others that count are no majority.
+// needsVote tells whether a replica is voting, and the other voting replicas are no quorum without it.
 func (s *Stream) needsVote(at int) bool {
 	counting := 0
 	for _, r := range s.Replicas {

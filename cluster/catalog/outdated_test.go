@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// A replica is set aside only while the others can elect a leader without it.
+// A replica becomes non-voting only while the others can elect a leader without it.
 func TestMarkOutdated_leavesAMajority(t *testing.T) {
 	w := newWorld(t, "n1")
 	w.upgrade()

@@ -313,7 +313,7 @@ func (c *ChangePolicies) in(old Policies) (Policies, *Refusal) {
 		return nil, refuse(ErrLimit, "the patterns of a virtual host's policies may have %d characters together, with their repetitions written out", patternsBytesMax)
 	}
 	if len(list) == 0 {
-		return nil, nil // as a snapshot would bring it back
+		return nil, nil // nil, to equal a state that is restored from a snapshot
 	}
 	slices.SortFunc(list, Precedence)
 	return list, nil

@@ -28,7 +28,7 @@ func isQueueKey(key string) bool {
 // KeyUse says what a key of a policy's definition does here.
 type KeyUse int
 
-// The uses.
+// The values of KeyUse.
 const (
 	KeyWorks   KeyUse = iota
 	KeyIdle           // in this policy it has no effect on RabbitMQ's streams and exchanges either

@@ -33,7 +33,7 @@ func presetOf(definition map[string]json.RawMessage) Arguments {
 
 func textOf(value json.RawMessage) string { return strings.Trim(string(value), `"`) }
 
-// WithPreset returns the arguments with a Preset of those that they lack and others has.
+// WithPreset returns the arguments with a Preset that takes their missing values from others.
 func (a Arguments) WithPreset(others Arguments) Arguments {
 	a.Preset = Preset{
 		SegmentBytes:  unless(a.SegmentBytes, others.SegmentBytes),

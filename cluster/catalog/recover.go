@@ -34,7 +34,7 @@ func (s *Stream) NeedsRecovery(answers []protocol.Remains) bool {
 		leads = leads || a.Leads == s.Epoch
 	}
 	if leads && voters >= s.Configuration().Quorum() {
-		return false // the leader fills those that are set aside (D2)
+		return false // the non-voting replicas catch up from the leader (D2)
 	}
 	return s.SelectLeader(reports).Kind != protocol.Elected
 }
@@ -66,7 +66,7 @@ type RecoveryPlan struct {
 }
 
 // PlanRecovery chooses the best of the replicas that have answered. There must be one. The highest
-// tail wins, even if its replica is a learner or set aside.
+// tail wins, even if its replica is a learner or non-voting.
 func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 	best := slices.MaxFunc(answers, protocol.Remains.Compare)
 	plan := RecoveryPlan{Recovery: Recovery{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: best.Node}, Best: best}
@@ -83,9 +83,9 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 	return plan
 }
 
-// HolesAfterRecovery returns the holes with which a stream continues from a copy that ends at next.
-// Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A mirror
-// and a restore need no hole, because they copy the lost messages again.
+// HolesAfterRecovery returns the offset gaps (holes) with which a stream continues from a copy that ends
+// at next. Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A
+// mirror and a restore need no hole, because they copy the lost messages again.
 func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool) chunk.Holes {
 	switch {
 	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:

@@ -122,7 +122,7 @@ func TestSettleVoters_endsWithAnOutdatedCopyOfADeletedStream(t *testing.T) {
 	}
 }
 
-// The highest tail wins although its replica is set aside. No command of the old leader counts afterwards.
+// The highest tail wins although its replica is non-voting. No command of the old leader counts afterwards.
 func TestRecover_continuesFromTheHighestTail(t *testing.T) {
 	w := newWorld04(t, "n1", "n2", "n3", "n4", "n5")
 	w.led("s", "n1", "n2", "n3", "n4", "n5")

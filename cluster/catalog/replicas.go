@@ -15,7 +15,7 @@ type Registered struct {
 	From protocol.Registration `json:"from"`
 }
 
-// RegisterReplicas sets replicas of one node aside because they were emptied or damaged
+// RegisterReplicas makes replicas of one node non-voting because they were emptied or damaged
 // (D1, A7). Each outcome holds the stream's newest epoch, which the replica must first
 // sync as its promise. If the replica was the leader, a new epoch begins, because an epoch
 // must never have a second leader (A1).
@@ -57,15 +57,15 @@ func (s *Stream) setNonVoting(at int) {
 	}
 }
 
-// Cleared is one replica that may count again.
+// Cleared is a non-voting replica that may count towards the quorum again.
 type Cleared struct {
 	Stream       chunk.Incarnation     `json:"stream"`
 	Node         protocol.NodeID       `json:"node"`
-	Registration protocol.Registration `json:"registration"` // the one that caught up
+	Registration protocol.Registration `json:"registration"` // the registration under which the replica caught up
 	Epoch        chunk.Epoch           `json:"epoch"`        // of the leader that says so
 }
 
-// ClearReplicas lets set-aside replicas count again (D2). Only the leader of a stream's
+// ClearReplicas lets non-voting replicas count towards the quorum again (D2). Only the leader of a stream's
 // newest epoch proposes it, once the replica holds its barrier and
 // everything committed. The coordinator proposes it for a sole voter that leads.
 type ClearReplicas struct {
@@ -207,10 +207,10 @@ func (e *edit) member(id protocol.NodeID) bool {
 type VoterChange struct {
 	Stream       chunk.Incarnation      `json:"stream"`
 	Epoch        chunk.Epoch            `json:"epoch"`
-	Version      protocol.ConfigVersion `json:"version"` // the settled one
+	Version      protocol.ConfigVersion `json:"version"` // the configuration version that the leader has settled
 	Node         protocol.NodeID        `json:"node"`
 	Registration protocol.Registration  `json:"registration"`
-	Voter        bool                   `json:"voter"` // what it is to be
+	Voter        bool                   `json:"voter"` // true promotes the replica, and false demotes it
 }
 
 // ChangeVoters changes one voter in each of many streams (D3). Only the leader of the
@@ -278,7 +278,7 @@ func (s *Stream) voterChangeable(c *VoterChange, at int) *Refusal {
 	return nil
 }
 
-// count returns the number of voters, and the number of voters that are not set aside.
+// count returns the number of voters, and the number of voters that are not marked NonVoting.
 func count(replicas []Replica) (voters, clean int) {
 	for _, r := range replicas {
 		if r.Voter {

@@ -232,7 +232,7 @@ func TestTransferLeaders(t *testing.T) {
 	w.ok(to(""))
 }
 
-// With one of three voters set aside, neither of the other two may go.
+// With one of three voters marked NonVoting, neither of the other two may go.
 func TestChangeVoters_keepsAMajorityThatCounts(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.led("s", "n1", "n2", "n3")

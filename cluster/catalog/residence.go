@@ -21,7 +21,7 @@ const (
 	MakeEmpty                  // an original replica that was never created: start empty
 	JoinEmpty                  // a newly registered replica: start empty, with a promise (D1)
 	EnterAnew                  // acknowledged data is lost: request a new registration first
-	LostAlone                  // the same for the only voter: an operator must decide
+	LostAlone                  // the only voter has lost acknowledged data: an operator must decide
 )
 
 // Residence decides how a node starts its replica. Only a replica that never existed may

@@ -47,7 +47,8 @@ func (s *Stream) Settles(x Settlement) bool {
 	return voters%2 == 0 && s.Led() && x.Epoch == s.Epoch && x.Version == s.ConfigVersion
 }
 
-// paired tells whether there are two voters, each of which holds every committed chunk unless it is set aside (A8).
+// paired tells whether there are two voters, each of which holds every committed chunk unless it is
+// marked NonVoting (A8).
 func (s *Stream) paired() bool {
 	voters, _ := count(s.Replicas)
 	return s.Settled && voters == 2

@@ -218,7 +218,7 @@ func Diff(before, after *State) []Change {
 		}
 	}
 	changes = append(changes, diffGroups(before, after)...)
-	// Access and exchanges are few and looked up afresh: no comparison.
+	// Users, permissions and exchanges are not compared, because they are few and subscribers look them up again.
 	return append(changes, Change{Kind: AccessChanged}, Change{Kind: ExchangeChanged})
 }
 

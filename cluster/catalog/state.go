@@ -165,12 +165,12 @@ type Stream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Mirror is set while the stream takes no publishers, because it copies another one.
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
-	// Holes are the offsets that it skips, because a lost copy may have given them out.
+	// Holes are the stream's offset gaps. It skips these offsets because a lost copy may have assigned them.
 	Holes chunk.Holes `json:"holes,omitempty" since:"5"`
 	// Stored is set if the stream is saved to the bucket.
 	Stored Stored `json:"stored,omitzero" since:"5"`
 
-	// Epoch is the newest that was given out (A1); it grows only.
+	// Epoch is the newest leader epoch that was granted (A1). It only grows.
 	Epoch chunk.Epoch `json:"epoch"`
 	// Leader leads Epoch; zero while an election is under way.
 	Leader Leader `json:"leader,omitzero"`
@@ -184,7 +184,7 @@ type Stream struct {
 	Settled bool `json:"settled,omitempty" since:"5"`
 	// Recovered is the first epoch after the last recovery. Chunks of earlier epochs may be lost (A9).
 	Recovered chunk.Epoch `json:"recovered,omitempty" since:"5"`
-	// Preferred breaks ties in elections: the place that was chosen for the
+	// Preferred breaks ties in elections: the node that was chosen for the
 	// leader, or the target of the last transfer.
 	Preferred protocol.NodeID `json:"preferred,omitempty"`
 	// Target is the node to which an operator is moving the leader. The next election
@@ -199,7 +199,7 @@ type Stream struct {
 type Leader struct {
 	Node protocol.NodeID `json:"node"`
 	Run  protocol.RunID  `json:"run"`
-	// ConfigVersion is the one by which it was elected (A4).
+	// ConfigVersion is the configuration under which the leader was elected (A4).
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`
 }
 
@@ -211,8 +211,8 @@ type Replica struct {
 	Voter bool `json:"voter,omitempty"`
 	// Leaving means that the replica is removed once the others can do without it.
 	Leaving bool `json:"leaving,omitempty"`
-	// NonVoting means that the replica is set aside: it receives chunks, but its votes and
-	// acknowledgements don't count until it is cleared (D2).
+	// NonVoting means that the replica receives chunks, but its votes and acknowledgements don't count
+	// towards the quorum until it is cleared (D2). "aside" is the stored name.
 	NonVoting bool `json:"aside,omitempty"`
 	// Registration is the configuration version at which the replica was last registered
 	// (D1). It is 0 for an original replica.
@@ -251,7 +251,7 @@ func (s *Stream) Replica(node protocol.NodeID) (Replica, bool) {
 // HasReplica tells whether the stream has a replica on a node.
 func (s *Stream) HasReplica(node protocol.NodeID) bool { return s.replica(node) >= 0 }
 
-// Stable tells whether no replica of the stream is joining, leaving or set aside.
+// Stable tells whether no replica of the stream is joining, leaving or non-voting.
 func (s *Stream) Stable() bool {
 	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.NonVoting })
 }

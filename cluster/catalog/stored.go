@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Stored says what the bucket holds of a stream. It is zero if the stream is not saved.
+// Stored says what the bucket (tiered storage) holds of a stream. It is zero if the stream is not saved.
 //
 // Invariants: First ≤ Next. The bucket's parts have every offset between them. No log start passes Next.
 type Stored struct {
@@ -42,21 +42,23 @@ func (t Totals) Minus(u Totals) Totals {
 // AtMost returns the lower of each count.
 func (t Totals) AtMost(u Totals) Totals { return t.Minus(t.Minus(u)) }
 
-// SavedRestorePoint describes the last cut that is known to be in the bucket.
+// SavedRestorePoint describes the last restore point that is known to be in the bucket. "cut" is its
+// stored name.
 type SavedRestorePoint struct {
 	Epoch       chunk.Epoch     `json:"epoch"`
 	ClockMillis int64           `json:"clock-ms"`
 	Time        chunk.Timestamp `json:"time"`
 	Next        chunk.Offset    `json:"next,omitempty"`
-	// The cut itself holds the messages from From on, and Remainder counts them.
+	// The restore point itself holds the messages from From on, and Remainder counts them.
 	From      chunk.Offset `json:"from,omitempty"`
 	Remainder Totals       `json:"remainder,omitzero"`
-	// Terms is a hash of the stream's name and limits. Sum is one of all that the cut says, or 0 if the cut is lost.
+	// Terms is a hash of the stream's name and limits. Sum is a hash of the restore point's whole content,
+	// or 0 if the restore point is lost.
 	Terms uint64 `json:"terms,omitempty"`
 	Sum   uint64 `json:"sum,omitempty"`
 }
 
-// Compare orders cuts as their keys do.
+// Compare orders restore points in the same way as their object keys.
 func (c SavedRestorePoint) Compare(d SavedRestorePoint) int {
 	return cmp.Or(cmp.Compare(c.Epoch, d.Epoch), cmp.Compare(c.ClockMillis, d.ClockMillis))
 }
@@ -67,7 +69,8 @@ func (s *Stream) Saved() bool { return s.Stored.Since != 0 }
 // Size counts the messages between First and Next.
 func (s *Stored) Size() Totals { return s.Totals.Minus(s.Dropped) }
 
-// Held counts the stream's messages in the bucket: those of the parts, and those that only the last cut has.
+// Held counts the stream's messages in the bucket: those of the parts, and those that only the last
+// restore point has.
 func (s *Stored) Held() Totals {
 	if s.RestorePoint.From != s.Next {
 		return s.Size()
@@ -75,7 +78,7 @@ func (s *Stored) Held() Totals {
 	return s.Size().Plus(s.RestorePoint.Remainder)
 }
 
-// beginSaving is for a stream whose present epoch has no leader yet.
+// beginSaving starts to save a stream whose present epoch has no leader yet.
 func (s *Stream) beginSaving() {
 	s.Stored = Stored{Since: s.Epoch, First: s.Origin.FirstOffset, Next: s.Origin.FirstOffset}
 }
@@ -189,7 +192,7 @@ type ResumeStream struct {
 	// First and Next are those of the Stored that the leader has seen.
 	First chunk.Offset `json:"first,omitempty"`
 	Next  chunk.Offset `json:"next,omitempty"`
-	// Stored.Since is the new epoch. It is higher than that of every cut in the bucket.
+	// Stored.Since is the new epoch. It is higher than that of every restore point in the bucket.
 	Stored Stored `json:"stored"`
 }
 

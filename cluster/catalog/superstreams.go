@@ -154,7 +154,7 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 type DeleteSuperStream struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
-	// Unled: only if none of its partitions ever had a leader.
+	// Unled deletes the super stream only if none of its partitions ever had a leader.
 	Unled bool `json:"unled,omitempty" since:"3"`
 	// KeepStreams leaves the partitions as plain streams.
 	KeepStreams bool `json:"keep-streams,omitempty" since:"3"`

@@ -2,9 +2,9 @@ package catalog
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Switch records how far a planned switch has come. The source's streams are read-only meanwhile.
-// Either its mirrors are promoted or the source is opened again. This record decides which, so no
-// crash and no second operator can cause both.
+// Switch records how far a planned failover to the mirrors has come. The source's streams are read-only
+// meanwhile. Either its mirrors are promoted or the source is opened again. This record decides which,
+// so no crash and no second operator can cause both.
 type Switch struct {
 	Step SwitchStep `json:"step,omitempty"`
 	// Serial counts the steps. It keeps a step of an undone switch out of a later one.

@@ -61,7 +61,7 @@ func (p *TopicPermission) key() string { return key(p.VHost, p.User, p.Exchange)
 
 // TopicPermission looks up a user's limit on the keys of an exchange.
 func (s *State) TopicPermission(vhost, user, exchange string) (*TopicPermission, bool) {
-	// Every message to a topic exchange asks. Unlike key, this keeps short names off the heap.
+	// Every message to a topic exchange causes this lookup. Unlike key, this keeps short names off the heap.
 	return s.topics.get(vhost + keySeparator + user + keySeparator + exchange)
 }
 

@@ -46,7 +46,7 @@ func (c MetadataChange) in(m Metadata) Metadata {
 	assign(&m.Protected, c.Protected)
 	assign(&m.Tracing, c.Tracing)
 	if len(m.Tags) == 0 {
-		m.Tags = nil // as a snapshot would bring it back
+		m.Tags = nil // nil, to equal a state that is restored from a snapshot
 	}
 	return m
 }

@@ -103,7 +103,7 @@ func newStream(name string, nodes ...protocol.NodeID) NewStream {
 }
 
 // shape writes a stream's replicas and leader as one line: *leader, l learner,
-// - set aside, ! leaving.
+// - non-voting, ! leaving.
 func shape(s *Stream) string {
 	var b []byte
 	for _, r := range s.Replicas {

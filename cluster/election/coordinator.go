@@ -47,7 +47,8 @@ type Coordinator struct {
 	ReplaceAfter time.Duration
 	// Lookup reports on the copies of a stream. Set it before Run.
 	Lookup catalog.Lookup
-	// Balancing says when replicas are evened out, and Usage asks a node about its own. Set both before Run.
+	// Balancing says when replicas are rebalanced, and Usage asks a node for the sizes of its replicas. Set
+	// both before Run.
 	Balancing planner.Balancing
 	Usage     func(context.Context, protocol.NodeID) (planner.Usage, error)
 

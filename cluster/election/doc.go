@@ -1,5 +1,5 @@
-// Package election runs the elections that give every stream a leader, and looks after its
-// replicas.
+// Package election runs the elections that give every stream a leader, at its creation and on failover,
+// and looks after its replicas.
 //
 // The Coordinator runs on the raft leader. It has the loop, the timers and the calls to replicas
 // and raft, and lets callers wait for a leader. It also measures the replicas (sizes.go).

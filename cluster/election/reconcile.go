@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// reconcile gives streams the replicas that they should have, and evens out the nodes. The next call repeats what fails.
+// reconcile gives streams the replicas that they should have, and rebalances the nodes. The next call
+// repeats what fails.
 func (t *term) reconcile() {
 	view := t.c.raft.View()
 	t.reconciler.SeeDisks(t.c.Disks())

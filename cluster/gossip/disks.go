@@ -13,15 +13,15 @@ import (
 // and the next change must not wait.
 const announceWait = time.Millisecond
 
-// Disks returns the state of each disk that is not sound, this node's included.
+// Disks returns the state of each disk that is not healthy, this node's included.
 func (g *Gossip) Disks() map[protocol.NodeID]disks.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.disks)
 }
 
-// SetOwnDisk sets the troubles in mask to those of s, and has Run tell the other nodes. It does
-// not block.
+// SetOwnDisk sets the flags of this node's disk state that mask selects to their values in s, and has
+// Run tell the other nodes. It does not block.
 func (g *Gossip) SetOwnDisk(mask, s disks.State) (changed bool) {
 	if changed = g.setDisk(g.local.Node, mask, s) != 0; changed {
 		select {
@@ -32,7 +32,7 @@ func (g *Gossip) SetOwnDisk(mask, s disks.State) (changed bool) {
 	return changed
 }
 
-// setDisk returns the troubles that have come or gone.
+// setDisk records the state of a node's disk, and returns the flags that have changed.
 func (g *Gossip) setDisk(node protocol.NodeID, mask, s disks.State) (changed disks.State) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

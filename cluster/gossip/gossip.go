@@ -48,7 +48,7 @@ type Local struct {
 	Presence  *identity.Presence
 	// Member returns an error for a node that may not take part.
 	Member func(protocol.NodeID) error
-	// DiskChanged, if set, receives the troubles that have come or gone at another node's disk.
+	// DiskChanged, if set, receives the flags that have changed in the state of another node's disk.
 	DiskChanged func(disks.State)
 	Log         hclog.Logger
 }

@@ -67,7 +67,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 
 // dropOldDisk removes a member from raft because it returns with another disk. Its votes and
 // entries were on the old one, so raft must add it as a new server. The PutNode that follows
-// sets its replicas aside (D1).
+// makes its replicas non-voting (D1).
 func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot string) error {
 	if node == m.c.Node {
 		return fmt.Errorf("%w: %q leads the metadata with another data directory", metaraft.ErrTwin, node)

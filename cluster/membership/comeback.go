@@ -25,7 +25,7 @@ import (
 //
 // So the node takes part in nothing until a majority knows it by this directory. If another
 // directory has replaced this one, the node drops its metadata and joins again under a new disk
-// id. It keeps its streams' files, and the cluster sets those replicas aside until they have
+// id. It keeps its streams' files, and the cluster keeps those replicas non-voting until they have
 // caught up (D1, D2).
 //
 // The node that answers may be out of date too. The catalog's version tells which of two disks
@@ -91,8 +91,9 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 	return unsure
 }
 
-// comeBack waits for a verdict on this data directory. Its knocks also give the others the
-// node's current address. It returns an ErrTwin if another process has the node's name.
+// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot RPCs
+// also give the others the node's current address. It returns an ErrTwin if another process has the
+// node's name.
 func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id, others := l.Identity.Get(), l.Addresses.Others(l.Node)
 	records := map[protocol.NodeID]record{}

@@ -8,7 +8,7 @@
 // Members is the leader's side. It admits nodes (admit.go), keeps raft's servers equal to the
 // catalog's nodes (voters.go) and serves the operator's calls (members.go).
 //
-// Nodes without a link talk by knocks. A knock is one question and its answer on a connection
+// Nodes without a link talk by one-shot RPCs. Each is one question and its answer on a connection
 // of its own, which an authenticated node may open without being a member (peers.go).
 //
 // Invariants:

@@ -69,7 +69,7 @@ func (l *Local) Enter(ctx context.Context) error {
 	return err
 }
 
-// Register has the leader record this node with its current Endpoints. It uses knocks, because a
+// Register has the leader record this node with its current Endpoints. It uses one-shot RPCs, because a
 // removed node gets no link and must still learn why.
 func (l *Local) Register(ctx context.Context) error {
 	me := applicant{*l.self(), l.peers.boot, l.Identity.Get().Cluster}
@@ -102,7 +102,7 @@ func (l *Local) Register(ctx context.Context) error {
 // cluster may have taken over a known address, and its refusal does not count.
 func rejected(err error) bool { return final(err) && !errors.Is(err, metaraft.ErrOtherCluster) }
 
-// askToEnter keeps knocking at all known addresses until this node is admitted, and returns a log
+// askToEnter keeps sending one-shot RPCs to all known addresses until this node is admitted, and returns a log
 // index that shows the admission. It gives up after enterRound, or when this node becomes leader.
 func (l *Local) askToEnter(ctx context.Context, self *catalog.PutNode) (uint64, error) {
 	type answer struct {

@@ -21,7 +21,7 @@ import (
 //	   └────── asked by a founder ────────► pledged to it ─────── it is a member ──► joins
 //
 // A founder gives up when it meets a founder with a lower name. Its supporters learn that at
-// their next knock, and are free again.
+// their next one-shot RPC, and are free again.
 
 var noPledge identity.Pledge
 

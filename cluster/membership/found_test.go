@@ -61,7 +61,7 @@ func emptyNode(t *testing.T) *Local {
 	return &Local{Config: c, peers: &peers{Config: c}}
 }
 
-// A founder's knock may arrive while this node is deciding to found a cluster itself.
+// A founder's one-shot RPC may arrive while this node is deciding to found a cluster itself.
 func TestFound_keepsAPledgeGivenMeanwhile(t *testing.T) {
 	l := emptyNode(t)
 	free, founder := l.peers.introduce(), introduction{Node: "f", Disk: "1"}

@@ -79,7 +79,7 @@ func (p *peers) generationOf(node protocol.NodeID) identity.Generation {
 	return identity.Generation{}
 }
 
-// heard takes the body of a MethodWho.
+// heard records the generation that another node announces in a MethodWho request.
 func (l *Local) heard(from protocol.NodeID, body []byte) {
 	var a announcement
 	if json.Unmarshal(body, &a) == nil && a.Generation.Number > 0 && a.Generation.Disk == l.Addresses.Peers()[from].Disk {

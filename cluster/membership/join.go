@@ -26,7 +26,7 @@ type Joins struct {
 func (j Joins) Alone() bool { return len(j.Addresses) == 0 && j.Expect <= 1 }
 
 const (
-	// searchPause is the time between two rounds of knocks.
+	// searchPause is the time between two rounds of one-shot RPCs.
 	searchPause = 100 * time.Millisecond
 	// reportEvery is how often a waiting node logs what it waits for.
 	reportEvery = 5 * time.Second
@@ -61,7 +61,7 @@ type search struct {
 	*Config
 	peers    *peers
 	self     *catalog.PutNode
-	failures map[string]error // of the last round's knocks, by address
+	failures map[string]error // of the last round's one-shot RPCs, by address
 	obstacle string           // why there is no cluster yet
 }
 
@@ -70,7 +70,7 @@ func (s *search) run(ctx context.Context) error {
 		if done, err := s.round(ctx); done || err != nil {
 			return err
 		}
-		if why == "" || ctx.Err() == nil { // a round that ctx has cut short would hide the real reason
+		if why == "" || ctx.Err() == nil { // a round that ctx has interrupted would hide the real reason
 			why = s.reason()
 		}
 		s.Waiting(why)
@@ -93,7 +93,7 @@ func (s *search) reason() string {
 	return why
 }
 
-// round knocks at every address once, and takes the step that the responses allow.
+// round sends a one-shot RPC to every address, and takes the step that the responses allow.
 func (s *search) round(ctx context.Context) (done bool, err error) {
 	members, err := s.findMembers(ctx)
 	if err != nil {
@@ -115,7 +115,7 @@ func (s *search) round(ctx context.Context) (done bool, err error) {
 	return false, nil
 }
 
-// findMembers knocks at all addresses and returns the responders that are members of a
+// findMembers asks all addresses and returns the responders that are members of a
 // cluster. The error is a permanent refusal from any responder.
 func (s *search) findMembers(ctx context.Context) (members []introduction, refused error) {
 	var oneShots sync.WaitGroup

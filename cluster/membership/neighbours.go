@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// neighbourAgeMax is how long a node counts as present after a knock or a response.
+	// neighbourAgeMax is how long a node counts as present after a one-shot RPC or a response.
 	neighbourAgeMax = 3 * time.Second
 	// heardAgeMax is how long a second-hand address is kept. Every response repeats the live
-	// ones, and every knock at a dead one delays a round.
+	// ones, and every one-shot RPC to a dead one delays a round.
 	heardAgeMax = 10 * time.Second
 	// heardMax bounds the second-hand addresses, and neighboursMax the neighbours. The oldest
 	// are dropped first.
@@ -21,7 +21,7 @@ const (
 	neighboursMax = 256
 )
 
-// neighbours are the nodes that this one has met by knocks lately. They let a node without a
+// neighbours are the nodes that this one has met by one-shot RPCs lately. They let a node without a
 // catalog find the others.
 type neighbours struct {
 	mu     sync.Mutex // guards all below

@@ -36,7 +36,7 @@ func TestNeighbours_trimmed(t *testing.T) {
 	})
 }
 
-// Nodes that knocked, of whatever names, are forgotten too.
+// Nodes that sent a one-shot RPC, of whatever names, are forgotten too.
 func TestNeighbours_ofManyNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var n neighbours

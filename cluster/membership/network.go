@@ -33,7 +33,7 @@ type Network interface {
 
 // Host is what a Network calls on its node. Local implements it.
 type Host interface {
-	// ServeOneShot answers a knock.
+	// ServeOneShot answers a one-shot RPC.
 	ServeOneShot(ctx context.Context, from protocol.NodeID, question []byte) []byte
 	// Asked answers a request from a linked node.
 	Asked(ctx context.Context, from protocol.NodeID, method uint16, body []byte) (status uint16, answer []byte)
@@ -112,7 +112,7 @@ func (l *Local) ServeOneShot(ctx context.Context, from protocol.NodeID, text []b
 // respond answers a peer that has proven to be q.Me.Node.
 func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	if q.Me.Boot == l.peers.boot {
-		return response{}, nil // this process has knocked at its own address
+		return response{}, nil // this process has dialed its own address
 	}
 	if err := l.peers.checkCaller(ctx, q.Me); err != nil {
 		if l.peers.neighbours.mayLog() {
@@ -138,7 +138,7 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	return response{}, fmt.Errorf("unknown question %q; this node may be of an older version", q.Ask)
 }
 
-// forwardJoin asks the leader to admit the node that knocks.
+// forwardJoin asks the leader to admit the node that has sent the one-shot RPC.
 func (l *Local) forwardJoin(ctx context.Context, q question) (response, error) {
 	if q.Join == nil || q.Join.ID != q.Me.Node || q.Join.Disk != q.Me.Disk {
 		return response{}, errors.New("the join is not the node's own")

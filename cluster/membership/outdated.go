@@ -13,10 +13,10 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// An outdated node lacks votes, entries and messages that it has acknowledged. It keeps its raft
-// closed until the others have committed a catalog.MarkOutdated without it. That sets its replicas
-// aside. It also proves that a majority of the others holds every earlier entry, so the node's
-// old log can no longer decide an election.
+// An outdated node lacks votes, entries and messages that it has acknowledged. It keeps its raft closed
+// until the others have committed a catalog.MarkOutdated without it. That makes its replicas non-voting.
+// It also proves that a majority of the others holds every earlier entry, so the node's old log can no
+// longer decide an election.
 //
 // The others can't do that if they are outdated too, as after a restore of snapshots that were
 // taken one after the other. Once every member answers, the outdated ones then open their rafts
@@ -103,7 +103,8 @@ func (l *Local) awaitMark(ctx context.Context) error {
 	return nil
 }
 
-// askForMark asks a running member to propose the mark, and tells whether it is committed.
+// askForMark asks a running member to propose a catalog.MarkOutdated for this node, and tells whether it
+// is committed.
 func (l *Local) askForMark(ctx context.Context, records map[protocol.NodeID]record) bool {
 	for _, r := range records {
 		if !r.entered {
@@ -126,7 +127,7 @@ func (l *Local) forwardMark(ctx context.Context, node protocol.NodeID) error {
 	return l.proposeMark(ctx, node)
 }
 
-// markOutdated proposes this node's mark through its own raft, if one is due.
+// markOutdated proposes this node's catalog.MarkOutdated through its own raft, if one is due.
 func (l *Local) markOutdated(ctx context.Context) error {
 	missed := l.Generations.Missed()
 	if missed == 0 {

@@ -17,21 +17,21 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// The questions of a knock.
+// The questions of a one-shot RPC.
 const (
 	askHello  = "hello"  // who are you?
 	askPledge = "pledge" // may I found a cluster with you?
 	askJoin   = "join"   // admit me, as a new or a returning member
-	askMark   = "mark"   // set my replicas aside, because my data directory is an old copy
+	askMark   = "mark"   // make my replicas non-voting, because my data directory is an old copy
 )
 
 const (
-	// oneShotTimeout bounds every knock except a join, which needs a commit.
+	// oneShotTimeout bounds every one-shot RPC except a join, which needs a commit.
 	oneShotTimeout = 2 * time.Second
 	statusTimeout  = time.Second
 )
 
-// introduction is what each side of a knock says about itself.
+// introduction is what each side of a one-shot RPC says about itself.
 type introduction struct {
 	Node    protocol.NodeID `json:"node"`
 	Disk    string          `json:"disk"`
@@ -68,7 +68,7 @@ type response struct {
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
 	// You is the asker's entry in the responder's address book.
 	You identity.Peer `json:"you,omitzero"`
-	// YourGeneration is the newest that the asker has announced to the responder.
+	// YourGeneration is the newest generation that the asker has announced to the responder.
 	YourGeneration identity.Generation `json:"your_generation,omitzero"`
 }
 
@@ -81,7 +81,7 @@ type status struct {
 	You     identity.Peer `json:"you,omitzero"`
 	// Members is the node's address book. Release 0.1 neither sends nor reads it.
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
-	// These are as in a knock's response. YourGeneration is the one from before this request.
+	// These are as in a one-shot RPC's response. YourGeneration is the one from before this request.
 	Outdated       bool                `json:"outdated,omitempty"`
 	YourGeneration identity.Generation `json:"your_generation,omitzero"`
 }

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// votersCheckEvery is how often the voters are checked without a known reason.
+	// votersCheckEvery is how often the voters are checked when no event triggers a check.
 	votersCheckEvery = time.Second
 	// promoteLagMax is the number of entries that a node may lack when it becomes a voter.
 	promoteLagMax = 64

@@ -58,7 +58,7 @@ type reply struct {
 	Answer json.RawMessage `json:"answer"`
 }
 
-// Register serves a method with atLeader, which must be safe to repeat, and returns the Call
+// Register serves a method with atLeader, which must be idempotent, and returns the Call
 // for it. All methods must be registered before the first Serve.
 func Register[Q, A any](r *Raft, method uint16, atLeader func(context.Context, Q) (A, error)) Call[Q, A] {
 	r.handlers[method] = func(ctx context.Context, body []byte) (any, error) {

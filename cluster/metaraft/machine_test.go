@@ -54,7 +54,7 @@ func TestMachine_holdsTheViewWhileItCatchesUp(t *testing.T) {
 	}
 }
 
-// A snapshot that is cut short anywhere is refused as a whole.
+// A snapshot that is truncated anywhere is refused as a whole.
 func TestHostile_truncatedSnapshot(t *testing.T) {
 	next, _, _ := catalog.New().Do(catalog.Command{Body: &catalog.CreateVHost{Name: "v"}})
 	var sink discardSink
@@ -62,12 +62,12 @@ func TestHostile_truncatedSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole := sink.Bytes()
-	for cut := range len(whole) {
+	for length := range len(whole) {
 		failed := error(nil)
 		m := &machine{view: newView(), failed: func(err error) { failed = err }, state: catalog.New()}
 		before := m.view.state.Load()
-		if err := m.Restore(io.NopCloser(bytes.NewReader(whole[:cut]))); err == nil || failed == nil || m.view.state.Load() != before {
-			t.Fatalf("cut to %d of %d bytes: %v, told %v", cut, len(whole), err, failed)
+		if err := m.Restore(io.NopCloser(bytes.NewReader(whole[:length]))); err == nil || failed == nil || m.view.state.Load() != before {
+			t.Fatalf("truncated to %d of %d bytes: %v, told %v", length, len(whole), err, failed)
 		}
 	}
 	m, failed := offlineMachine()

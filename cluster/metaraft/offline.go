@@ -25,7 +25,7 @@ func ForceAlone(s *raftstore.Store, node protocol.NodeID) error {
 	return nil
 }
 
-// offlineMachine returns a machine without subscribers, and the place of its failure.
+// offlineMachine returns a machine without subscribers, and a pointer to the error with which it fails.
 func offlineMachine() (*machine, *error) {
 	failed := new(error)
 	return &machine{view: newView(), failed: func(err error) { *failed = err }, state: catalog.New()}, failed

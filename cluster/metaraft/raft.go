@@ -21,7 +21,7 @@ const (
 	// aloneTimeout is raft's heartbeat, election and lease timeout for a single voter, which
 	// has no other leader to wait for.
 	aloneTimeout = 20 * time.Millisecond
-	// Timeout replaces it for several voters. A failed leader is replaced in about a second,
+	// Timeout replaces aloneTimeout if there are several voters. A failed leader is replaced in about a second,
 	// and the lease outlasts two heartbeats.
 	Timeout = 500 * time.Millisecond
 	// LeaderTimeout is the heartbeat timeout of a node while it leads. Raft sends a heartbeat

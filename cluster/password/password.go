@@ -96,7 +96,7 @@ func Check(text string) error {
 	return err
 }
 
-// storedHash proves passwords.
+// storedHash is a parsed hash against which passwords are checked.
 type storedHash interface {
 	proves(password []byte) bool
 }

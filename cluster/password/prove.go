@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// freeAfter is how long after the last proof its memory goes back to the system. A
+	// freeAfter is how long after the last password check its memory goes back to the system. A
 	// burst of logins is over by then.
 	freeAfter = 2 * time.Second
 	// idleHeapMax is the largest heap for which that is done. A node with a larger heap is
@@ -17,7 +17,7 @@ const (
 	idleHeapMax = 256 << 20
 )
 
-// Prover compares passwords with stored hashes. A proof takes tens of milliseconds of a
+// Prover compares passwords with stored hashes. A check takes tens of milliseconds of a
 // core and 19 MiB by intent, so callers bound how many run at once.
 type Prover struct {
 	decoy argonHash // is checked when the user has no slow hash
@@ -52,7 +52,7 @@ func (p *Prover) Proves(stored string, password []byte) bool {
 	return ok
 }
 
-// freeLater frees the memory of proofs once none has run for a while. That memory is most
+// freeLater frees the memory of password checks once none has run for a while. That memory is most
 // of an idle node's heap, and an idle node does not collect garbage by itself.
 func (p *Prover) freeLater() {
 	p.mu.Lock()

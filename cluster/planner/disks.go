@@ -14,7 +14,7 @@ func (g *Elections) SeeDisk(node protocol.NodeID, s disks.State) { g.disks[node]
 // Disk returns the state of a node's disk.
 func (g *Elections) Disk(node protocol.NodeID) disks.State { return g.disks[node] }
 
-// relieve asks a leader whose disk is full to hand over, if a majority of the voters has room
+// relieve asks a leader whose disk is full to hand over, if a majority of the voters has free space
 // (G4). Neither a pin nor an operator's transfer prevents that. relieve returns false if the
 // leader has no such reason to go.
 func (d *decider) relieve(s *catalog.Stream, p *election) bool {
@@ -45,7 +45,7 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	return true
 }
 
-// shunned ranks a node by its disk, for preference.
+// shunned ranks a node by the state of its disk, so that elections prefer nodes with healthy disks.
 func (d *decider) shunned(id protocol.NodeID) int {
 	if d.elections.Disk(id).Shunned() {
 		return 1

@@ -68,7 +68,7 @@ func TestNextSteps_leavingNodeCopiesToFreeSpace(t *testing.T) {
 		g.ok(&catalog.MarkNode{ID: "n3", Leaving: true})
 		added := NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Added
 		if len(added) != 1 || added[0].Node != want {
-			t.Errorf("%s has no room, and the copies are %+v", tight, added)
+			t.Errorf("%s has no free space, and the copies are %+v", tight, added)
 		}
 	}
 }

@@ -14,7 +14,7 @@
 //     replica_removal.go empties the nodes that leave.
 //   - Planner.Balance adds the handovers that spread leaders evenly (leader_balancer.go).
 //   - Reconcile gives each stream its wanted replicas, and Reconciler times the nodes for it.
-//     It also moves replicas until the nodes are even (rebalance.go), by the measure in scale.go.
+//     It also plans the rebalancing of replicas (rebalance.go), by the measure in scale.go.
 //
 // On every node:
 //

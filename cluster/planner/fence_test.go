@@ -106,7 +106,7 @@ func TestFenceWire_everyTruncation(t *testing.T) {
 		whole := l.encode(l.value)
 		for n := range whole {
 			if _, err := l.decode(whole[:n:n]); !errors.Is(err, ErrRequest) {
-				t.Fatalf("%s cut to %d of %d bytes: %v", l.name, n, len(whole), err)
+				t.Fatalf("%s truncated to %d of %d bytes: %v", l.name, n, len(whole), err)
 			}
 		}
 		if _, err := l.decode(append(bytes.Clone(whole), 0)); !errors.Is(err, ErrRequest) {
@@ -126,8 +126,7 @@ func TestFenceWire_voidStaysVoid(t *testing.T) {
 	}
 }
 
-// TestFenceWire_fullAnswer: reports that fit no more are asked for again, none
-// is cut short.
+// TestFenceWire_fullAnswer: reports that no longer fit are asked for again, and none is truncated.
 func TestFenceWire_fullAnswer(t *testing.T) {
 	answers := make([]FenceAnswer, 12)
 	for i := range answers {

@@ -16,8 +16,8 @@ const (
 	batchMax = 8
 	// moveTimeout is the time after which a move counts as failed.
 	moveTimeout protocol.Tick = 10_000
-	// failureDelays is for how many delays a stream stays put after a failed move. Other streams
-	// get their turn meanwhile.
+	// failureDelays is how long, in multiples of the balancing delay, a leader stays put after a failed
+	// move. Other streams get their turn meanwhile.
 	failureDelays = 10
 )
 

@@ -102,7 +102,7 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 // asksForLocal tells whether a stream's creator has asked for the leader on its own node.
 func asksForLocal(a catalog.Arguments) bool { return a.LeaderLocator == catalog.ClientLocal.String() }
 
-// holdsAboutTheMean tells whether a node has room, and hardly more replicas than the mean of the
+// holdsAboutTheMean tells whether a node has enough free space, and hardly more replicas than the mean of the
 // cluster and that of its rack.
 func (p *Placer) holdsAboutTheMean(id protocol.NodeID) bool {
 	at := slices.IndexFunc(p.nodes, func(n *catalog.Node) bool { return n.ID == id })
@@ -123,7 +123,7 @@ func (p *Placer) holdsAboutTheMean(id protocol.NodeID) bool {
 	return float64(p.loads[id].Replicas) <= (1+tolerance/2)*min(all.value(), rack.value())+1
 }
 
-// fill is 0 for a node that has not been measured.
+// fill returns how full a node's disk is, or 0 if the node has not been measured.
 func (p *Placer) fill(n *catalog.Node) float64 {
 	if s, ok := p.sizes.space(n.ID); ok {
 		return s.fill()
@@ -161,7 +161,7 @@ func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64
 func (p *Placer) leader(chosen []*catalog.Node, local protocol.NodeID, salt uint64) protocol.NodeID {
 	return slices.MinFunc(chosen, func(a, b *catalog.Node) int {
 		return cmp.Or(
-			cmp.Compare(p.health(a, p.disks[a.ID]&^disks.Tight), p.health(b, p.disks[b.ID]&^disks.Tight)), // leading takes no room
+			cmp.Compare(p.health(a, p.disks[a.ID]&^disks.Tight), p.health(b, p.disks[b.ID]&^disks.Tight)), // leading takes no extra disk space
 			cmp.Compare(distance(a, local), distance(b, local)),
 			cmp.Compare(p.loads[a.ID].Leaders, p.loads[b.ID].Leaders),
 			cmp.Compare(mix(salt, a.ID), mix(salt, b.ID)),

@@ -180,7 +180,7 @@ func TestPlace_knowsTheDisks(t *testing.T) {
 	}{
 		{"not on a full one", "n1 n2 n3 n4", states{"n1": disks.Full}, "n2 n3 n4", false},
 		{"nor on a stalled or a tight one", "n1 n2 n3 n4 n5", states{"n2": disks.Stalled, "n3": disks.Tight}, "n1 n4 n5", true},
-		{"room goes before racks", "n1/a n2/a n3/b n4/c", states{"n4": disks.Full}, "n1 n2 n3", true},
+		{"free space goes before racks", "n1/a n2/a n3/b n4/c", states{"n4": disks.Full}, "n1 n2 n3", true},
 		{"slow is better than tight", "n1 n2 n3 n4", states{"n3": disks.Tight, "n4": disks.Slow}, "n1 n2 n4", true},
 		{"drained is better than full", "n1 n2 n3 n4~drain", states{"n3": disks.Full}, "n1 n2 n4", true},
 		{"full is better than down", "n1 n2 n3 n4!down", states{"n3": disks.Full}, "n1 n2 n3", true},

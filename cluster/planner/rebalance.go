@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// The pace of the moves that even out the nodes. All copies count towards it, so these moves wait
-// for repairs, and leave them room.
+// These constants throttle rebalancing. Every running copy counts towards the limits, so rebalancing
+// waits for repairs and leaves capacity for them.
 const (
 	// movesMax copies may run to one node, and as many from the leaders of one node.
 	movesMax = catalog.LearnersMax / 2
@@ -31,12 +31,12 @@ type RebalanceOptions struct {
 	Earlier *catalog.State
 }
 
-// rebalancer adds the moves of an RebalanceOptions to the steps of one call.
+// rebalancer adds the moves that RebalanceOptions allow to the steps of one call of Reconcile.
 type rebalancer struct {
 	*reconciler
 	*scale
 	measure func(*load) float64
-	nodes   []*load // those that have been measured, from light to heavy by measure
+	nodes   []*load // the nodes that have been measured, from light to heavy by measure
 	offers  map[*load][]offer
 	changed map[*catalog.Stream]bool // the streams that get no further move
 	barred  map[route]bool
@@ -71,8 +71,8 @@ type route struct {
 	rack string
 }
 
-// even starts the moves that r.evening allows.
-func (r *reconciler) even() {
+// startRebalance starts the moves that r.rebalance allows.
+func (r *reconciler) startRebalance() {
 	if !r.rebalance.RelieveFullDisks && !r.rebalance.Spread {
 		return
 	}
@@ -142,7 +142,8 @@ func newRebalancer(r *reconciler) *rebalancer {
 	return e
 }
 
-// offer lets a stream's replicas move if all is well with it. During a move it needs three of four.
+// offer lets a stream's replicas move only if the stream is healthy, because during a move its quorum is
+// three of four replicas.
 func (e *rebalancer) offer(s *catalog.Stream) {
 	if e.spares(s) || !s.Led() || !s.Stable() || s.Restoring() || len(s.Replicas) > s.WantedCopies() {
 		return
@@ -296,8 +297,9 @@ func (m mean) with(x float64) mean { return mean{m.sum + x, m.count + 1} }
 
 func (m mean) value() float64 { return m.sum / max(m.count, 1) }
 
-// BalanceReplicas returns the moves that follow a catalog.OrderBalance, one for each stream at
-// most: first out of crowded racks, then those of an RebalanceOptions. It ignores the pace.
+// BalanceReplicas returns the moves that follow a catalog.OrderBalance, one for each stream at most:
+// first out of crowded racks, then those that rebalance the nodes. It ignores the limits on concurrent
+// copies.
 func BalanceReplicas(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes *Sizes) (moves []catalog.Move) {
 	r := newReconciler(s, eligibility, catalog.NoFindings, RebalanceOptions{Sizes: sizes, RelieveFullDisks: true, Spread: true, MoveLeaders: true})
 	r.paced = false
@@ -307,7 +309,7 @@ func BalanceReplicas(s *catalog.State, eligibility map[protocol.NodeID]Eligibili
 			r.close(g)
 		}
 	}
-	r.even()
+	r.startRebalance()
 	for _, a := range r.steps.Added {
 		moves = append(moves, catalog.Move{Stream: a.Stream, From: a.Instead, To: a.Node})
 	}
@@ -328,6 +330,6 @@ func Uneven(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, sizes
 		}
 		return automatic
 	}
-	r.even()
+	r.startRebalance()
 	return len(r.steps.Added) > 0
 }

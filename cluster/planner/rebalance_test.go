@@ -261,7 +261,7 @@ func unevenSizes(random *rand.Rand, streams int, powers, total float64) []float6
 
 // A hundred nodes in three racks hold 10,000 streams of very uneven sizes, none above 2 % of a
 // node's mean. One cluster is doubled, and one is halved.
-func TestEven_aHundredNodes(t *testing.T) {
+func TestRebalance_aHundredNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it computes much on one goroutine")
 	}
@@ -304,7 +304,7 @@ func TestEven_aHundredNodes(t *testing.T) {
 	}
 }
 
-func TestEven_afterGrowth(t *testing.T) {
+func TestRebalance_afterGrowth(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]float64{"empty": 0, "small": 1 << 20, "middling": gigabyte, "large": 10 * gigabyte} {
 		for _, names := range [][]string{{""}, {"a", "b", "c"}} {
@@ -320,7 +320,7 @@ func TestEven_afterGrowth(t *testing.T) {
 	}
 }
 
-func TestEven_fillsUnequalDisksAlike(t *testing.T) {
+func TestRebalance_fillsUnequalDisksAlike(t *testing.T) {
 	f := newFleet(t, racks(6, "")...)
 	f.capacity["n1"] = 2 * terabyte
 	f.capacity["n2"] = terabyte / 2
@@ -334,7 +334,7 @@ func TestEven_fillsUnequalDisksAlike(t *testing.T) {
 }
 
 // Retention lets sizes swing. Unequal racks keep some nodes far from the mean for good.
-func TestEven_restsWhileSizesSwing(t *testing.T) {
+func TestRebalance_restsWhileSizesSwing(t *testing.T) {
 	random := rand.New(rand.NewPCG(5, 6))
 	f := newFleet(t, "a", "a", "a", "a", "a", "b", "b", "c", "c")
 	sizes := unevenSizes(random, 200, 2, terabyte)
@@ -356,7 +356,7 @@ func TestEven_restsWhileSizesSwing(t *testing.T) {
 }
 
 // Any cluster comes to rest, whatever its racks, disks and streams, and no disk overflows for it.
-func TestEven_comesToAnEnd(t *testing.T) {
+func TestRebalance_comesToAnEnd(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 7))
@@ -369,7 +369,7 @@ func TestEven_comesToAnEnd(t *testing.T) {
 			f.capacity[protocol.NodeID(fmt.Sprint("n", i+1))] *= 0.3 + 2*random.Float64()
 		}
 		f.reconciler.ByDefault = false
-		f.settle() // racks come before room
+		f.settle() // racks come before free space
 		before := f.held()
 		f.reconciler.ByDefault = true
 		if moves := f.settle(); moves > 2*3*len(f.bytes) {
@@ -385,7 +385,7 @@ func TestEven_comesToAnEnd(t *testing.T) {
 
 // One stream fills three disks beside three empty ones. The others leave before the disks are
 // tight, without the delay, and although leaders are to stay.
-func TestEven_aGrowingStreamEndsUpAlone(t *testing.T) {
+func TestRebalance_aGrowingStreamEndsUpAlone(t *testing.T) {
 	f := newFleet(t, racks(6, "a", "b", "c")...)
 	f.reconciler.Balancing = Balancing{ByDefault: true, Delay: 1 << 40}
 	f.create("n1 n2 n3", times(36, gigabyte)...)
@@ -407,7 +407,7 @@ func TestEven_aGrowingStreamEndsUpAlone(t *testing.T) {
 	}
 }
 
-func TestEven_spares(t *testing.T) {
+func TestRebalance_spares(t *testing.T) {
 	each := func(f *fleet, body func(*catalog.Stream) catalog.Body) {
 		for s := range f.state.Streams() {
 			f.do(body(s))
@@ -445,7 +445,7 @@ func TestEven_spares(t *testing.T) {
 	}
 }
 
-func TestEven_waitsForNewStreamsToLast(t *testing.T) {
+func TestRebalance_waitsForNewStreamsToLast(t *testing.T) {
 	f := newFleet(t, racks(6, "")...)
 	f.reconciler.Delay = 60_000
 	f.create("", times(6, 0)...)
@@ -466,7 +466,7 @@ func TestEven_waitsForNewStreamsToLast(t *testing.T) {
 }
 
 // A copy of a damaged stream might never end.
-func TestEven_sparesDamagedStreams(t *testing.T) {
+func TestRebalance_sparesDamagedStreams(t *testing.T) {
 	f := newFleet(t, racks(6, "")...)
 	f.create("n1 n2 n3", times(12, gigabyte)...)
 	reports := f.reports()
@@ -478,20 +478,20 @@ func TestEven_sparesDamagedStreams(t *testing.T) {
 	}
 }
 
-// An absurd report causes no panic, and a node without room gets nothing.
-func TestEven_bearsAbsurdReports(t *testing.T) {
+// An absurd report causes no panic, and a node without free space gets nothing.
+func TestRebalance_bearsAbsurdReports(t *testing.T) {
 	for _, report := range []Usage{{FreeSpace: math.MinInt64}, {FreeSpace: -1, Replicas: []Size{{Stream: 99, Bytes: 1}}}, {FreeSpace: math.MaxInt64, Replicas: []Size{{Stream: 1, Bytes: math.MaxUint64}}}} {
 		f := newFleet(t, racks(4, "")...)
 		f.create("n1 n2 n3", times(12, gigabyte)...)
 		reports := f.reports()
 		reports["n4"] = report
 		if f.begin(NewSizes(0, reports)) && report.FreeSpace < 0 {
-			t.Errorf("%+v: replicas move to a node without room", report)
+			t.Errorf("%+v: replicas move to a node without free space", report)
 		}
 	}
 }
 
-func TestEven_pace(t *testing.T) {
+func TestRebalance_pace(t *testing.T) {
 	for size, atOnce := range map[float64]int{0: movesMax, moveBytesMax / 2: 2, 5 * moveBytesMax: 1} {
 		f := newFleet(t, racks(3, "")...)
 		f.create("", times(60, size)...)
@@ -504,7 +504,7 @@ func TestEven_pace(t *testing.T) {
 
 // A cluster from before 0.4 only gives advice. An order then runs to its end, through a change of
 // the metadata's leader, and as its plan has said.
-func TestEven_anUpgradedClusterWaitsForAnOrder(t *testing.T) {
+func TestRebalance_anUpgradedClusterWaitsForAnOrder(t *testing.T) {
 	f := newFleet(t)
 	f.state = catalog.New()
 	f.do(&catalog.RaiseVersion{To: catalog.Release03})
@@ -555,7 +555,7 @@ func TestUneven_sparesWhatAnOperatorHasMoved(t *testing.T) {
 	}
 }
 
-func TestEven_anOrderWaitsForAllNodes(t *testing.T) {
+func TestRebalance_anOrderWaitsForAllNodes(t *testing.T) {
 	for name, hinder := range map[string]func(f *fleet, on bool){
 		"down":    func(f *fleet, on bool) { f.down = map[bool]protocol.NodeID{true: "n4"}[on] },
 		"drained": func(f *fleet, on bool) { f.do(&catalog.MarkNode{ID: "n4", Draining: on}) },

@@ -8,15 +8,15 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Eligibility is what a node is good for when replicas are reconciled. Lower is better.
+// Eligibility says whether a node can get or keep replicas when they are reconciled. Lower is better.
 type Eligibility uint8
 
 const (
-	// NodeReady: the node is up and has room.
+	// NodeReady: the node is up and has free space.
 	NodeReady Eligibility = iota
 	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is sick.
 	NodeUnfit
-	// NodeFull: the node is up, but has no room. The copies that run to it are given up.
+	// NodeFull: the node is up, but has too little free space. The copies that run to it are given up.
 	NodeFull
 	// NodeDown: the node does not answer, and may return soon.
 	NodeDown
@@ -24,7 +24,7 @@ const (
 	NodeLost
 )
 
-// The pace of Reconcile, beside LearnersMax.
+// These constants throttle Reconcile, together with LearnersMax.
 const (
 	// feedsMax replicas may be filled from the leaders of one node at the same time.
 	feedsMax = catalog.LearnersMax
@@ -40,7 +40,7 @@ const (
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
 //	two in one rack, and a free one → move one there, unless they were placed by hand
-//	uneven nodes                    → move one, as far as evening allows (rebalance.go)
+//	uneven nodes                    → move one, as far as RebalanceOptions allow (rebalance.go)
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
@@ -61,7 +61,7 @@ func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lo
 		}
 	}
 	if !cautious {
-		r.even()
+		r.startRebalance()
 	}
 	return r.steps
 }
@@ -97,7 +97,7 @@ type reconciler struct {
 	steps       Steps
 
 	copying          int                        // learners that are being filled
-	filling, feeding map[protocol.NodeID]copies // the same by their node, and by their leader's
+	filling, feeding map[protocol.NodeID]copies // those learners, by their own node and by their leader's node
 	weighed          *scale                     // read it with weigh
 }
 
@@ -260,7 +260,7 @@ func (r *reconciler) drained(id protocol.NodeID) int {
 	return 0
 }
 
-// uselessness is 0 for a good copy.
+// uselessness ranks a replica for removal. It is 0 for a good copy.
 func (r *reconciler) uselessness(x catalog.Replica, v catalog.Survey) int {
 	switch {
 	case r.eligibility[x.Node] == NodeLost:
@@ -283,7 +283,7 @@ func (r *reconciler) mostCrowded(s *catalog.Stream) protocol.NodeID {
 	return r.missedLeast(s, catalog.Survey{Up: r.up})
 }
 
-// close starts the copy that closes a gap, if the pace allows it.
+// close starts the copy that closes a gap, if the limits on concurrent copies allow it.
 func (r *reconciler) close(g gap) (started bool) {
 	s := g.stream
 	candidates := r.candidates(g)
@@ -352,7 +352,7 @@ func (r *reconciler) doWithout(s *catalog.Stream, lost protocol.NodeID) {
 }
 
 // giveUp ends the copy to a full node. The voter that it was to replace stays, even on a lost node.
-// A copy that empties a leaving node waits for another place, because that voter can't stay.
+// A copy that empties a leaving node waits for another target node, because that voter can't stay.
 func (r *reconciler) giveUp(s *catalog.Stream, full protocol.NodeID) {
 	for _, x := range s.Replicas {
 		if x.LeavingVoter() && !r.nodes[x.Node].Leaving {

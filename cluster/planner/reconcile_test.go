@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// estate is a world of the newest version, with the standing of its nodes.
+// estate is a world of the newest version, with the eligibility of its nodes.
 type estate struct {
 	*world
 	eligibility map[protocol.NodeID]Eligibility
@@ -174,7 +174,7 @@ func TestReconcile_whenTheNewNodeIsLostToo(t *testing.T) {
 func TestReconcile_whenTheNewNodeFillsUp(t *testing.T) {
 	for _, row := range []struct{ name, on, lost, spare, want string }{
 		{"another node takes the copy", "n1 n2", "", "n5", "n1 n2 n5"},
-		{"no node has room", "n1 n2", "", "", "n1 n2"},
+		{"no node has free space", "n1 n2", "", "", "n1 n2"},
 		{"another node replaces the lost one", "n1 n2 n3", "n3", "n5", "n1 n2 n5"},
 		{"the lost replica stays", "n1 n2 n3", "n3", "", "n1 n2 n3"},
 	} {

@@ -16,7 +16,7 @@ const (
 	// metadata that has just started takes a dead node for up during its first two seconds.
 	SteadyAfter protocol.Tick = 3_000
 
-	// A copy that is given up frees the room that it took. So its node rests for restFirst before
+	// A copy that is given up frees the disk space that it took. So its node rests for restFirst before
 	// it gets another. That is short, because another program may have filled the disk. The rest
 	// grows each time up to restMost, because the copy may never fit.
 	restFirst  protocol.Tick = 15_000
@@ -24,8 +24,9 @@ const (
 	restMost                 = 1024 * restFirst
 )
 
-// Reconciler times the nodes for Reconcile during one raft term. A new term starts all
-// times again: its leader may itself have been cut off, and have taken healthy nodes for gone.
+// Reconciler tracks for Reconcile how long each node has been up or down during one raft term. A new
+// term starts all times again: its leader may itself have been cut off, and have taken healthy nodes for
+// gone.
 type Reconciler struct {
 	// ReplaceAfter is how long a node must be down before its replicas are replaced. 0 is never.
 	ReplaceAfter protocol.Tick
@@ -43,15 +44,15 @@ type Reconciler struct {
 	recentAt        protocol.Tick
 	nodes           map[protocol.NodeID]spell
 	disks           map[protocol.NodeID]disks.State
-	// idle, standing and evening are the inputs of the last call, if it found nothing to do.
+	// idle, eligibility and rebalance are the inputs of the last call, if it found nothing to do.
 	idle        *catalog.State
 	eligibility map[protocol.NodeID]Eligibility
 	rebalance   RebalanceOptions
 }
 
-// Balancing holds the settings by which replicas are evened out. The zero value leaves that to operators.
+// Balancing holds the settings by which replicas are rebalanced. The zero value leaves that to operators.
 type Balancing struct {
-	// On turns it on in any cluster, and ByDefault in one whose catalog.Balancing says so.
+	// On enables rebalancing in any cluster, and ByDefault in one whose catalog.Balancing says so.
 	On, ByDefault bool
 	// Delay is how long the nodes must have been unchanged. A disk that fills does not wait for it.
 	Delay protocol.Tick
@@ -59,7 +60,7 @@ type Balancing struct {
 	Leaders bool
 }
 
-// Automatic tells whether a cluster evens out its replicas without an order.
+// Automatic tells whether a cluster rebalances its replicas without an operator's order.
 func (b Balancing) Automatic(view *catalog.State) bool {
 	return view.Agreed() >= catalog.Release04 && (b.On || b.ByDefault && view.Balancing().ByDefault)
 }
@@ -68,13 +69,13 @@ func (b Balancing) Automatic(view *catalog.State) bool {
 type spell struct {
 	up    bool
 	since protocol.Tick
-	rest  rest // outlasts the spell
+	rest  rest // the node's backoff, which outlasts the spell
 }
 
 // rest is a time in which a node gets no copy, because its disk became full during one.
 type rest struct {
 	length, until protocol.Tick
-	retrying      bool // copies run again, and have had room so far
+	retrying      bool // copies run again, and have had enough free space so far
 }
 
 // after returns the rest of a node that is seen in the given state.
@@ -218,7 +219,8 @@ func eligibilityNow(up bool, disk disks.State) Eligibility {
 	return NodeReady
 }
 
-// Eligibilities returns what the nodes are good for, to a caller that does not know their past.
+// Eligibilities returns each node's Eligibility, for a caller that does not know how long the nodes have
+// been up or down.
 func Eligibilities(view *catalog.State, up func(protocol.NodeID) bool, states map[protocol.NodeID]disks.State) map[protocol.NodeID]Eligibility {
 	eligibility := map[protocol.NodeID]Eligibility{}
 	for n := range view.Nodes() {

@@ -21,7 +21,7 @@ func TestReconciler_timesTheNodes(t *testing.T) {
 	}{
 		{"dead", after, func(n protocol.NodeID, _ protocol.Tick) bool { return n == "n3" }, "", after},
 		{"switched off", 0, func(n protocol.NodeID, _ protocol.Tick) bool { return n == "n3" }, "", 0},
-		{"no room", after, func(n protocol.NodeID, _ protocol.Tick) bool { return n == "n3" }, "n4", 0},
+		{"no free space", after, func(n protocol.NodeID, _ protocol.Tick) bool { return n == "n3" }, "n4", 0},
 		{"returns now and then", after, func(n protocol.NodeID, now protocol.Tick) bool { return n == "n3" && now%after != 0 }, "", 0},
 		{"the spare comes late", after, func(n protocol.NodeID, now protocol.Tick) bool { return n == "n3" || n == "n4" && now < 2*after }, "", 2*after + SteadyAfter},
 	} {
@@ -109,7 +109,7 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 		overflow(wait)
 	}
 
-	// A copy that ends while the disk has room shows that the trouble is over.
+	// A copy that ends while the disk has free space shows that the trouble is over.
 	beginCopy()
 	c.must(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: 1, Node: "n4", Automatic: true}}})
 	dropLearner()

@@ -229,7 +229,7 @@ func TestSimulatedCluster_drainAndBalance(t *testing.T) {
 
 // Nodes come and go, restart, are emptied, drain and leave, calls fail: every
 // step keeps the invariants, and once all is well every stream has a leader
-// that leads it and nobody is left aside.
+// that leads it and no replica is left non-voting.
 func TestSimulatedCluster_throughTroubles(t *testing.T) {
 	nodes := []protocol.NodeID{"n1", "n2", "n3", "n4", "n5"}
 	for seed := range uint64(20) {

@@ -17,7 +17,7 @@ type FenceRequest struct {
 }
 
 // Installation tells a replica that it leads, and what it inherits from the election. It
-// is safe to repeat. A repeat ends a handover (D4).
+// is idempotent. A repeat ends a handover (D4).
 type Installation struct {
 	protocol.Assignment
 	Inheritance protocol.Inheritance
@@ -83,9 +83,9 @@ func (s *Steps) Empty() bool {
 //	led, epoch over or leader gone  → grant the next epoch
 //	not led, voters not asked       → fence them  → Reported, FenceFailed
 //	not led, enough reports         → record the leader
-//	led, leader is set aside        → clear it
+//	led, leader is non-voting       → clear it
 //	led, leader wanted elsewhere    → hand over   → HandedOver, HandoverFailed
-//	led, leader's disk is full      → hand over, if a majority has room
+//	led, leader's disk is full      → hand over, if a majority has free space
 //	replica on a leaving node       → add one elsewhere in its place
 //	learner that is to go           → remove it, unless it was a voter (Removals)
 func NextSteps(s *catalog.State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
@@ -126,7 +126,7 @@ type decider struct {
 	steps     *Steps
 	fences    map[protocol.NodeID][]FenceRequest
 	installs  map[protocol.NodeID][]Installation
-	// learners counts those that this call adds, by node.
+	// learners counts the learners that this call adds, by node.
 	learners map[protocol.NodeID]int
 	// These are set when the first replica needs a place.
 	known []taker
@@ -222,7 +222,7 @@ func (d *decider) fence(s *catalog.Stream, p *election) {
 	}
 }
 
-// preference orders the voters for ties: the wanted place, then spread by a
+// preference orders the voters for ties: the preferred node, then spread by a
 // hash; nodes that drain come last, after those with a troubled disk.
 func (d *decider) preference(s *catalog.Stream) []protocol.NodeID {
 	voters := s.Voters()

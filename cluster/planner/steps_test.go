@@ -331,7 +331,7 @@ func TestNextSteps_drainingNodeLosesTies(t *testing.T) {
 	g.expect("s", "elect n1")
 }
 
-// A voter set aside since its report can't win by it.
+// A voter that has become non-voting since its report can't win by it.
 func TestNextSteps_changedConfigurationIsDecidedAnew(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.stream("s", "n1", "n2", "n3")

@@ -99,7 +99,7 @@ func newStream(name string, nodes ...protocol.NodeID) catalog.NewStream {
 }
 
 // shape writes a stream's replicas and leader as one line: *leader, l learner,
-// - set aside, ! leaving.
+// - non-voting, ! leaving.
 func shape(s *catalog.Stream) string {
 	var b []byte
 	for _, r := range s.Replicas {
@@ -163,7 +163,7 @@ func register(s *catalog.Stream, node protocol.NodeID) *catalog.RegisterReplicas
 	return &catalog.RegisterReplicas{Node: node, Streams: []catalog.Registered{{Stream: s.Incarnation, From: r.Registration}}}
 }
 
-// count returns the number of voters, and of those that are not set aside.
+// count returns the number of voters, and of those that are not marked NonVoting.
 func count(replicas []catalog.Replica) (voters, clean int) {
 	for _, r := range replicas {
 		if r.Voter {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A store that was cut anywhere is refused by name, or opened as a whole; bbolt
+// A store that was truncated anywhere is refused by name, or opened as a whole; bbolt
 // alone would end the process by a signal.
 func TestStore_truncation(t *testing.T) {
 	dir := t.TempDir()
@@ -52,6 +52,6 @@ func TestStore_truncation(t *testing.T) {
 		}
 	}
 	if refused < 5 {
-		t.Errorf("only %d cuts were refused", refused)
+		t.Errorf("only %d truncated files were refused", refused)
 	}
 }

@@ -45,11 +45,11 @@ func (s *brokenStore) SetUint64(key []byte, v uint64) error { return s.write() }
 // One failed write is the last: no later success is believed.
 func TestFailStop_closesForGood(t *testing.T) {
 	for name, write := range map[string]func(l *FailStop) error{
-		"entry":   func(l *FailStop) error { return l.StoreLog(&raft.Log{}) },
-		"entries": func(l *FailStop) error { return l.StoreLogs(nil) },
-		"cut":     func(l *FailStop) error { return l.DeleteRange(1, 2) },
-		"vote":    func(l *FailStop) error { return l.Set(nil, nil) },
-		"term":    func(l *FailStop) error { return l.SetUint64(nil, 1) },
+		"entry":    func(l *FailStop) error { return l.StoreLog(&raft.Log{}) },
+		"entries":  func(l *FailStop) error { return l.StoreLogs(nil) },
+		"truncate": func(l *FailStop) error { return l.DeleteRange(1, 2) },
+		"vote":     func(l *FailStop) error { return l.Set(nil, nil) },
+		"term":     func(l *FailStop) error { return l.SetUint64(nil, 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &brokenStore{}
@@ -66,7 +66,7 @@ func TestFailStop_closesForGood(t *testing.T) {
 			writes := s.writes
 			for again, write := range map[string]func() error{
 				"entry": func() error { return l.StoreLog(&raft.Log{}) }, "entries": func() error { return l.StoreLogs(nil) },
-				"cut": func() error { return l.DeleteRange(1, 2) }, "vote": func() error { return l.Set(nil, nil) },
+				"truncate": func() error { return l.DeleteRange(1, 2) }, "vote": func() error { return l.Set(nil, nil) },
 				"term": func() error { return l.SetUint64(nil, 1) },
 			} {
 				if err := write(); !errors.Is(err, ErrFailed) {

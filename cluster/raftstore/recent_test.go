@@ -181,7 +181,7 @@ func TestRecent_oneSyncForEachWrite(t *testing.T) {
 	}
 }
 
-// The store does not open if recent.log is missing, cut, overwritten, flipped, or newer than
+// The store does not open if recent.log is missing, truncated, overwritten, flipped, or newer than
 // raft.db.
 func TestRecent_damage(t *testing.T) {
 	edit := func(change func([]byte) []byte) func(*vfstest.Mem, *memoryDB) error {
@@ -193,7 +193,7 @@ func TestRecent_damage(t *testing.T) {
 		harmlessAfterStop bool
 	}{
 		"missing":        {func(disk *vfstest.Mem, _ *memoryDB) error { return disk.Remove(RecentFile) }, true},
-		"cut":            {edit(func(b []byte) []byte { return b[:4096] }), true},
+		"truncated":      {edit(func(b []byte) []byte { return b[:4096] }), true},
 		"zeros":          {edit(func(b []byte) []byte { return make([]byte, len(b)) }), true},
 		"flipped":        {edit(func(b []byte) []byte { b[recordsStart+30] ^= 1; return b }), true},
 		"older database": {func(_ *vfstest.Mem, db *memoryDB) error { db.generation = 1; return nil }, false},

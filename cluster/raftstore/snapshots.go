@@ -27,7 +27,7 @@ func Remedy(dir string) string {
 		"only a cluster's sole node may take the two from a backup"
 }
 
-// soundSnapshots leaves out the snapshots that were damaged when the store was
+// soundSnapshots leaves out the snapshots that were corrupt when the store was
 // opened, or could not be read since. Raft does so itself, but only for some
 // damage, and in silence.
 type soundSnapshots struct {
