@@ -89,8 +89,8 @@ func (l *Log) newReader() *Reader {
 // triesMax bounds the attempts of one search. Each retry means that a file has changed.
 const triesMax = 100
 
-// lookUp runs a search for a place in the log, each time with a fresh Reader. It keeps cuts
-// out meanwhile: during one, the tail, the layout and the files disagree. Retention and
+// lookUp runs a search for a position in the log, each time with a fresh Reader. It blocks
+// truncations meanwhile: during one, the tail, the layout and the files disagree. Retention and
 // compaction may still replace a file, and then the search starts again.
 func (r *Reader) lookUp(search func() error) error {
 	err := errMoved
@@ -147,11 +147,11 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 
 // pendingStart is the start of a Reader that was attached above the commit. A new leader may
 // replace that part of the log, and the Reader's LSN then belongs to other offsets. So after a
-// cut, the Reader goes back to the commit and looks for its first chunk again.
+// truncation, the Reader goes back to the commit and looks for its first chunk again.
 type pendingStart struct {
 	spec        Spec
 	tail        chunk.Tail // of the log when the Reader was attached
-	safe        chunk.LSN  // no cut removes this chunk
+	safe        chunk.LSN  // no truncation removes this chunk
 	truncations uint64
 }
 
@@ -166,7 +166,7 @@ func (p *pendingStart) reachedBy(h *chunk.Header) bool {
 	return h.LSN > p.tail.LSN || h.Epoch > p.tail.Epoch
 }
 
-// rewindAfterTruncation moves a Reader with a pending start back if the log was cut.
+// rewindAfterTruncation moves a Reader with a pending start back if the log was truncated.
 func (r *Reader) rewindAfterTruncation() {
 	if p := r.pending; p != nil && p.truncations != r.segments.truncations.Load() {
 		p.truncations = r.segments.truncations.Load()
@@ -231,7 +231,7 @@ func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Next() > o })
 	switch {
 	case errors.Is(err, io.EOF):
-		return h, false, errMoved // it was cut, or replaced, meanwhile
+		return h, false, errMoved // it was truncated, or replaced, meanwhile
 	case err != nil:
 		return h, false, r.diagnoseAt(r.segment, at, err)
 	}
@@ -357,7 +357,7 @@ func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wante
 	at, h, err := s.find(before, wanted)
 	if errors.Is(err, io.EOF) {
 		if s.summary.Load() == nil {
-			return errMoved // it was cut meanwhile
+			return errMoved // it was truncated meanwhile
 		}
 		err = fmt.Errorf("%w: it does not hold the chunk looked for", chunk.ErrMalformed)
 	}
@@ -368,11 +368,10 @@ func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wante
 	return nil
 }
 
-// lastUser returns how many user chunks the segment holds and the timestamp of
-// the last.
+// lastUser returns how many user chunks the segment holds and the timestamp of the last one.
 func (r *Reader) lastUser(s *segment) (users uint64, last chunk.Timestamp) {
 	if sum := s.summary.Load(); sum != nil {
-		return sum.UserChunks, sum.LastTimestamp // no copy: a search asks thousands
+		return sum.UserChunks, sum.LastTimestamp // avoids copying the summary, because a search visits thousands of segments
 	}
 	sum, _ := r.progress.summaryOf(s)
 	return sum.UserChunks, sum.LastTimestamp
@@ -523,8 +522,9 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 	}
 }
 
-// diagnoseAt is diagnose for a search that has failed at a position. Damage above the commit sets
-// a replica aside, so it matters which chunk lies there. If that is unknown, it may be the newest.
+// diagnoseAt is diagnose for a search that has failed at a position. Damage above the commit marks
+// a replica as non-voting, so it matters which chunk lies there. If that is unknown, it may be the
+// newest.
 func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
 	r.arrive(s, position)
 	var known bool

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Cuts above the commit change no answer about the committed part, and look like no damage.
+// Truncations above the commit change no answer about the committed part, and look like no damage.
 func TestLookups_duringTruncations(t *testing.T) {
 	f := memFixture(t)
 	f.barrier()
@@ -46,8 +46,8 @@ func TestLookups_duringTruncations(t *testing.T) {
 	}
 }
 
-// A subscriber that gets no chunk sleeps until new messages are committed, which may never
-// happen. So a cut must not look like the end of the log to a reader below the commit.
+// A subscriber that gets no chunk sleeps until new messages are committed, which may never happen.
+// So a truncation must not look like the end of the log to a reader below the commit.
 func TestReader_reachesTheCommitDuringTruncations(t *testing.T) {
 	f := memFixture(t)
 	f.publish(50, 20)
@@ -131,7 +131,7 @@ func TestAttach_inATailThatIsReplaced(t *testing.T) {
 	}
 }
 
-// "Next" does not go back to messages that were there before and have survived the cut.
+// "Next" does not go back to messages that were there before and have survived the truncation.
 func TestAttach_nextAfterAPartialTruncation(t *testing.T) {
 	f := memFixture(t)
 	f.sync()

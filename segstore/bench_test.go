@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-// BenchmarkAppend writes chunks of 100 B messages to the page cache, as the
-// publish path does: build, append, release. Every 64 MB the log is synced
-// outside of the clock, so that the figure is ours and not the disk's.
+// BenchmarkAppend writes chunks of 100 B messages to the page cache, as the publish path does:
+// build, append, release. Every 64 MB the log is synced outside of the clock, so that the result
+// measures this code and not the disk.
 func BenchmarkAppend(b *testing.B) {
 	for _, messages := range []int{1, 100, 10_000} {
 		b.Run(fmt.Sprintf("%d×100B", messages), func(b *testing.B) {

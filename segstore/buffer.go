@@ -41,8 +41,7 @@ const headPooledMax = 64 << 10
 
 var chunkPools [len(dataClasses)]sync.Pool
 
-// NewChunk returns an empty chunk with room for dataBytes. The caller holds its one
-// reference.
+// NewChunk returns an empty chunk with capacity for dataBytes. The caller holds its one reference.
 func NewChunk(dataBytes int) *Chunk {
 	class := classFor(dataBytes)
 	if class < 0 {

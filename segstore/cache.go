@@ -66,8 +66,8 @@ func (c *cache) put(l *cachedLog, ch *Chunk) {
 	}
 }
 
-// evict lets the oldest chunk go. An entry whose log was cut meanwhile evicts
-// another chunk of that log, or none.
+// evict lets the oldest chunk go. An entry whose log was truncated meanwhile evicts another chunk
+// of that log, or none.
 func (c *cache) evict() {
 	l := c.order.popFront()
 	c.old = max(c.old-1, 0)

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// ErrStale means that retention or a cut took a job's source segments while it ran. Its
+// ErrStale means that retention or a truncation took a job's source segments while it ran. Its
 // result is dropped.
 var ErrStale = errors.New("segstore: compaction was overtaken")
 
@@ -50,7 +50,7 @@ type CompactionStats struct {
 	Drops, Merges uint64
 	// BytesDropped were freed, at the cost of copying BytesRewritten.
 	BytesDropped, BytesRewritten int64
-	// BytesDroppable could be gained now, whether it is worth the work or not.
+	// BytesDroppable is what compaction could free now, whether it is worth the work or not.
 	BytesDroppable int64
 	Failures       uint64
 	LastError      error

@@ -54,8 +54,8 @@ func TestCompact_notWithUnknownTracking(t *testing.T) {
 	}
 }
 
-// A dropped chunk proves that it was committed, to a node that forgot (C5), and
-// nothing at or below is cut any more (B6).
+// A dropped chunk proves that it was committed, to a node that forgot (C5), and nothing at or below
+// is truncated any more (B6).
 func TestCompact_gapProvesTheCommit(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
@@ -72,11 +72,11 @@ func TestCompact_gapProvesTheCommit(t *testing.T) {
 		t.Errorf("commit %d, chunk %d was dropped", got, dropped)
 	}
 	if _, err := k.log.Truncate(dropped - 1); !errors.Is(err, ErrBelowCommit) {
-		t.Errorf("cut below it: %v", err)
+		t.Errorf("truncate below it: %v", err)
 	}
 }
 
-// A cut takes tracking back as if nothing had been compacted (C3, I18).
+// A truncation takes tracking back as if nothing had been compacted (C3, I18).
 func TestCompact_thenTruncate(t *testing.T) {
 	build := func() (*tracker, []chunk.LSN) {
 		k := newTracker(t)
@@ -249,7 +249,7 @@ func TestCompact_failingDisk(t *testing.T) {
 	}
 }
 
-// A disk without room is left alone, but for what needs none.
+// On a full disk, compaction runs only the jobs that need no free space.
 func TestCompact_headroom(t *testing.T) {
 	k := newTracker(t)
 	k.ride(60, 200)
@@ -270,11 +270,11 @@ func TestCompact_headroom(t *testing.T) {
 	}
 	k.fs.(*vfstest.Mem).Limit(used + infos[0].UserBytes)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[1].Generation != 1 {
-		t.Errorf("%d pieces of work without room: %+v", n, k.log.Compaction.Stats())
+		t.Errorf("%d pieces of work without space: %+v", n, k.log.Compaction.Stats())
 	}
 	k.fs.(*vfstest.Mem).Limit(0)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[0].Generation != 1 {
-		t.Errorf("%d pieces of work with room", n)
+		t.Errorf("%d pieces of work with space", n)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestCompact_overtaken(t *testing.T) {
 			_, err := k.log.Retention.Apply(retention.Policy{BytesMax: 1}, k.now)
 			k.must(err)
 		}, ErrStale},
-		{"by a cut", func(k *tracker) {
+		{"by a truncation", func(k *tracker) {
 			k.ride(1, 40)
 			_, err := k.log.Truncate(k.log.Tail().LSN - 1)
 			k.must(err)

@@ -81,7 +81,7 @@ type candidates struct {
 	mu     sync.Mutex // guards list and notify
 	list   []candidate
 	notify func()
-	wake   chan struct{} // tells Run of a new one
+	wake   chan struct{} // tells Run of a new candidate
 }
 
 // add puts a log at the end of the queue, replacing its earlier entry.
@@ -160,8 +160,8 @@ func (c *Compactor) Run(ctx context.Context) {
 	}
 }
 
-// Step does what is due and the rate allows, and returns when to call it again
-// unless a log seals a segment before. One goroutine at a time calls it.
+// Step does the work that is due, as far as the rate limit allows. It returns when to call it
+// again; a log that seals a segment may need an earlier call. One goroutine at a time calls it.
 func (c *Compactor) Step(now time.Time) time.Duration {
 	c.refill(now)
 	for {

@@ -70,7 +70,7 @@ func (w *world) checkClean() error {
 	r := &w.found
 	lost := w.store.Journal().Lost()
 	if w.log.Err() != nil || len(r.Damage) > 0 || r.NonVoting != journal.Voting || lost != nil {
-		return fmt.Errorf("I25: a crash is called damage: %v, journal %v, aside %s, found %+v", w.log.Err(), lost, r.NonVoting, *r)
+		return fmt.Errorf("I25: a crash is called damage: %v, journal %v, non-voting %s, found %+v", w.log.Err(), lost, r.NonVoting, *r)
 	}
 	if len(r.Quarantined)+len(r.Ignored) > 0 || r.ManifestRebuilt {
 		return fmt.Errorf("I25: own files are thought unknown: %+v", *r)

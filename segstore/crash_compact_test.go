@@ -158,8 +158,8 @@ func (w *world) beginCompaction() (bool, error) {
 	return true, nil
 }
 
-// install puts a finished piece of compaction in place. One that retention or a
-// cut has overtaken is dropped.
+// install puts a finished piece of compaction in place. One that retention or a truncation has
+// overtaken is dropped.
 func (w *world) install() (bool, error) {
 	if w.job == nil {
 		return false, nil

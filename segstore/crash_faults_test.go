@@ -121,8 +121,8 @@ func (w *world) refused(present *history) *segstore.Chunk {
 	return c
 }
 
-// present returns the history that a running log holds: a cut that could not be
-// begun leaves the one before it.
+// present returns the history that a running log holds: a truncation that could not be begun leaves
+// the one before it.
 func (w *world) present() (history, error) {
 	tail, start := w.log.Tail(), w.log.LogStart().LSN
 	for _, h := range w.ghost.histories {

@@ -16,7 +16,7 @@ var invariants = map[string]string{
 	"I7":  "no recovery takes a chunk that was committed",
 	"I11": "every chunk has the bytes that were appended",
 	"I17": "tracking is the fold of exactly the log's chunks",
-	"I18": "a cut takes back the tracking that came with what it cuts",
+	"I18": "a truncation undoes the tracking of the chunks that it removes",
 	"I19": "compaction changes no user chunk, offset or order",
 	"I20": "the files that MANIFEST names are wholly old or wholly new",
 	"I23": "the log start is one that was asked for, at a segment's head",
@@ -26,8 +26,8 @@ var invariants = map[string]string{
 	"I27": "a replica with a damaged end reports only what it can prove",
 }
 
-// tally counts, for each invariant, the states in which it could have been
-// broken: those with a commit for I7, with a cut for I18, and so on.
+// tally counts, for each invariant, the states in which it could have been broken: those with a
+// commit for I7, with a truncation for I18, and so on.
 type tally map[string]int
 
 func (t tally) add(ids ...string) {

@@ -130,8 +130,8 @@ func (h *history) startAt(lsn chunk.LSN) (manifest.Start, error) {
 // has reported, and what it was asked for and has not answered yet. A crash may
 // leave any state in between.
 type ghost struct {
-	// histories hold the present line first and, while a cut or reset is on its
-	// way, the line before it.
+	// histories hold the present line first and, while a truncation or reset is on its way, the line
+	// before it.
 	histories []history
 	// startMin was reported as log start, startMax asked for.
 	startMin, startMax chunk.LSN

@@ -283,8 +283,8 @@ func (w *world) growJournal() error {
 
 const growIncarnation chunk.Incarnation = 0x1111111111111111
 
-// growManifest lengthens MANIFEST by a long segment that was cut away, until a
-// few records more make it worth rewriting.
+// growManifest lengthens MANIFEST by a long segment that was truncated, until a few records more
+// make it worth rewriting.
 func (w *world) growManifest() error { return w.lengthenManifest(2700) }
 
 // growDroppableManifest makes a log whose MANIFEST the next piece of compaction
@@ -299,7 +299,7 @@ func (w *world) growDroppableManifest() error {
 	return w.growDroppable()
 }
 
-// lengthenManifest adds a long segment that was cut away, of so many epochs.
+// lengthenManifest adds a long segment that was truncated, of so many epochs.
 func (w *world) lengthenManifest(epochs int) error {
 	name := path.Join(streamPath, "MANIFEST")
 	b, err := vfs.ReadFile(w.disk, name)

@@ -78,10 +78,9 @@ func (w *world) checkRot(out *outcome, hit chunk.LSN) (proven []string, err erro
 	return append(proven, "I27"), w.checkNonVoting(out)
 }
 
-// rotBefore flips a bit in the unsealed file as a crash has left it, before any
-// recovery. What that hits is damage if the journal, or a chunk beside it, says
-// that it was durable, and must not be cut for a torn tail (I25). It tells
-// whether there was anything to flip.
+// rotBefore flips a bit in the unsealed file as a crash has left it, before any recovery. What that
+// hits is damage if the journal, or a chunk beside it, says that it was durable, and must not be
+// truncated as a torn tail (I25). It tells whether there was anything to flip.
 func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err error) {
 	disk := powerLoss(state)
 	if len(logged(disk)) > 0 {
@@ -183,7 +182,7 @@ func (w *world) checkNonVoting(out *outcome) error {
 	w.epoch = out.tail.Epoch + 1
 	for range 2 {
 		if w.found.NonVoting != journal.NonVotingDamaged || w.found.Mark != out.tail.LSN {
-			return fmt.Errorf("I27: aside %s, mark %d, want that of chunk %d", w.found.NonVoting, w.found.Mark, out.tail.LSN)
+			return fmt.Errorf("I27: non-voting %s, mark %d, want that of chunk %d", w.found.NonVoting, w.found.Mark, out.tail.LSN)
 		}
 		if s, _ := w.store.Journal().State(crashIncarnation); s.NonVoting != journal.NonVotingDamaged {
 			return fmt.Errorf("I27: the journal says %s", s.NonVoting)

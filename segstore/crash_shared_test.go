@@ -96,7 +96,7 @@ func sharedScripts(t *testing.T, each int) (scripts []script) {
 	return scripts
 }
 
-// The shared log gives back every chunk that it has made durable, and none that was cut or removed.
+// The shared log gives back every chunk that it has made durable, and none that was truncated or removed.
 func TestCrash_sharedLog(t *testing.T) {
 	segstore.OnlyComputes(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))

@@ -36,8 +36,8 @@ const (
 // rewritten.
 var setups = []string{"", "eas", "earbrasc", "earascbrb", "D", "G", "Jea", "Mearbrasc", "N"}
 
-// pointed are scripts of three steps that the short walk takes too: compaction
-// that retention, a cut, a restart or another compaction comes across.
+// pointed are scripts of three steps that the short walk takes too: compaction that retention, a
+// truncation, a restart or another compaction comes across.
 var pointed = []string{
 	"easa:K", "easaK:a", "easbK:k", "easbs:a", "easbs:b", "easbsa:d", "earascbrbZ:t", "earascbrbZ:m", "earascbrbZ:r", "earascbrbZ:R", "earascbrbZ:X", "DZ:C", "GZ:C", "DZ:R",
 	"Gvs:C", "D:BRI", "D:BaqI", "D:BaI", "D:BrR", "D:HRo", "D:HaR", "D:HoC", "D:HrC", "D:CrR", "D:CCC", "D:CCR",

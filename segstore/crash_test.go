@@ -24,7 +24,7 @@ type crashWalk struct {
 	ready bool
 	// What the log may be: every state that its tail ever had.
 	histories []history
-	// What was promised: a chunk once it was durable, unless a later cut took it.
+	// What was promised: a chunk once it was durable, unless a later truncation took it.
 	durable chunk.LSN
 	start   chunk.LSN
 	promise chunk.Epoch
@@ -264,7 +264,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.must(w.log.Retention.SetLogStart(w.log.Segments()[1].FirstLSN))
 	w.start = w.log.LogStart().LSN
 
-	// A cut inside of the active segment, one back into a sealed one.
+	// A truncation inside of the active segment, one back into a sealed one.
 	committed := w.log.Tail().LSN
 	w.epoch = 2
 	w.chunk(w.control(chunk.Delta, chunk.FlagEpochStart, nil))

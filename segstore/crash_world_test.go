@@ -361,7 +361,7 @@ func (w *world) sync() error {
 func (w *world) syncInFlight() {
 	w.syncer.Hold()
 	w.log.Sync(func(durable chunk.Tail, err error) {
-		// The answer may come just before a cut that takes these chunks.
+		// The answer may come just before a truncation that takes these chunks.
 		if len(w.ghost.histories) == 1 || durable.LSN <= w.ghost.now().tail().LSN {
 			w.reported(durable)
 		}
@@ -384,7 +384,7 @@ func (w *world) commit() {
 	w.log.SetCommit(w.log.Durable().LSN)
 }
 
-// truncate cuts the log behind n.
+// truncate removes the chunks after n.
 func (w *world) truncate(n chunk.LSN) error {
 	w.ghost.rewrite(w.ghost.now().truncate(n))
 	w.ghost.markMin = min(w.ghost.markMin, n)

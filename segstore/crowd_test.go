@@ -28,8 +28,8 @@ var (
 // messageBytes is the size of each record; its content is its own offset.
 const messageBytes = 300
 
-// crowd is a log on a real disk with hundreds of readers and one writer, which
-// appends, rolls, cuts, compacts and drops what is old.
+// crowd is a log on a real disk with hundreds of readers and one writer, which appends, rolls,
+// truncates, compacts and drops what is old.
 type crowd struct {
 	*tracker
 	// wake holds a channel that is closed when the commit has moved.
@@ -304,10 +304,9 @@ func descriptors(t *testing.T) int {
 	return len(entries)
 }
 
-// Hundreds read one log anywhere while it is written, rolled, cut, compacted and
-// shortened: each gets every committed record from its place on, in order and
-// with its own bytes, or is moved to the log's start; the process never has many
-// more files open than the store may keep.
+// Hundreds read one log anywhere while it is written, rolled, truncated, compacted and shortened:
+// each gets every committed record from its place on, in order and with its own bytes, or is moved
+// to the log's start; the process never has many more files open than the store may keep.
 func TestReaders_hundreds(t *testing.T) {
 	before := descriptors(t)
 	c := newCrowd(t)

@@ -23,9 +23,9 @@ func (f *fixture) heard() *[]*DamageError {
 	return &all
 }
 
-// A reader meets damage while the log is in use: it is told the range, the
-// node is told once, figures and descriptions show it, and the log goes on. What
-// is before and behind the damage is still read.
+// A reader meets damage while the log is in use: it is told the range, the node is told once, stats
+// and descriptions show it, and the log goes on. What is before and behind the damage is still
+// read.
 func TestDamage_metByAReader(t *testing.T) {
 	f := rolledFixture(t)
 	heard := f.heard()

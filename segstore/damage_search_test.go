@@ -26,7 +26,7 @@ func rottenHead(t *testing.T, users int) (f *fixture, bad chunk.Header, at int64
 }
 
 // A search that passed the bad chunk would hide its messages from a consumer. One that named a
-// later chunk would have the replica set aside (A7).
+// later chunk would make the replica non-voting (A7).
 func TestSearch_namesTheBadChunkThatItLooksFor(t *testing.T) {
 	attach := func(f *fixture, spec Spec) error {
 		_, err := f.log.Attach(spec, f.log.Tail().LSN)
@@ -81,7 +81,7 @@ func TestSearch_takesAnUnknownBadChunkForTheNewest(t *testing.T) {
 	if d == nil {
 		t.Fatalf("the damage counts as below the commit: %v", f.log.Segments()[0].Damage)
 	}
-	// The cut leaves a damaged end, which the replica's next run drops.
+	// The truncation leaves a damaged end, which the replica's next run drops.
 	if _, err := f.log.DropFrom(d); !errors.Is(err, ErrDamaged) {
 		t.Fatal(err)
 	}

@@ -189,8 +189,8 @@ func TestDamage_newerVersion(t *testing.T) {
 	}
 }
 
-// A disk that does not give bytes says nothing about them: the end of the log is
-// tailDamage, and nothing is cut.
+// A disk that does not give bytes says nothing about them: the end of the log is tailDamage, and
+// nothing is truncated.
 func TestDamage_unreadableTail(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
@@ -264,7 +264,7 @@ func TestDamage_unsealedFileLostBehindItsFirstSync(t *testing.T) {
 			f.sync()
 			return segmentOf(5), 5
 		}},
-		{"the file behind a cut", func(f *fixture) (string, chunk.LSN) {
+		{"the file behind a truncation", func(f *fixture) (string, chunk.LSN) {
 			f.publish(3, 20)
 			f.sync()
 			f.roll(true)
@@ -290,7 +290,7 @@ func TestDamage_unsealedFileLostBehindItsFirstSync(t *testing.T) {
 	}
 }
 
-// A cut takes the mark of what it cuts back, however close the first sync was.
+// A truncation lowers the durable mark, even directly after the segment's first sync.
 func TestDamage_truncationRightBehindTheFirstSync(t *testing.T) {
 	for range 50 {
 		f := memFixture(t)

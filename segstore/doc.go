@@ -1,10 +1,9 @@
 // Package segstore keeps a node's logs on disk.
 //
-// A Store is one node's data directory: the streams' logs, the journal, the shared log (package
-// wal) and the quarantine. A Log is one replica's log.
-// It appends chunks to segment files, syncs them in groups, seals
-// full segments, and recovers after a crash. A Reader walks a log's user chunks in order,
-// from memory at the tail and from the files elsewhere.
+// A Store is one node's data directory: the streams' logs, the journal, the shared write-ahead log
+// (WAL, package wal) and the quarantine. A Log is one replica's log. It appends chunks to segment
+// files, syncs them in groups, seals full segments, and recovers after a crash. A Reader walks a log's
+// user chunks in order, from memory at the tail and from the files elsewhere.
 //
 //	Append ─▶ active segment ─▶ Sync, of the segment or of the shared log ─▶ durable tail
 //	   │            │ roll: footer, sealed record
@@ -13,12 +12,11 @@
 //	   └──────┬─────┘
 //	        Reader ─▶ View: bytes, or a section of a file to send
 //
-// A Log knows nothing of leaders, followers or clients. Its owner tells it what is
-// committed, and it never cuts that off. It never trusts a sync after a failed one. It never
-// drops data silently: unreadable bytes are either a torn last write or reported damage.
-// FORMAT.md describes the bytes and argues why a crash in each operation is harmless. Rules
-// such as C3 are in replication/PROTOCOL.md, and invariants such as I18 in
-// integration/INVARIANTS.md.
+// A Log knows nothing of leaders, followers or clients. Its owner tells it what is committed, and it
+// never truncates that. It never trusts a sync after a failed one. It never drops data silently:
+// unreadable bytes are either a torn last write or reported as damage (corruption). FORMAT.md
+// describes the bytes and argues why a crash in each operation is harmless. Rules such as C3 are in
+// replication/PROTOCOL.md, and invariants such as I18 in integration/INVARIANTS.md.
 //
 // One goroutine at a time calls a Log's mutators (Append, Sync, Truncate, …);
 // Readers, Tail, Durable and Stats may be used from anywhere.
@@ -28,7 +26,7 @@
 //
 //	Retention, CompactionPlanner, Integrity   the upkeep: what to drop, rewrite and repair
 //	writer, Reader                            chunks go in and become durable; chunks come out
-//	segmentList                               which segments there are, and the lock of cuts
+//	segmentList                               which segments there are, and the truncation lock
 //	progress                                  tail, durable tail, commit and failure, and their lock
 //	folder, logCache, loader                  the files, the newest chunks in memory, and the page cache
 //

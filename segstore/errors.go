@@ -16,11 +16,11 @@ var (
 	ErrClosed = segfile.ErrClosed
 	// ErrNotContiguous reports a chunk that does not continue the log (B2).
 	ErrNotContiguous = segfile.ErrNotContiguous
-	// ErrPoisoned means that a sync of the log has failed. Nothing above its durable tail is
-	// trusted. The log accepts no chunk until it is reopened, which cuts it there.
+	// ErrPoisoned means that a sync of the log has failed. Nothing above its durable tail is trusted.
+	// The log accepts no chunk until it is reopened, which truncates it there.
 	ErrPoisoned = errors.New("segstore: an earlier sync failed")
-	// ErrDamaged reports bytes that were durable and can't be read any more. The
-	// error is a *DamageError.
+	// ErrDamaged reports bytes that were durable and can't be read any more, because they are corrupt
+	// or missing. The error is a *DamageError.
 	ErrDamaged = segfile.ErrDamaged
 	// ErrHistory means that a Reader can't get the chunks before the log's start. The log itself is sound.
 	ErrHistory = errors.New("the stream's history can't be read from the bucket")

@@ -225,8 +225,8 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 	}
 }
 
-// A cut that fails inside of reading the files again leaves what is below it:
-// Close must not take the log for an empty one.
+// A truncation that fails inside of reading the files again leaves what is below it: Close must not
+// take the log for an empty one.
 func TestTruncate_failsWithoutLosingWhatIsBelow(t *testing.T) {
 	for after := range 12 {
 		f := newFixture(t, vfstest.NewMem(), "data")

@@ -64,7 +64,7 @@ func (f *fileCheck) release() {
 	}
 }
 
-// overtaken reports whether the log has dropped or cut the file meanwhile, or has closed.
+// overtaken reports whether the log has dropped or truncated the file meanwhile, or has closed.
 func (f *fileCheck) overtaken() bool {
 	return f.segment.gone.Load() || f.truncations != f.segments.truncations.Load() || f.progress.closed()
 }

@@ -72,7 +72,7 @@ type sighting struct {
 	since time.Time
 }
 
-// rests reports whether a folder has had these files for long enough.
+// rests reports whether a folder's files have stayed unchanged for long enough.
 func (r *returns) rests(inc chunk.Incarnation, files []vfs.Entry) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

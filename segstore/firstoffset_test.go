@@ -20,7 +20,7 @@ func TestFirstOffset(t *testing.T) {
 		"power loss":    (*fixture).powerOff,
 		"torn record":   damage(func(b []byte) []byte { return b[:len(b)-3] }),
 		"lost MANIFEST": damage(func([]byte) []byte { return nil }),
-		"cut": func(f *fixture) {
+		"truncated": func(f *fixture) {
 			keep := f.log.Tail().LSN
 			f.elect()
 			_, err := f.log.Truncate(keep)

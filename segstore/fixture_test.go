@@ -297,7 +297,7 @@ func (f *fixture) edit(name string, change func([]byte) []byte) {
 
 func segmentOf(first chunk.LSN) string { return segfile.SegmentFile(nameOf(first)) }
 
-// wantDamage checks that the log was set aside for chunks from an LSN on.
+// wantDamage checks that the log became non-voting for chunks from an LSN on.
 func (f *fixture) wantDamage(first chunk.LSN) {
 	f.t.Helper()
 	var d *DamageError

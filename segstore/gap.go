@@ -95,7 +95,7 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	return nil
 }
 
-// tailAt is the place of a missing chunk after the tail.
+// tailAt returns the epoch and LSN of a missing chunk after the tail.
 func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
 	epoch := max(w.progress.tail.Epoch, manifest.LineAt(w.segments.state.Lines, lsn).Epoch)
 	return chunk.Tail{Epoch: epoch, LSN: lsn}

@@ -35,7 +35,7 @@ func TestSkip_linesSurvive(t *testing.T) {
 	truncation := func(f *fixture) {
 		f.publish(1, 10)
 		f.must(f.log.syncNow())
-		f.restart() // The cut invalidates the checkpoint that this writes.
+		f.restart() // The truncation invalidates the checkpoint that this writes.
 		_, err := f.log.Truncate(f.log.Tail().LSN - 1)
 		f.must(err)
 	}

@@ -144,7 +144,7 @@ func TestSkip_unitStartSurvives(t *testing.T) {
 	want("after a power loss", size)
 	_, err := f.log.Truncate(tail.LSN + 4)
 	must(t, err)
-	want("cut to its only chunk", size)
+	want("truncated to its only chunk", size)
 	must(t, f.log.segments.records.rewrite(f.log.segments.state.Records()))
 	f.restart()
 	want("with MANIFEST rewritten", size)
@@ -178,8 +178,7 @@ func TestSkip_crashBeforeTheChunk(t *testing.T) {
 	}
 }
 
-// A cut to a missing chunk takes what is behind the gap, and the gap may be gone
-// on from.
+// A truncation to a missing chunk takes what is behind the gap, and the gap may be gone on from.
 func TestSkip_truncateToTheGap(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()

@@ -239,7 +239,7 @@ func TestGolden_journal(t *testing.T) {
 	b = journal.AppendGone(b, id, testIncarnation+1, 24)
 	golden(t, "journal", "A node journal", b, []part{
 		{0, "begin"}, {4, "length of the body"}, {4, "CRC-32C, from 0"}, {4, "kind, reserved"}, {4, "magic, version 1"}, {8, "id of the journal"},
-		{0, "state"}, {4, "length of the body"}, {4, "CRC-32C, from the id"}, {4, "kind, set aside: learner, reserved"},
+		{0, "state"}, {4, "length of the body"}, {4, "CRC-32C, from the id"}, {4, "kind, non-voting: learner, reserved"},
 		{8, "incarnation"}, {8, "synced up to"}, {8, "promise"}, {8, "commit"}, {8, "durable mark"}, {8, "registration"},
 		{0, "gone"}, {4, "length of the body"}, {4, "CRC-32C"}, {4, "kind, reserved"}, {8, "incarnation"}, {8, "synced up to"},
 	})

@@ -119,7 +119,7 @@ func (hs *handles) closeUnused() {
 	for e := hs.lru.Back(); e != nil; {
 		h := e.Value.(*handle)
 		if h.round == hs.round {
-			break // so have all in front of it
+			break // the handles in front of it were used even more recently
 		}
 		e = e.Prev()
 		if h.refs == 0 && !h.segment.dirty() {

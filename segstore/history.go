@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file lets a Reader give out chunks that are not in a log of this node. They are addressed by
-// offset, because they may come from a log with other LSNs.
+// This file lets a Reader give out chunks that are not in a log of this node, such as those in
+// tiered storage. They are addressed by offset, because they may come from a log with other LSNs.
 //
 //	Log.Attach:         History's Cursor ─────────┤ log ──────────▶
 //	NewReader, Through: a Cursor alone ───────────────────────────▶
@@ -35,7 +35,7 @@ type Cursor interface {
 	Rest()
 }
 
-// LackError is the cause of an ErrHistory that waiting does not end. Only the chunks before Next are concerned.
+// LackError is the cause of an ErrHistory that a retry won't fix. Only the chunks before Next are unavailable.
 type LackError struct {
 	Next  chunk.Offset
 	Cause error

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Holes counts the offsets from one up to another that lie in the log and have no record. It reads
-// from the disk only if an end of the range lies inside a segment with holes.
+// Holes counts the offsets from one up to another that lie in the log and have no record (offset
+// gaps). It reads from the disk only if an end of the range lies inside a segment with holes.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) Holes(from, to chunk.Offset) (holes uint64, err error) {

@@ -166,7 +166,7 @@ func TestHoles_aTruncationTakesTheHoleWithItsChunk(t *testing.T) {
 	if f.must(err); f.log.Next() != next {
 		t.Errorf("the log ends at %d, want %d", f.log.Next(), next)
 	}
-	f.wantHoles("cut", f.wrote)
+	f.wantHoles("truncated", f.wrote)
 }
 
 func TestHoles_mustHaveTheStatedSize(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Integrity finds, reports and repairs the damage in one log. Log.DropFrom and Log.DropDamaged
-// cut away what can't be repaired.
+// Integrity finds, reports and repairs damage (corrupt or missing data) in one log. Log.DropFrom
+// and Log.DropDamaged truncate what can't be repaired.
 type Integrity struct {
 	folder   *folder
 	progress *progress

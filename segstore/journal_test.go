@@ -66,7 +66,7 @@ func TestJournal_startsOnAFullDisk(t *testing.T) {
 		t.Errorf("on a full disk: %+v", got)
 	}
 	if err := awaited(func(done func(error)) { full.Journal().Promise(1, 8, done) }); err == nil {
-		t.Error("a promise is kept that no disk has room for")
+		t.Error("a promise is kept that no disk has space for")
 	}
 	_ = full.Close() // of a journal whose last write failed
 	mem.Limit(0)
@@ -141,8 +141,8 @@ func TestJournal_isRewrittenWhenMostlyHistory(t *testing.T) {
 	}
 }
 
-// A torn last record is dropped; a damaged or missing journal sets every replica
-// aside, and is kept.
+// A torn last record is dropped; a damaged or missing journal marks every replica as non-voting,
+// and is kept.
 func TestJournal_damage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -178,7 +178,7 @@ func TestJournal_damage(t *testing.T) {
 			f.must(err)
 			if c.lost {
 				if f.found.NonVoting != journal.NonVotingJournalLost || len(kept) != 1 {
-					t.Errorf("aside: %s, kept %v", f.found.NonVoting, kept)
+					t.Errorf("non-voting: %s, kept %v", f.found.NonVoting, kept)
 				}
 				f.restart()
 				if f.found.NonVoting != journal.NonVotingJournalLost || f.store.Journal().Lost() != nil {
@@ -187,7 +187,7 @@ func TestJournal_damage(t *testing.T) {
 				return
 			}
 			if f.found.NonVoting != journal.Voting || s.Promise < 2 || len(kept) != 0 {
-				t.Errorf("aside: %s, state %+v, kept %v", f.found.NonVoting, s, kept)
+				t.Errorf("non-voting: %s, state %+v, kept %v", f.found.NonVoting, s, kept)
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestJournal_damage(t *testing.T) {
 		f.open()
 		f.openLog()
 		if f.found.NonVoting != journal.NonVotingJournalLost {
-			t.Errorf("aside: %s", f.found.NonVoting)
+			t.Errorf("non-voting: %s", f.found.NonVoting)
 		}
 	})
 	t.Run("newer version", func(t *testing.T) {
@@ -387,8 +387,8 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 	}
 }
 
-// A journal is renamed, the process dies before the name is synced, and the next
-// one finds no room to write it anew: it must make the name durable all the same.
+// A journal is renamed, the process dies before the name is synced, and the next one finds no space
+// to write it anew: it must make the name durable all the same.
 func TestJournal_fullDiskBehindRename(t *testing.T) {
 	mem := vfstest.NewMem()
 	open := func(fsys vfs.FS) *Store {

@@ -155,7 +155,7 @@ func (r *Reader) endLoad() (*load, error) {
 }
 
 // mayLocate returns nil if locate need not wait for the disk. A search opens files and reads an
-// index and chunk heads, so another Reader rehearses it.
+// index and chunk heads, so another Reader first runs it in the background, to fill the page cache.
 func (r *Reader) mayLocate() error {
 	if r.loader() == nil {
 		return nil

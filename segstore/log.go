@@ -114,13 +114,13 @@ func (c Config) orDefault() Config {
 // Incarnation returns the incarnation whose log this is.
 func (l *Log) Incarnation() chunk.Incarnation { return l.folder.inc }
 
-// Tail returns the place of the last chunk.
+// Tail returns the epoch and LSN of the last chunk.
 func (l *Log) Tail() chunk.Tail {
 	tail, _ := l.progress.end()
 	return tail
 }
 
-// Durable returns the place of the last chunk that would survive a power loss.
+// Durable returns the epoch and LSN of the last chunk that would survive a power loss.
 func (l *Log) Durable() chunk.Tail { return l.progress.Durable() }
 
 // Next returns the offset that the next record will take.
@@ -139,8 +139,8 @@ func (l *Log) LogStart() manifest.Start { return l.segments.layout.Load().start 
 // Commit returns the highest LSN known to be committed.
 func (l *Log) Commit() chunk.LSN { return l.progress.Commit() }
 
-// SetCommit tells the log what is committed; lower values are ignored. Nothing
-// at or below it is ever cut.
+// SetCommit tells the log what is committed; lower values are ignored. Nothing at or below it is
+// ever truncated.
 func (l *Log) SetCommit(lsn chunk.LSN) { l.progress.raiseCommit(lsn) }
 
 // Digest returns the running digest after the last chunk. Mutator.
@@ -150,8 +150,8 @@ func (l *Log) Digest() chunk.Digest { return l.writer.digest }
 // Mutator.
 func (l *Log) LastTimestamp() chunk.Timestamp { return l.writer.last }
 
-// Tracking returns the stored offsets and publisher sequences as of the tail. Only appends
-// and cuts may change them (I17). Mutator.
+// Tracking returns the stored offsets and publisher sequences as of the tail. Only appends and
+// truncations may change them (I17). Mutator.
 func (l *Log) Tracking() *tracking.State { return l.writer.tracking }
 
 // Epochs returns the epoch table (C1), ascending. Mutator.
@@ -192,9 +192,9 @@ func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) 
 	})
 }
 
-// Close syncs the log, records its mark and commit, and writes a checkpoint. After a failed
-// sync, Close records that the next opening must cut the log back to its durable tail. If it
-// can't record that, the log stays open and Close may be called again. Mutator.
+// Close syncs the log, records its mark and commit, and writes a checkpoint. After a failed sync,
+// Close records that the next opening must truncate the log back to its durable tail. If it can't
+// record that, the log stays open and Close may be called again. Mutator.
 func (l *Log) Close() error {
 	if l.progress.closed() {
 		return nil
@@ -203,7 +203,7 @@ func (l *Log) Close() error {
 	now := l.progress.status()
 	switch {
 	case l.recoveryFailed:
-		err = nil // nothing is known, so nothing may be noted
+		err = nil // the state of the files is unknown, so nothing may be recorded
 	case errors.Is(now.poison, ErrGone):
 		// Record how far the vanished file was durable, so that the next opening misses it.
 		if err = l.folder.syncer.Await(l.SaveProgress); errors.Is(err, ErrGone) {
@@ -214,10 +214,10 @@ func (l *Log) Close() error {
 			if there, looked := vfs.Exists(l.folder.fs, l.folder.dir); there || looked != nil {
 				return err
 			}
-			err = nil // the next opening finds nothing to be cut
+			err = nil // the next opening finds nothing to be truncated
 		}
 	case now.damage != nil:
-		err = nil // told by Err; the files stay as they are
+		err = nil // Err reports it; the files stay as they are
 	case err == nil:
 		l.writer.lastCheckpoint()
 		err = l.folder.syncer.Await(l.SaveProgress)

@@ -28,7 +28,7 @@ type progress struct {
 
 	durable  chunk.Tail
 	marked   chunk.LSN // the last durable mark that markFirst or recovery wrote to the journal
-	run      uint64    // counts recoveries and cuts, which invalidate pending syncs
+	run      uint64    // counts recoveries and truncations, which invalidate pending syncs
 	poison   error     // a failed sync
 	isClosed bool
 }
@@ -48,7 +48,7 @@ func (p *progress) status() status {
 	return status{tail: p.tail, durable: p.durable, next: p.next, run: p.run, poison: p.poison, damage: p.damage, err: p.errLocked()}
 }
 
-// end returns the place of the last chunk, and the offset after it.
+// end returns the epoch and LSN of the last chunk, and the offset after it.
 func (p *progress) end() (chunk.Tail, chunk.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +72,7 @@ func (p *progress) raiseCommit(lsn chunk.LSN) {
 	}
 }
 
-// lowerCommit allows a cut after n, which drops damaged chunks.
+// lowerCommit allows a truncation after n, which drops damaged chunks.
 func (p *progress) lowerCommit(n chunk.LSN) { p.commit.Store(min(p.commit.Load(), uint64(n))) }
 
 // summaryOf returns a segment's summary. That of the active segment covers the chunks so far.
@@ -118,7 +118,7 @@ func (p *progress) setSummary(s manifest.Summary) {
 }
 
 // synced records the outcome of a sync that covered the chunks up to tail, which end at that
-// position of s. It ignores a sync that was requested before the last cut. Outside recovery,
+// position of s. It ignores a sync that was requested before the last truncation. Outside recovery,
 // nothing else raises the durable tail.
 func (p *progress) synced(s *segment, tail chunk.Tail, end int64, run uint64, err error) (chunk.Tail, error) {
 	p.mu.Lock()
@@ -145,9 +145,9 @@ func (p *progress) synced(s *segment, tail chunk.Tail, end int64, run uint64, er
 // waiting. The chunks carry the mark too, but only the journal can reveal that the whole
 // file was lost.
 //
-// Holding mu keeps this from undoing a cut. A cut clears the durable tail under mu and then
-// lowers the journal's mark. So a mark written under mu either precedes the lowering, or
-// covers only chunks that the cut has kept.
+// Holding mu keeps this from undoing a truncation. A truncation clears the durable tail under mu
+// and then lowers the journal's mark. So a mark written under mu either precedes the lowering, or
+// covers only chunks that the truncation has kept.
 func (p *progress) markFirst(s *segment, shared bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +185,7 @@ func (p *progress) errLocked() error {
 	return p.damage
 }
 
-// mayRewrite is Err without damage, because a cut or a reset is how a damaged log recovers.
+// mayRewrite is Err without damage, because a truncation or a reset is how a damaged log recovers.
 func (p *progress) mayRewrite() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

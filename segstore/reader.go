@@ -26,9 +26,9 @@ const (
 // follower. It owns no descriptor and, after Rest or at the end, no buffer. One
 // goroutine at a time uses it.
 //
-// A Reader remembers the next LSN. It looks for the chunk's place again whenever files were
-// cut, replaced or removed meanwhile. If retention removes chunks before the Reader gets
-// there, it skips them and counts that in Jumps. Chunks outside the log come from a Cursor; see history.go.
+// A Reader remembers the next LSN. It looks for the chunk's place again whenever files were truncated,
+// replaced or removed meanwhile. If retention removes chunks before the Reader gets there, it skips them
+// and counts that in Jumps. Chunks outside the log come from a Cursor; see history.go.
 type Reader struct {
 	// Admit may be nil. The Reader asks it before it gives out a chunk's data in memory, and before it reads
 	// that from a file. shared identifies a cached chunk, and is nil otherwise.
@@ -50,16 +50,16 @@ type Reader struct {
 	woken  chan struct{} // signal fills it, for a Reader without Wake
 	signal func()
 
-	all    bool         // control chunks too
+	all    bool         // the Reader returns control chunks too
 	lsn    chunk.LSN    // of the next chunk to look at
 	offset chunk.Offset // first record that the Reader has not given out
-	// anchored means that the chunk lsn must begin at offset: the Reader has seen its
-	// predecessor, and nothing was cut since.
+	// anchored means that the chunk lsn must begin at offset: the Reader has seen its predecessor, and
+	// nothing was truncated since.
 	anchored bool
 	jumps    uint64
 	pending  *pendingStart // nil once a chunk was given out
 
-	// These locate the chunk lsn. They are valid while segment is set and cuts equals the
+	// These locate the chunk lsn. They are valid while segment is set and truncations equals the
 	// log's.
 	segment     *segment
 	position    int64
@@ -101,7 +101,7 @@ func (r *Reader) CaughtUp(commit chunk.LSN) bool {
 	return r.LSN() > commit
 }
 
-// Jumps counts the times that retention took what the Reader had not read.
+// Jumps counts how often retention has deleted chunks before the Reader reached them.
 func (r *Reader) Jumps() uint64 { return r.jumps }
 
 // VerifyAll makes the Reader verify every chunk that it takes from a file. The data of its
@@ -127,8 +127,8 @@ func (r *Reader) Close() {
 	r.segment = nil
 }
 
-// Next returns the next chunk at or below the commit; ok is false when there is
-// none so far. It waits for a cut that is in progress. The caller releases the View.
+// Next returns the next chunk at or below the commit; ok is false when there is none so far. It waits
+// for a truncation that is in progress. The caller releases the View.
 //
 // Errors: ErrClosed, ErrNotAdmitted, ErrNotReady, I/O errors, those of a Cursor, or a *DamageError. The
 // Reader stays at a damaged chunk until Skip is called.
@@ -188,9 +188,9 @@ func (r *Reader) Unread(h *chunk.Header) {
 	}
 }
 
-// outdated waits for a running cut, and reports whether the log has dropped lay. A cut
-// retires all segments until it is done. That must not look like the end of the log, because
-// nothing wakes a subscriber afterwards.
+// outdated waits for a running truncation, and reports whether the log has dropped lay. A
+// truncation retires all segments until it is done. That must not look like the end of the log,
+// because nothing wakes a subscriber afterwards.
 func (r *Reader) outdated(lay *layout) (outdated bool) {
 	r.segments.betweenTruncations(func() { outdated = r.segments.layout.Load() != lay || r.progress.closed() })
 	return outdated
@@ -250,7 +250,7 @@ func (r *Reader) fromCache(c *Chunk) (View, bool) {
 // errMoved reports that the place the Reader remembered is not valid any more.
 var errMoved = errors.New("segstore: place has moved")
 
-// forgetPlace forgets the place, not the LSN.
+// forgetPlace drops the Reader's file position, but keeps its LSN.
 func (r *Reader) forgetPlace() {
 	r.Rest()
 	r.segment = nil
@@ -418,7 +418,7 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	return v, nil
 }
 
-// diagnose classifies a failed read. It returns errMoved if the file was cut or dropped
+// diagnose classifies a failed read. It returns errMoved if the file was truncated or dropped
 // meanwhile, and reports bad or unreadable bytes as damage.
 func (r *Reader) diagnose(err error) error {
 	s := r.segment

@@ -272,8 +272,8 @@ func TestReader_overtakenByRetention(t *testing.T) {
 	})
 }
 
-// Readers that stand anywhere go on right after a cut of uncommitted chunks and
-// other chunks in their place.
+// Readers that stand anywhere go on right after a truncation of uncommitted chunks and other chunks
+// in their place.
 func TestReader_acrossTruncation(t *testing.T) {
 	for _, cold := range []bool{false, true} {
 		f := memFixture(t)
@@ -393,12 +393,12 @@ func TestReader_damageInASealedSegment(t *testing.T) {
 	}
 }
 
-// A sealed segment that is gone or cut marks that segment only.
+// A sealed segment that is gone or truncated marks that segment only.
 func TestReader_missingSegment(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
-		"missing": func(f *fixture) { f.must(f.fs.Remove(f.log.folder.file(segmentOf(5)))) },
-		"cut":     func(f *fixture) { f.edit(segmentOf(5), func(b []byte) []byte { return b[:len(b)-1] }) },
-		"empty":   func(f *fixture) { f.edit(segmentOf(5), func([]byte) []byte { return nil }) },
+		"missing":   func(f *fixture) { f.must(f.fs.Remove(f.log.folder.file(segmentOf(5)))) },
+		"truncated": func(f *fixture) { f.edit(segmentOf(5), func(b []byte) []byte { return b[:len(b)-1] }) },
+		"empty":     func(f *fixture) { f.edit(segmentOf(5), func([]byte) []byte { return nil }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)

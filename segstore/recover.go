@@ -18,15 +18,15 @@ type Recovery struct {
 	Tail chunk.Tail
 	// Mark is the highest LSN known to have been synced. A Mark above Tail means damage.
 	Mark chunk.LSN
-	// Damage lists unreadable sealed segments. Damage at the log's end comes first, and sets
-	// Aside to NonVotingDamaged.
+	// Damage lists unreadable sealed segments. Damage at the log's end comes first, and sets NonVoting
+	// to NonVotingDamaged.
 	Damage []*DamageError
 	// NonVoting is what the journal remembers after recovery.
 	NonVoting journal.NonVotingReason
-	// TornBytes were cut from the end of the unsealed file.
+	// TornBytes were truncated from the end of the unsealed file.
 	TornBytes int64
-	// Sealed counts the seals that MANIFEST lacked. TruncationDone means that an interrupted cut
-	// was finished.
+	// Sealed counts the seals that MANIFEST lacked. TruncationDone means that an interrupted
+	// truncation was finished.
 	Sealed         int
 	TruncationDone bool
 	// ManifestRebuilt: MANIFEST was missing or damaged and made again from the
@@ -36,7 +36,7 @@ type Recovery struct {
 	Reopened bool
 	// These list file names. Ignored files are unknown and could not be moved.
 	Quarantined, Ignored, Removed []string
-	// ReadBytes were read of the unsealed file, from the checkpoint on.
+	// ReadBytes is how much of the unsealed file recovery has read, from the checkpoint on.
 	ReadBytes int64
 }
 
@@ -46,16 +46,16 @@ type Recovery struct {
 //  2. Read MANIFEST, or rebuild it from the footers.
 //  3. Add the sealed records that MANIFEST lacks.
 //  4. Remove obsolete files, and quarantine unknown ones.
-//  5. Finish an interrupted cut, before any length or mark is checked.
+//  5. Finish an interrupted truncation, before any length or mark is checked.
 //  6. Reopen the last segment if it is sealed.
-//  7. Scan the unsealed file. Cut off a torn tail, but keep damage.
+//  7. Scan the unsealed file. Truncate a torn tail, but keep damage.
 //  8. Sync the chunks above the durable mark. Only then do they count as durable.
 //  9. Rebuild tracking from the last complete snapshot, unless the scan did.
 //
-// Two invariants: nothing that may be below the durable mark is cut or deleted,
-// and a crash at any point leaves a state from which the same steps lead to the
-// same log. The obvious way, to cut at the first bad chunk, would call rot a
-// torn tail and lose acknowledged chunks silently.
+// Two invariants: nothing that may be below the durable mark is truncated or deleted, and a crash
+// at any point leaves a state from which the same steps lead to the same log. The obvious way, to
+// truncate at the first bad chunk, would call rot a torn tail and lose acknowledged chunks
+// silently.
 type recovery struct {
 	*Recovery
 	// These are the parts of the log that recovery fills.
@@ -75,7 +75,7 @@ type recovery struct {
 	sealed map[manifest.Name]*manifest.Summary
 	// mark is the journal's newest mark; the scan may raise it.
 	mark chunk.LSN
-	// finishedTruncation means that MANIFEST still has the records of a finished cut.
+	// finishedTruncation means that MANIFEST still has the records of a finished truncation.
 	finishedTruncation bool
 	// lineMissing means that the scan found an epoch that began in a gap and has no line.
 	lineMissing bool
@@ -99,7 +99,7 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 }
 
 func (r *recovery) run() error {
-	// A start must not replay chunks that this recovery cuts off.
+	// A start must not replay chunks that this recovery truncates.
 	if !r.fresh {
 		if err := r.folder.shared.Release(r.folder.inc); err != nil {
 			return err
@@ -181,9 +181,9 @@ func (r *recovery) quarantine(file string) error {
 // finishSeals adds the sealed records that an outdated copy of MANIFEST lacks. It takes them
 // from the footers of files that another file follows.
 //
-// A crash during a seal leaves a footer in the last file. That footer proves little, because
-// it may have reached the disk before its chunks. The scan verifies the chunks and cuts the
-// footer off as a torn tail. The result equals sealing the file and reopening it.
+// A crash during a seal leaves a footer in the last file. That footer proves little, because it may
+// have reached the disk before its chunks. The scan verifies the chunks and truncates the footer as
+// a torn tail. The result equals sealing the file and reopening it.
 func (r *recovery) finishSeals() error {
 	for {
 		first, _, _, _ := r.segments.state.End()
@@ -196,7 +196,7 @@ func (r *recovery) finishSeals() error {
 			return err
 		}
 		if r.segments.state.TruncationOpen && sum.LastLSN >= r.segments.state.TruncateAfter {
-			return nil // the cut is about to take it
+			return nil // the truncation is about to take it
 		}
 		if !r.footerProvesSync(&sum) {
 			return nil
@@ -253,9 +253,9 @@ func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err 
 	return s, true, nil
 }
 
-// tidy makes the directory match the records. It removes files below the log start oldest
-// first, and files above a cut newest first. So the remaining files are contiguous even if a
-// crash interrupts it and MANIFEST is lost.
+// tidy makes the directory match the records. It removes files below the log start oldest first,
+// and files above a truncation newest first. So the remaining files are contiguous even if a crash
+// interrupts it and MANIFEST is lost.
 func (r *recovery) tidy() error {
 	r.sealed = make(map[manifest.Name]*manifest.Summary, len(r.segments.state.Segments))
 	for i := range r.segments.state.Segments {
@@ -308,12 +308,12 @@ const (
 	unexplained   fileStatus = iota
 	named                    // a record says what it is
 	superfluous              // its content is elsewhere, or was given up
-	truncatedAway            // an open cut takes it
+	truncatedAway            // an open truncation takes it
 	unsealed                 // it continues the log
 )
 
 // classify decides what a segment file is. It may be removed only if it was replaced, was
-// cut, lies below the log start, or is covered by a complete recorded file.
+// truncated, lies below the log start, or is covered by a complete recorded file.
 func (r *recovery) classify(name manifest.Name) fileStatus {
 	state := &r.segments.state
 	end, _, _, _ := state.End()
@@ -388,7 +388,7 @@ func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.segments.state.End()
 		r.writer.setTail(tail, next, digest)
-		// Tracking from before a cut or reset is void, even if it ends at the new tail's LSN.
+		// Tracking from before a truncation or reset is void, even if it ends at the new tail's LSN.
 		r.writer.tracking = tracking.New(r.config.Caps, r.segments.state.Start.LSN)
 		name, ok := r.newest(end)
 		if !ok {

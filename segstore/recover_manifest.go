@@ -46,8 +46,8 @@ func (r *recovery) manifest() error {
 	return r.segments.records.resync(records)
 }
 
-// dropStaleRecords rewrites MANIFEST without finished cuts and without epoch lines above the
-// tail. Otherwise damage to the file's end could open a cut again, and the next start would
+// dropStaleRecords rewrites MANIFEST without finished truncations and without epoch lines above the
+// tail. Otherwise damage to the file's end could open a truncation again, and the next start would
 // drop all chunks written since. A full disk leaves this to the next start.
 func (r *recovery) dropStaleRecords() error {
 	// A crash after Skip leaves the lines of a gap that the log never passed. A damaged log
@@ -71,7 +71,7 @@ func (r *recovery) dropStaleRecords() error {
 }
 
 // restoreLines writes the epoch lines of gaps to MANIFEST again. No chunk shows these lines. It copies
-// them from the checkpoint, because a cut may remove that. It estimates those that no file has.
+// them from the checkpoint, because a truncation may remove that. It estimates those that no file has.
 func (r *recovery) restoreLines() error {
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
 	lines, restored := r.segments.epochs(), false
@@ -149,11 +149,11 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 	return b, true, err
 }
 
-// rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among
-// files that begin at one LSN, the highest generation with a valid footer wins. Two things
-// are lost without harm: a higher log start, which retention sets again, and an open cut,
-// which the next search for the common point with the leader repeats. restoreLines deals
-// with the epoch lines of gaps (FORMAT.md 9.8).
+// rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among files that
+// begin at one LSN, the highest generation with a valid footer wins. Two things are lost without
+// harm: a higher log start, which retention sets again, and an open truncation, which the next
+// search for the common point with the leader repeats. restoreLines deals with the epoch lines of
+// gaps (FORMAT.md 9.8).
 func (r *recovery) rebuild(exists bool) error {
 	r.ManifestRebuilt = true
 	if exists {

@@ -36,9 +36,9 @@ func (r *recovery) sync(f vfs.File) error {
 	return err
 }
 
-// scan reads the unsealed file from the checkpoint on, while its chunks are valid and
-// contiguous. It returns the active segment, or nil if no chunk is good. It cuts off a torn
-// tail, but keeps damage.
+// scan reads the unsealed file from the checkpoint on, while its chunks are valid and contiguous.
+// It returns the active segment, or nil if no chunk is good. It truncates a torn tail, but keeps
+// damage.
 func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	f, err := r.openFile(name, true)
 	if err != nil {

@@ -40,9 +40,8 @@ func (f *fixture) places() (at []int64) {
 	}
 }
 
-// A cut anywhere in the last three chunks is a torn tail as long as nothing says
-// that they were durable; once the mark covers them it is damage, and nothing is
-// cut.
+// A truncation anywhere in the last three chunks is a torn tail as long as nothing says that they
+// were durable; once the mark covers them it is damage, and nothing is truncated.
 func TestRecovery_truncationAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 	build := func(clean bool) (f *fixture, places []int64) {
 		f = memFixture(t)
@@ -71,7 +70,7 @@ func TestRecovery_truncationAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 		f.open()
 		f.openLog()
 		if f.log.Err() != nil || int(f.log.Tail().LSN) != whole || f.found.TornBytes != truncation-places[whole] {
-			t.Fatalf("cut to %d: tail %s, want %d; found %+v; %v", truncation, f.log.Tail(), whole, f.found, f.log.Err())
+			t.Fatalf("truncated to %d: tail %s, want %d; found %+v; %v", truncation, f.log.Tail(), whole, f.found, f.log.Err())
 		}
 		f.wantAll(0, chunk.Offset(2*(whole-1)))
 		f.elect()
@@ -86,10 +85,10 @@ func TestRecovery_truncationAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 		f.openLog()
 		f.wantDamage(chunk.LSN(whole + 1))
 		if size := f.size(segmentOf(1)); size != truncation {
-			t.Fatalf("cut to %d: the file now has %d bytes", truncation, size)
+			t.Fatalf("truncated to %d: the file now has %d bytes", truncation, size)
 		}
 		if got := len(f.readUpTo(chunk.LSN(whole))); got != 2*(whole-1) {
-			t.Fatalf("cut to %d: %d records readable, want %d", truncation, got, 2*(whole-1))
+			t.Fatalf("truncated to %d: %d records readable, want %d", truncation, got, 2*(whole-1))
 		}
 	}
 }
@@ -126,8 +125,8 @@ func (f *fixture) readUpTo(commit chunk.LSN) (offsets []chunk.Offset) {
 	}
 }
 
-// What lies behind the last chunk and is no chunk is cut, before anything is
-// appended behind it: the second restart shows whether it was.
+// What lies behind the last chunk and is no chunk is truncated, before anything is appended behind
+// it: the second restart shows whether it was.
 func TestRecovery_bytesBehindTheTail(t *testing.T) {
 	foreign := newFixture(t, vfstest.NewMem(), "data")
 	foreign.must(foreign.store.Create("/other", testIncarnation+1))
@@ -181,8 +180,8 @@ func TestRecovery_bytesBehindTheTail(t *testing.T) {
 	}
 }
 
-// Every flipped bit of a chunk below the mark is damage and never a cut; the
-// chunks before it can be read, and the error names the first one that can't.
+// Every flipped bit of a chunk below the mark is damage and never a truncation; the chunks before
+// it can be read, and the error names the first one that can't.
 func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 	f := tailFixture(t)
 	places := f.places()
@@ -398,7 +397,7 @@ func TestRecovery_index(t *testing.T) {
 	index := segfile.IndexFile(manifest.Name{FirstLSN: 5})
 	for name, change := range map[string]func(b []byte) []byte{
 		"empty":            func([]byte) []byte { return nil },
-		"cut":              func(b []byte) []byte { return b[:len(b)-5] },
+		"truncated":        func(b []byte) []byte { return b[:len(b)-5] },
 		"flipped":          func(b []byte) []byte { b[len(b)-9] ^= 1; return b },
 		"too long":         func(b []byte) []byte { return append(bytes.Clone(b), b...) },
 		"another stream's": func([]byte) []byte { return segfile.EncodeIndex(testIncarnation+1, segfile.Entries{{LSN: 5}}) },

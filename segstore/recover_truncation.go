@@ -10,8 +10,9 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// finishTruncation completes a cut that MANIFEST records as begun (C3). tidy has removed the files
-// above it. If a bad chunk hides the place of the cut, endTruncation completes it after the scan.
+// finishTruncation completes a truncation that MANIFEST records as begun (C3). tidy has removed the
+// files above it. If a bad chunk hides the position of the truncation, endTruncation completes it
+// after the scan.
 func (r *recovery) finishTruncation() error {
 	if !r.segments.state.TruncationOpen {
 		return nil
@@ -35,9 +36,9 @@ func (r *recovery) finishTruncation() error {
 	return r.record(&manifest.Record{Kind: manifest.KindTruncateDone, LSN: n})
 }
 
-// endTruncation closes a cut that is still open, at the tail that the scan has reached. Otherwise
-// the next start would cut off everything appended until then. A damaged log accepts no
-// appends, so its cut stays open.
+// endTruncation closes a truncation that is still open, at the tail that the scan has reached.
+// Otherwise the next start would truncate everything appended until then. A damaged log accepts no
+// appends, so its truncation stays open.
 func (r *recovery) endTruncation() error {
 	if !r.segments.state.TruncationOpen || r.progress.damage != nil {
 		return nil
@@ -46,7 +47,7 @@ func (r *recovery) endTruncation() error {
 	return r.truncateAtTail()
 }
 
-// truncateAtTail records a finished cut that takes no chunk.
+// truncateAtTail records a finished truncation that takes no chunk.
 func (r *recovery) truncateAtTail() error {
 	for _, kind := range []manifest.Kind{manifest.KindTruncate, manifest.KindTruncateDone} {
 		if err := r.record(&manifest.Record{Kind: kind, LSN: r.progress.tail.LSN}); err != nil {
@@ -56,8 +57,8 @@ func (r *recovery) truncateAtTail() error {
 	return nil
 }
 
-// truncateFile cuts a file after the chunk n, which drops its footer too. found is
-// false if a bad chunk comes before.
+// truncateFile truncates a file after the chunk n, which drops its footer too. found is false if a
+// bad chunk comes before.
 func (r *recovery) truncateFile(name manifest.Name, n chunk.LSN) (found bool, err error) {
 	from, err := r.dropCaches(name, n)
 	if err != nil {
@@ -82,7 +83,7 @@ func (r *recovery) truncateFile(name manifest.Name, n chunk.LSN) (found bool, er
 	return true, r.sync(f)
 }
 
-// dropCaches removes the index of a file that is cut after n, and the checkpoint if it
+// dropCaches removes the index of a file that is truncated after n, and the checkpoint if it
 // reaches beyond n. It returns the position from which to search for the chunk n.
 func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err error) {
 	var stale []string
@@ -132,8 +133,8 @@ func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64)
 	}
 }
 
-// reopen unseals the last segment if no file follows it, because the next chunk may belong
-// to it. It does so by a cut at the segment's last chunk.
+// reopen unseals the last segment if no file follows it, because the next chunk may belong to it.
+// It does so by a truncation at the segment's last chunk.
 func (r *recovery) reopen() (bool, error) {
 	if len(r.segments.state.Segments) == 0 {
 		return false, nil

@@ -64,9 +64,8 @@ type Repair struct {
 	last   chunk.Timestamp
 }
 
-// Repair begins to repair a damaged sealed segment. A chunk after it must be
-// committed and durable, so that neither a cut nor a power loss ever makes it the
-// last one again. Mutator.
+// Repair begins to repair a damaged sealed segment. A chunk after it must be committed and durable,
+// so that neither a truncation nor a power loss ever makes it the last one again. Mutator.
 //
 // Errors: ErrMissing, ErrSound, ErrBusy, ErrNotYet; ErrClosed, ErrPoisoned.
 func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {

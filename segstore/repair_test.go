@@ -106,7 +106,7 @@ var harms = map[string]func(f *fixture, file string){
 	"a flip in data":     func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { b[len(b)-400] ^= 4; return b }) },
 	"a flip in the head": func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { b[20] ^= 1; return b }) },
 	"zeros":              func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { return make([]byte, len(b)) }) },
-	"cut":                func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { return b[:len(b)/2] }) },
+	"truncated":          func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { return b[:len(b)/2] }) },
 	"empty":              func(f *fixture, file string) { f.edit(file, func([]byte) []byte { return nil }) },
 	"missing":            func(f *fixture, file string) { f.must(f.fs.Remove(f.log.folder.file(file))) },
 }
@@ -192,7 +192,7 @@ func TestRepair_refusesForeignBytes(t *testing.T) {
 	other.roll(true)
 	for name, change := range map[string]func(b []byte, next chunk.LSN) ([]byte, chunk.LSN){
 		"a flipped bit":     func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { b[len(b)-3] ^= 1; return b, next },
-		"cut short":         func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { return b[:len(b)-3], next },
+		"truncated":         func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { return b[:len(b)-3], next },
 		"something behind":  func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { return append(b, 0), next },
 		"twice":             func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { return append(b, b...), next },
 		"no step on":        func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) { return b, 1 },

@@ -21,7 +21,7 @@ type rewriting struct {
 	segments    *segmentList
 	sources     []*segment
 	old         []manifest.Summary
-	truncations uint64 // of the log when the work was planned
+	truncations uint64 // the log's count of truncations when the job was planned
 
 	out   manifest.Summary
 	index segfile.Sparse

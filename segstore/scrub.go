@@ -22,7 +22,7 @@ const (
 	scrubLook = time.Minute
 )
 
-// ScrubOptions set how a node looks for rot.
+// ScrubOptions set how a node looks for corrupt data.
 type ScrubOptions struct {
 	// Period is the time within which everything is read once: 7 days.
 	Period time.Duration
@@ -70,9 +70,9 @@ type ScrubStats struct {
 	// RoundBytes is the size of this round, and RoundDone its progress. Data that was
 	// deleted meanwhile counts as done.
 	RoundBytes, RoundDone int64
-	// Bytes were read in all rounds.
+	// Bytes is the total that all rounds have read.
 	Bytes uint64
-	// Damaged files were found by a scrub, Unread could not be opened.
+	// Damaged counts the corrupt files that a scrub has found, and Unread the files that it could not open.
 	Damaged, Unread uint64
 	// Last is the newest damage or error.
 	Last error
@@ -103,7 +103,7 @@ func (k *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (k *Scrubber) Stats() ScrubStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()

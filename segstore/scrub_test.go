@@ -163,7 +163,7 @@ func TestScrubber_unsealedFile(t *testing.T) {
 	}
 }
 
-// What retention, a cut or a removal takes during a round is no damage.
+// What retention, a truncation or a removal takes during a round is no damage.
 func TestScrubber_isOvertaken(t *testing.T) {
 	for name, overtake := range map[string]func(s *scrubbing){
 		"retention":  func(s *scrubbing) { s.must(s.log.Retention.SetLogStart(s.log.Segments()[3].FirstLSN)) },

@@ -29,12 +29,12 @@ type segmentList struct {
 
 	// layout is what readers see of the files. It is nil until the first recovery has ended.
 	layout atomic.Pointer[layout]
-	// truncations counts the recoveries, which include all cuts. Each one invalidates the file
+	// truncations counts the recoveries, which include all truncations. Each one invalidates the file
 	// positions that readers remember.
 	truncations atomic.Uint64
 	// pinnedBytes are those of replaced files that somebody still reads.
 	pinnedBytes atomic.Int64
-	// truncating is held while a cut rereads the files. Take it before progress.mu.
+	// truncating is held while a truncation rereads the files. Take it before progress.mu.
 	truncating sync.RWMutex
 }
 
@@ -49,7 +49,7 @@ func (l *layout) holding(lsn chunk.LSN) int {
 	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].name.FirstLSN > lsn }) - 1
 }
 
-// at is holding for an offset.
+// at is like holding, but searches by offset.
 func (l *layout) at(o chunk.Offset) int {
 	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > o }) - 1
 }
@@ -67,15 +67,15 @@ func (ls *segmentList) publish(segments []*segment) {
 	ls.layout.Store(&layout{start: ls.state.Start, segments: segments})
 }
 
-// truncate runs the recovery that carries out a cut. The tail, the layout and the files disagree
-// meanwhile, so betweenTruncations waits.
+// truncate runs the recovery that carries out a truncation. The tail, the layout and the files
+// disagree meanwhile, so betweenTruncations waits.
 func (ls *segmentList) truncate(recovery func()) {
 	ls.truncating.Lock()
 	defer ls.truncating.Unlock()
 	recovery()
 }
 
-// betweenTruncations waits for a running cut, and keeps the next one out while it calls look.
+// betweenTruncations waits for a running truncation, and keeps the next one out while it calls look.
 func (ls *segmentList) betweenTruncations(look func()) {
 	ls.truncating.RLock()
 	defer ls.truncating.RUnlock()
@@ -147,8 +147,8 @@ func (ls *segmentList) announce(step string, r *manifest.Record) error {
 	return nil
 }
 
-// announceTruncationAnew announces a cut after n in a new MANIFEST. It is for a log that is closing
-// after a failed sync, which may have been that of the old MANIFEST.
+// announceTruncationAnew announces a truncation after n in a new MANIFEST. It is for a log that is
+// closing after a failed sync, which may have been that of the old MANIFEST.
 func (ls *segmentList) announceTruncationAnew(n chunk.LSN) error {
 	return ls.records.rewrite(append(ls.state.Records(), manifest.Record{Kind: manifest.KindTruncate, LSN: n}))
 }
@@ -190,15 +190,15 @@ func (ls *segmentList) moveStart(to int) error {
 // rewriting reports whether a job is writing a file that will replace sealed segments.
 func (ls *segmentList) rewriting() bool { return ls.rewritten != nil && !ls.rewritten.Load() }
 
-// startRewriting registers such a job until it sets over. It returns the count of cuts for
+// startRewriting registers such a job until it sets over. It returns the count of truncations for
 // recordReplaced.
 func (ls *segmentList) startRewriting(over *atomic.Bool) (truncations uint64) {
 	ls.rewritten = over
 	return ls.truncations.Load()
 }
 
-// recordReplaced writes the record that puts a finished file in the place of old segments. The
-// work began at that count of cuts. unwritten is as for tryRecord.
+// recordReplaced writes the record that puts a finished file in the place of old segments. The work
+// began at that count of truncations. unwritten is as for tryRecord.
 //
 // Errors: ErrStale, I/O errors.
 func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summary, truncations uint64) (unwritten bool, err error) {
@@ -206,7 +206,7 @@ func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summa
 	for i := range old {
 		record.Old = append(record.Old, old[i].Name())
 	}
-	// Every cut runs recovery, which has removed the new file.
+	// Every truncation runs recovery, which has removed the new file.
 	if trial := ls.state; truncations != ls.truncations.Load() || trial.Apply(&record) != nil {
 		return true, ErrStale
 	}
@@ -234,7 +234,7 @@ func (ls *segmentList) replace(old []*segment, s *segment) {
 	ls.shrinkManifest()
 }
 
-// retireAll sends the readers away from all segments, because the log closes or is cut.
+// retireAll sends the readers away from all segments, because the log closes or is truncated.
 func (ls *segmentList) retireAll() {
 	for _, s := range ls.all() {
 		s.retire()

@@ -36,8 +36,8 @@ const (
 	syncTreeStreamsMin = 128
 )
 
-// openSharedLog replays the shared log, and then opens the journal. The replay comes first,
-// because it may create folders that a lost journal must set aside.
+// openSharedLog replays the shared log, and then opens the journal. The replay comes first, because
+// it may create folders whose replicas become non-voting if the journal is lost.
 func (s *Store) openSharedLog(bytes int64) (err error) {
 	if bytes <= 0 {
 		bytes = sharedLogBytesMax
@@ -159,7 +159,8 @@ func (s *Store) prepareFormat(to journal.Format) error {
 	return s.shared.Start()
 }
 
-// SharedLogLost returns why the start has set all replicas aside for want of the shared log, or nil.
+// SharedLogLost returns why the shared log was unusable at startup, which made all replicas non-voting, or
+// nil.
 func (s *Store) SharedLogLost() error { return s.sharedLost }
 
 // CheckpointStep takes one step of a checkpoint of the shared log, and reports whether more is due.
@@ -170,8 +171,8 @@ func (s *Store) CheckpointStep() (more bool, err error) {
 	return progress != wal.Idle && err == nil, err
 }
 
-// RunCheckpoints keeps room in the shared log, and erases its old records, until ctx ends. It calls
-// failed for the first of a series of failures. Look retries a failed checkpoint.
+// RunCheckpoints frees space in the shared log, and erases its old records, until ctx ends. It
+// calls failed for the first of a series of failures. Look retries a failed checkpoint.
 func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 	erase := time.Tick(eraseEvery)
 	for failing := false; ctx.Err() == nil; {

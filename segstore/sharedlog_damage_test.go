@@ -73,7 +73,7 @@ func TestSharedLog_wrongBitCostsOneRecord(t *testing.T) {
 	}
 }
 
-// After the cut the segment is shorter, and has a footer where the cancelled records lie.
+// After the truncation the segment is shorter, and has a footer where the cancelled records lie.
 func TestSharedLog_damageSparesASealedSegment(t *testing.T) {
 	const voidLength = 65
 	f := sharedFixture(t)

@@ -326,8 +326,8 @@ func TestSharedLog_lossSetsAllReplicasNonVoting(t *testing.T) {
 	}
 }
 
-// truncateAndGrow cuts chunks that the shared log holds, and writes over their place with a chunk that
-// passes that log. It returns where the cut's first void record lies.
+// truncateAndGrow truncates chunks that the shared log holds, and writes over their place with a chunk
+// that passes that log. It returns where the truncation's first void record lies.
 func (f *fixture) truncateAndGrow() (voidAt int) {
 	f.t.Helper()
 	voidAt = int(f.store.Stats().Shared.Bytes) + 50
@@ -349,7 +349,7 @@ func (f *fixture) flip(file string, at ...int) {
 	}))
 }
 
-// Damage may hide the records that cancel the chunks which a cut has removed.
+// Damage may hide the records that cancel the chunks which a truncation has removed.
 func TestSharedLog_damageBringsNoTruncatedChunkBack(t *testing.T) {
 	const voidLength = 65
 	for name, c := range map[string]struct {
@@ -395,7 +395,7 @@ func TestSharedLog_secondCrashKeepsTheDoubt(t *testing.T) {
 	walkCrashes(f.mem(), func() { f.openSmall(f.fs, vfs.NewInlineSyncer()) }, func(after *vfstest.Mem) {
 		l, _, err := storeOn(t, after).Open(testIncarnation, Config{})
 		if err != nil || l.Digest() != want {
-			t.Fatalf("cut chunks have overwritten newer ones: %v", err)
+			t.Fatalf("truncated chunks have overwritten newer ones: %v", err)
 		}
 	})
 }
@@ -456,7 +456,7 @@ func TestSharedLog_isReplayedWithoutTheJournal(t *testing.T) {
 	f.must(f.lose("data/journal/JOURNAL"))
 	f.powerOff()
 	if f.log.Next() != 6 || f.found.NonVoting != journal.NonVotingJournalLost {
-		t.Errorf("the log ends at offset %d and is %s, want 6 and set aside", f.log.Next(), f.found.NonVoting)
+		t.Errorf("the log ends at offset %d and is %s, want 6 and non-voting", f.log.Next(), f.found.NonVoting)
 	}
 }
 

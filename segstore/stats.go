@@ -12,16 +12,15 @@ type SegmentInfo struct {
 	Sealed bool
 	// Damage is the segment's known damage, or nil.
 	Damage *DamageError
-	// DroppedBytes have been gained by compaction since the log was opened.
+	// DroppedBytes is what compaction has freed since the log was opened.
 	DroppedBytes int64
 }
 
-// DetailedSegmentStats adds the figures that cost more to compute.
+// DetailedSegmentStats adds the stats that cost more to compute.
 type DetailedSegmentStats struct {
 	SegmentInfo
 	IndexBytes int64
-	// DroppableBytes could be gained by compaction now, whether it is worth the
-	// work or not.
+	// DroppableBytes is what compaction could free now, whether it is worth the work or not.
 	DroppableBytes int64
 }
 
@@ -41,7 +40,7 @@ func (l *Log) DetailedSegmentStats() []DetailedSegmentStats {
 // Segments describes all segments from the log start on.
 func (l *Log) Segments() []SegmentInfo { return l.segments.infos() }
 
-// Stats describes a log in figures. Bytes are those of chunks on disk.
+// Stats holds a log's statistics. Byte counts refer to chunks on disk.
 type Stats struct {
 	Tail, Durable chunk.Tail
 	Commit        chunk.LSN
@@ -73,7 +72,7 @@ type Stats struct {
 	Err error
 }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (l *Log) Stats() Stats {
 	commit, first := l.Commit(), l.First() // before the tail, which they must not pass
 	var infos []SegmentInfo

@@ -448,7 +448,7 @@ type StoreStats struct {
 	Syncs   vfs.SyncStats
 }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (s *Store) Stats() StoreStats {
 	s.mu.Lock()
 	st := StoreStats{Streams: len(s.dirs), OpenLogs: len(s.logs)}

@@ -184,8 +184,8 @@ func TestParseDirName(t *testing.T) {
 	}
 }
 
-// Opening finds an end that a checkpoint bounds: little is read however long the
-// segment is, and a checkpoint that is stale, cut or flipped is no harm.
+// Opening finds an end that a checkpoint bounds: little is read however long the segment is, and a
+// checkpoint that is stale, truncated or flipped is no harm.
 func TestCheckpoint(t *testing.T) {
 	build := func() *fixture {
 		f := newFixture(t, vfstest.NewMem(), "data")
@@ -221,7 +221,7 @@ func TestCheckpoint(t *testing.T) {
 		t.Errorf("read %d bytes; from the head\n%+v, from the checkpoint\n%+v", f.found.ReadBytes, f.log.progress.summary, want)
 	}
 	for name, change := range map[string]func([]byte) []byte{
-		"cut":       func(b []byte) []byte { return b[:len(b)/2] },
+		"truncated": func(b []byte) []byte { return b[:len(b)/2] },
 		"flipped":   func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
 		"empty":     func([]byte) []byte { return nil },
 		"another's": func(b []byte) []byte { b[4] ^= 1; return b },
@@ -238,7 +238,7 @@ func TestCheckpoint(t *testing.T) {
 			}
 		})
 	}
-	t.Run("older than a cut", func(t *testing.T) {
+	t.Run("older than a truncation", func(t *testing.T) {
 		f := build()
 		old, err := vfs.ReadFile(f.fs, f.log.folder.file(segfile.CheckpointName))
 		f.must(err)
@@ -313,7 +313,7 @@ func TestCache_evictsTheOldest(t *testing.T) {
 	}
 	c.truncate(&a, 11)
 	if has(&a, 12) || has(&a, 13) || !has(&a, 11) {
-		t.Error("the cut kept the wrong ones")
+		t.Error("the truncation kept the wrong ones")
 	}
 	put(&a, 12)
 	put(&a, 20) // leaves a gap: what was before is dropped

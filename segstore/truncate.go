@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Truncate cuts the log after the chunk n, which may directly precede the log start (C3).
-// Tracking returns to its exact state at n (I18). Truncate only records the cut and then
-// runs recovery, which carries it out. So the next start finishes an interrupted cut.
+// Truncate removes everything after the chunk n, which may directly precede the log start (C3).
+// Tracking returns to its exact state at n (I18). Truncate only records the truncation and then
+// runs recovery, which carries it out. So the next start finishes an interrupted truncation.
 // Mutator.
 //
 // ErrBelowCommit means that n is below the known commit (B6), and nothing has changed. After
@@ -48,7 +48,7 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if err != nil || to == n {
 		return r, err
 	}
-	// n lies in a gap. The cut went back to the chunk before the gap, so restore the gap.
+	// n lies in a gap. The truncation went back to the chunk before the gap, so restore the gap.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN <= to || line.LSN > n })
 	return r, l.Skip(Gap{Last: n, Lines: lines})
 }
@@ -74,10 +74,10 @@ func (l *Log) Reset(start manifest.Start) (Recovery, error) {
 }
 
 // DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
-// everything after them. DropDamaged does the same with the log's end. It is for a replica
-// that is set aside and that a leader is about to fill again. A copy of the file's readable
-// part goes to quarantine. Mark and known commit are lowered to the chunk before the damage,
-// so the log must be opened again afterwards. Mutator.
+// everything after them. DropDamaged does the same with the log's end. It is for a non-voting
+// replica and that a leader is about to fill again. A copy of the file's readable part goes to
+// quarantine. Mark and known commit are lowered to the chunk before the damage, so the log must be
+// opened again afterwards. Mutator.
 func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
 	n := d.Segment.FirstLSN - 1
 	if l.segments.active != nil && l.segments.active.name == d.Segment {
@@ -93,10 +93,10 @@ func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
 	return l.Truncate(n)
 }
 
-// DropDamaged cuts off the damaged end of the log. It copies the file to quarantine, cuts
-// after the last good chunk, and lowers the mark and the known commit to it. Use it on a
-// replica that is set aside and that a leader will fill again, or when no other copy exists.
-// The journal still lists the replica as damaged. Mutator.
+// DropDamaged truncates the damaged end of the log. It copies the file to quarantine, truncates
+// after the last good chunk, and lowers the mark and the known commit to it. Use it on a non-voting
+// replica and that a leader will fill again, or when no other copy exists. The journal still lists
+// the replica as damaged. Mutator.
 func (l *Log) DropDamaged() (Recovery, error) {
 	var d *DamageError
 	if err := l.Err(); !errors.As(err, &d) {
@@ -115,8 +115,8 @@ func (l *Log) DropDamaged() (Recovery, error) {
 	return l.reload("drop the damaged end", n)
 }
 
-// reload runs recovery again. If that fails, it sets the durable tail to keep. Otherwise
-// Close would see an empty durable tail and record a cut of the whole log.
+// reload runs recovery again. If that fails, it sets the durable tail to keep. Otherwise Close
+// would see an empty durable tail and record a truncation of the whole log.
 func (l *Log) reload(step string, keep chunk.LSN) (r Recovery, err error) {
 	l.segments.truncate(func() { r, err = l.recover(false) })
 	if err != nil {

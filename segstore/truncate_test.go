@@ -27,8 +27,8 @@ func trackingBytes(t testing.TB, s *tracking.State) string {
 	return string(b)
 }
 
-// A cut to any chunk gives the log, the digest, the epochs and the tracking that
-// were there after that chunk (I18), and the log goes on from there.
+// A truncation to any chunk gives the log, the digest, the epochs and the tracking that were there
+// after that chunk (I18), and the log goes on from there.
 func TestTruncate_anywhere(t *testing.T) {
 	type moment struct {
 		next     chunk.Offset
@@ -77,16 +77,16 @@ func TestTruncate_anywhere(t *testing.T) {
 			}
 			l := f.log
 			if l.Next() != want.next || l.Digest() != want.digest || l.Tail() != want.tail || l.Durable() != want.tail {
-				t.Fatalf("cut to %d: next %d, digest %s, tail %s, durable %s; want %+v", n, l.Next(), l.Digest(), l.Tail(), l.Durable(), want)
+				t.Fatalf("truncate to %d: next %d, digest %s, tail %s, durable %s; want %+v", n, l.Next(), l.Digest(), l.Tail(), l.Durable(), want)
 			}
 			if !slices.Equal(l.Epochs(), want.epochs) {
-				t.Fatalf("cut to %d: epochs %v, want %v", n, l.Epochs(), want.epochs)
+				t.Fatalf("truncate to %d: epochs %v, want %v", n, l.Epochs(), want.epochs)
 			}
 			if got := trackingBytes(t, l.Tracking()); got != want.tracking {
-				t.Fatalf("cut to %d: tracking\n%q, want\n%q", n, got, want.tracking)
+				t.Fatalf("truncate to %d: tracking\n%q, want\n%q", n, got, want.tracking)
 			}
 			if l.writer.unit != want.unit {
-				t.Fatalf("cut to %d: unit %+v, want %+v", n, l.writer.unit, want.unit)
+				t.Fatalf("truncate to %d: unit %+v, want %+v", n, l.writer.unit, want.unit)
 			}
 			f.wantAll(0, want.next)
 			f.epoch = 9
@@ -98,7 +98,7 @@ func TestTruncate_anywhere(t *testing.T) {
 			f.restart()
 			f.wantAll(0, want.next+6)
 			if len(f.found.Damage) > 0 {
-				t.Fatalf("cut to %d: found %+v", n, f.found)
+				t.Fatalf("truncate to %d: found %+v", n, f.found)
 			}
 		}
 	}
@@ -110,17 +110,16 @@ func TestTruncate_refusesBelowTheCommit(t *testing.T) {
 	before := f.snapshotDir()
 	for _, n := range []chunk.LSN{0, 4, 9} {
 		if _, err := f.log.Truncate(n); !errors.Is(err, ErrBelowCommit) {
-			t.Errorf("cut to %d: %v", n, err)
+			t.Errorf("truncate to %d: %v", n, err)
 		}
 	}
 	if len(before) != len(f.snapshotDir()) || f.log.Err() != nil {
-		t.Error("a refused cut changed something")
+		t.Error("a refused truncation changed something")
 	}
 	f.wantAll(0, 22)
 }
 
-// A sync that was asked for before a cut says nothing about what is written
-// after it.
+// A sync that was asked for before a truncation says nothing about what is written after it.
 func TestTruncate_oldSyncIsNotBelieved(t *testing.T) {
 	f := memFixture(t)
 	f.publish(3, 40)
@@ -324,8 +323,8 @@ func TestShouldRoll(t *testing.T) {
 	should(plan.RollAge)
 }
 
-// A damaged end is given up only when asked: a copy is kept, the log goes on
-// behind its last good chunk, and the replica stays set aside.
+// A damaged end is given up only when asked: a copy is kept, the log goes on behind its last good
+// chunk, and the replica stays non-voting.
 func TestDropDamaged(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(f *fixture)
@@ -334,7 +333,7 @@ func TestDropDamaged(t *testing.T) {
 	}{
 		"a bad chunk":       {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { b[len(b)-150] ^= 1; return b }) }, 1, 20},
 		"a bad first chunk": {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { b[70] ^= 1; return b }) }, 1, 18},
-		"cut":               {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] }) }, 1, 20},
+		"truncated":         {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] }) }, 1, 20},
 		"the file is gone":  {func(f *fixture) { f.must(f.fs.Remove(f.log.folder.file(segmentOf(13)))) }, 0, 18},
 		"everything is gone": {func(f *fixture) {
 			f.must(f.fs.(*vfstest.Mem).Edit(f.log.folder.file(segmentOf(13)), func([]byte) []byte { return nil }))
@@ -362,7 +361,7 @@ func TestDropDamaged(t *testing.T) {
 			f.restart()
 			f.wantAll(0, c.next+2)
 			if f.log.Err() != nil || f.found.NonVoting != journal.NonVotingDamaged {
-				t.Errorf("%v, aside: %s", f.log.Err(), f.found.NonVoting)
+				t.Errorf("%v, non-voting: %s", f.log.Err(), f.found.NonVoting)
 			}
 			if _, err := f.log.DropDamaged(); err != nil {
 				t.Errorf("with nothing damaged: %v", err)
@@ -381,9 +380,9 @@ func (f *fixture) quarantined() (names []string) {
 	return names
 }
 
-// Rot before the place of a cut, which a checkpoint has hidden from the start:
-// the cut does not go on as if nothing were, and the next start sets the replica
-// aside, so that a leader fills it anew.
+// Rot before the place of a truncation, which a checkpoint has hidden from the start: the
+// truncation does not go on as if nothing were, and the next start marks the replica as non-voting,
+// so that a leader fills it anew.
 func TestTruncate_rotBefore(t *testing.T) {
 	f := memFixture(t)
 	f.publish(12, 40)
@@ -393,7 +392,7 @@ func TestTruncate_rotBefore(t *testing.T) {
 		t.Fatalf("the checkpoint hides nothing: tail %s, %v", f.log.Tail(), f.log.Err())
 	}
 	if _, err := f.log.Truncate(11); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("cut: %v", err)
+		t.Fatalf("truncation: %v", err)
 	}
 	f.restart()
 	f.wantDamage(f.log.Tail().LSN + 1)
@@ -406,7 +405,7 @@ func TestTruncate_rotBefore(t *testing.T) {
 	f.wantAll(0, f.log.Next())
 }
 
-// A finished cut must not happen again when MANIFEST loses its end.
+// A finished truncation must not happen again when MANIFEST loses its end.
 func TestTruncate_isNotRepeatedAfterDamage(t *testing.T) {
 	for lost := 1; lost < 64; lost++ {
 		f := newFixture(t, memFS(), "data")
@@ -424,7 +423,7 @@ func TestTruncate_isNotRepeatedAfterDamage(t *testing.T) {
 	}
 }
 
-// A cut succeeds without room for a new MANIFEST, and the next start drops its records.
+// A truncation succeeds without space for a new MANIFEST, and the next start drops its records.
 func TestTruncate_onAFullDisk(t *testing.T) {
 	faulty := vfstest.NewFaulty(memFS())
 	f := newFixture(t, faulty, "data")
@@ -434,7 +433,7 @@ func TestTruncate_onAFullDisk(t *testing.T) {
 	_, err := f.log.Truncate(1)
 	must(t, err)
 	if faulty.Hits(full) == 0 {
-		t.Fatal("the cut did not try to rewrite MANIFEST")
+		t.Fatal("the truncation did not try to rewrite MANIFEST")
 	}
 	faulty.Lift(full)
 	f.publish(3, 30)

@@ -82,7 +82,7 @@ func TestWaiting_folderThatReturns(t *testing.T) {
 	}
 }
 
-// Further power losses lose nothing while the shared log's records are set aside and written back.
+// Further power losses lose nothing while the shared log's records are retained and written back.
 func TestWaiting_atEveryStep(t *testing.T) {
 	f, dir := lostPower(t, 3)
 	moveDurably(t, f.fs, dir, "away")
@@ -142,7 +142,7 @@ func TestWaiting_fullDisk(t *testing.T) {
 // The shared log holds all of a new stream, so the stream needs no person.
 func TestWaiting_newStreamGetsItsFolder(t *testing.T) {
 	for name, harm := range map[string]func(*fixture, *vfstest.Faulty){
-		"no room for it": func(_ *fixture, disk *vfstest.Faulty) {
+		"no space for it": func(_ *fixture, disk *vfstest.Faulty) {
 			disk.Add(vfstest.Rule{Ops: vfstest.OpMkdir, Path: "data/streams/*", Times: 1, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 		},
 		"its first record is damaged": func(f *fixture, _ *vfstest.Faulty) { f.flip(firstSharedFile, 100) },
@@ -187,7 +187,7 @@ func TestWaiting_recordsGoWithTheReplica(t *testing.T) {
 	}
 }
 
-// Chunks that were cut lie in the older file, and their voids in the newer one.
+// Chunks that were truncated lie in the older file, and their voids in the newer one.
 func TestWaiting_bringsNoTruncatedChunkBack(t *testing.T) {
 	for name, laps := range map[string]int{"WAL.0 is older": 0, "WAL.1 is older": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestWaiting_bringsNoTruncatedChunkBack(t *testing.T) {
 			f.syncEach(28)
 			_, err := f.log.Truncate(4)
 			f.must(err)
-			f.syncEach(1) // has the length of a cut chunk, so that the next cut one would follow it
+			f.syncEach(1) // has the length of a truncated chunk, so that the next truncated one would follow it
 			want, size, dir := f.log.Digest(), f.log.progress.summary.Size, f.streamDir()
 			f.losePower()
 			moveDurably(t, f.fs, dir, "away")

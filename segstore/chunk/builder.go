@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Meta is what the writer decides about a chunk beside its entries.
+// Meta holds the fields of a chunk that the writer sets, apart from its entries.
 type Meta struct {
 	Incarnation  Incarnation
 	Flags        Flags
@@ -47,8 +47,8 @@ func (b *Builder) Reset(head, data []byte) {
 	*b = Builder{head: head[:0], data: data[:0]}
 }
 
-// Move goes on in a larger data buffer, whose contents are overwritten, and
-// returns the one before: so buffers of a pool stay what they are.
+// Move copies the data into a larger buffer, and returns the old buffer so that the caller can give
+// it back to its pool.
 func (b *Builder) Move(data []byte) (before []byte) {
 	before = b.data
 	b.data = append(data[:0], before...)

@@ -30,7 +30,8 @@ func ContentOf(h *Header, head, data []byte) Content {
 const (
 	// ContentOffsetMax is the highest offset at which a new stream may begin, as in RabbitMQ.
 	ContentOffsetMax Offset = math.MaxInt64 / 2
-	// CopiedOffsetMax is the highest offset that a copy takes. It leaves such a stream room to grow.
+	// CopiedOffsetMax is the highest offset that a copy takes. Such a stream can still grow without an
+	// overflow.
 	CopiedOffsetMax               = ContentOffsetMax + ContentOffsetMax/2
 	contentTimestampMax Timestamp = 1 << 48
 )

@@ -98,7 +98,7 @@ func load(head []byte) Header {
 	return h
 }
 
-// check holds a head's fields against each other.
+// check verifies that a head's fields are consistent with each other.
 func (h *Header) check(head []byte) error {
 	be := binary.BigEndian
 	c := ClientHeaderOf(head)
@@ -170,10 +170,9 @@ func (h *Header) VerifyData(data []byte) error {
 	return nil
 }
 
-// Verify decodes a head and checks the data that belongs to it; what a follower
-// and recovery do before they believe a chunk. The entries inside the data are
-// ValidateEntries'. With ErrShort or ErrDataCRC for the data the header is
-// returned too, since its own CRC holds.
+// Verify decodes a head and checks the chunk's data. Followers and recovery call it before they
+// trust a chunk. It does not parse the entries; ValidateEntries does. If only the data fails, with
+// ErrShort or ErrDataCRC, Verify also returns the header, whose own CRC is valid.
 func Verify(inc Incarnation, head, data []byte) (Header, error) {
 	h, err := Decode(inc, head)
 	if err != nil {
@@ -182,9 +181,8 @@ func Verify(inc Incarnation, head, data []byte) (Header, error) {
 	return h, h.VerifyData(data)
 }
 
-// DecodeClient decodes the 48 bytes that start a delivered chunk, as a client
-// sees them: the fields of the storage header stay zero, and trailer and filter
-// lengths of other brokers are let pass.
+// DecodeClient decodes the 48 bytes that start a delivered chunk, as a client sees them: the fields
+// of the storage header stay zero, and trailer and filter lengths of other brokers are accepted.
 // Errors: ErrShort, ErrMagic.
 func DecodeClient(b []byte) (Header, error) {
 	if len(b) < ClientHeaderLength {

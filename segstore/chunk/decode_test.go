@@ -112,21 +112,21 @@ func TestVerify_noByteIsOutside(t *testing.T) {
 	}
 }
 
-// TestVerify_anyTruncation: a chunk cut anywhere is short, and never reads past the
-// cut.
+// TestVerify_anyTruncation: a chunk truncated anywhere is short, and never reads past the
+// truncation.
 func TestVerify_anyTruncation(t *testing.T) {
 	for _, g := range goldens {
 		raw := golden(t, g.name)
 		n, _, _ := Peek(raw)
-		for cut := range len(raw) {
-			head := raw[:min(cut, n):min(cut, n)]
-			data := raw[min(cut, n):cut:cut]
+		for length := range len(raw) {
+			head := raw[:min(length, n):min(length, n)]
+			data := raw[min(length, n):length:length]
 			h, err := Verify(testIncarnation, head, data)
 			if !errors.Is(err, ErrShort) {
-				t.Fatalf("%s cut at %d: %v", g.name, cut, err)
+				t.Fatalf("%s truncated at %d: %v", g.name, length, err)
 			}
-			if (h.LSN != 0) != (cut >= n) {
-				t.Fatalf("%s cut at %d: header %+v", g.name, cut, h)
+			if (h.LSN != 0) != (length >= n) {
+				t.Fatalf("%s truncated at %d: header %+v", g.name, length, h)
 			}
 		}
 	}
@@ -153,9 +153,8 @@ func TestDecodeClient_refuses(t *testing.T) {
 	}
 }
 
-// TestCRC_startsFromIncarnation: the seed is the CRC of the incarnation's bytes
-// before the content, as any CRC-32C tool can compute it. The figure is that of
-// an independent program.
+// TestCRC_startsFromIncarnation: the seed is the CRC of the incarnation's bytes before the content,
+// as any CRC-32C tool can compute it. The expected value comes from an independent program.
 func TestCRC_startsFromIncarnation(t *testing.T) {
 	if got := CRC(0x3132333435363738, []byte("9")); got != 0xe3069283 {
 		t.Fatalf("CRC of \"123456789\" is %08x", got)

@@ -12,7 +12,7 @@ const (
 	subBatchReserved     = 0x0f
 )
 
-// Compression says how a sub-batch's body is packed; the broker never unpacks.
+// Compression is the codec of a sub-batch's body. The broker never decompresses it.
 type Compression uint8
 
 // The codes of the client protocol; 5 and 6 are free.
@@ -31,7 +31,7 @@ type Entry struct {
 	Offset Offset
 	// Records is 1 for a simple entry.
 	Records uint32
-	// SubBatch tells the two forms apart; the next two fields are zero without.
+	// SubBatch is false for a simple entry. The next two fields are then zero.
 	SubBatch     bool
 	Compression  Compression
 	Uncompressed uint32 // length of the body once unpacked, as the publisher claims
@@ -114,8 +114,8 @@ type Entries struct {
 	start, end int
 	first      Offset
 	offset     Offset // of the next entry
-	entries    uint16 // still to come
-	records    uint32 // still to come
+	entries    uint16 // the number of entries left
+	records    uint32 // the number of records left
 	lsn        LSN
 	err        error
 }
@@ -176,7 +176,8 @@ func (it *Entries) Entry() (e Entry) {
 // Err returns why the walk ended early: nil, or ErrEntries.
 func (it *Entries) Err() error { return it.err }
 
-// ValidateEntries walks the whole data section for its verdict alone.
+// ValidateEntries checks that the data section holds exactly the entries and records that the header
+// counts.
 func (h *Header) ValidateEntries(data []byte) error {
 	it := h.EntriesIn(data)
 	for it.Next() {

@@ -25,11 +25,11 @@ func TestEntries_mismatch(t *testing.T) {
 		{"entry missing", twoMessages(), 3, 3, false},
 		{"records too many", twoMessages(), 2, 3, false},
 		{"records too few", batch, 1, 2, false},
-		{"body cut", twoMessages()[:20], 2, 2, false},
-		{"header cut", twoMessages()[:13], 2, 2, false},
+		{"body truncated", twoMessages()[:20], 2, 2, false},
+		{"header truncated", twoMessages()[:13], 2, 2, false},
 		{"bytes left over", append(twoMessages(), 0), 2, 2, false},
-		{"sub-batch's header cut", batch[:10], 1, 3, false},
-		{"sub-batch's body cut", batch[:len(batch)-1], 1, 3, false},
+		{"sub-batch's header truncated", batch[:10], 1, 3, false},
+		{"sub-batch's body truncated", batch[:len(batch)-1], 1, 3, false},
 		{"sub-batch of no records", AppendSubBatch(nil, CompressionNone, 0, 0, nil), 1, 1, false},
 		{"reserved bits in a sub-batch", append([]byte{batch[0] | 1}, batch[1:]...), 1, 3, false},
 		{"length near 2^31", []byte{0x7f, 0xff, 0xff, 0xff, 0}, 1, 1, false},
@@ -99,10 +99,10 @@ func TestMessages(t *testing.T) {
 		t.Fatalf("%v, %v", got, err)
 	}
 	for name, err := range map[string]error{
-		"a message missing":   Messages(e.Body, 3, collect),
-		"a message too many":  Messages(e.Body, 1, collect),
-		"a batch in a batch":  Messages(e.Raw, 1, collect),
-		"cut inside the last": Messages(e.Body[:len(e.Body)-1], 2, collect),
+		"a message missing":         Messages(e.Body, 3, collect),
+		"a message too many":        Messages(e.Body, 1, collect),
+		"a batch in a batch":        Messages(e.Raw, 1, collect),
+		"truncated inside the last": Messages(e.Body[:len(e.Body)-1], 2, collect),
 	} {
 		if !errors.Is(err, ErrEntries) {
 			t.Errorf("%s: %v", name, err)

@@ -14,10 +14,10 @@ var (
 	ErrVersion = errors.New("chunk: written by a newer version of the format")
 	// ErrLength: a length is outside of the limits of the format.
 	ErrLength = errors.New("chunk: length out of limits")
-	// ErrHeadCRC: storage header, filter, trailer or client header are damaged,
-	// or belong to another incarnation.
+	// ErrHeadCRC: storage header, filter, trailer or client header are corrupt, or belong to another
+	// incarnation.
 	ErrHeadCRC = errors.New("chunk: bad CRC of the head")
-	// ErrDataCRC: the data section is damaged.
+	// ErrDataCRC: the data section is corrupt.
 	ErrDataCRC = errors.New("chunk: bad CRC of the data")
 	// ErrReserved: bits that this version writes as zero are not zero.
 	ErrReserved = errors.New("chunk: reserved bits are set")

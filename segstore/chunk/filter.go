@@ -98,8 +98,8 @@ func probes(h uint64, length int) (first, second uint64) {
 	return 1 + first, 1 + second
 }
 
-// filterHash is FNV-1a 64 followed by the 64-bit finaliser of MurmurHash3,
-// without which the halves of short values hang together.
+// filterHash is FNV-1a 64 followed by the 64-bit finaliser of MurmurHash3, without which the two
+// halves of a short value's hash are correlated.
 func filterHash(value []byte) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for _, b := range value {

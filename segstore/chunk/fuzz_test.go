@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzVerify: any bytes give a verdict without a panic, and what is accepted is
-// rebuilt byte for byte from its fields.
+// FuzzVerify: any bytes are accepted or refused without a panic, and what is accepted is rebuilt
+// byte for byte from its fields.
 func FuzzVerify(f *testing.F) {
 	for _, g := range goldens {
 		f.Add(golden(f, g.name), false)

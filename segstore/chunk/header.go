@@ -79,8 +79,8 @@ const (
 	// last part on (E1).
 	FlagSnapshotFirst
 	FlagSnapshotLast
-	// FlagStripped: compaction took this user chunk's trailer. That it was there
-	// is proof of commit (C5) and leaves tracking unknown across it (F9).
+	// FlagStripped: compaction took this user chunk's trailer. The flag proves that the chunk is
+	// committed (C5). Tracking can't be rebuilt across such a chunk (F9).
 	FlagStripped
 	// FlagAfterHole: offsets without messages precede this user chunk. Header.Hole counts them.
 	FlagAfterHole
@@ -172,7 +172,7 @@ func (h *Header) TrackingBytes() int64 {
 // Next returns the offset after the chunk's last record.
 func (h *Header) Next() Offset { return h.BaseOffset + Offset(h.Records) }
 
-// Tail returns the chunk's place in the order of tails.
+// Tail returns the chunk's epoch and LSN.
 func (h *Header) Tail() Tail { return Tail{Epoch: h.Epoch, LSN: h.LSN} }
 
 // Contains tells whether the record with offset o is in this chunk.
@@ -262,9 +262,9 @@ func (h *Header) putHeadCRC(inc Incarnation, head []byte) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CRC is the CRC-32C that all own files use, started from the incarnation: the
-// plain CRC-32C of the incarnation's 8 big-endian bytes followed by p. No other
-// stream's bytes, and no bytes a client sent, pass for ours.
+// CRC is the CRC-32C that Millrace's files use, started from the incarnation: the plain CRC-32C of
+// the incarnation's 8 big-endian bytes followed by p. No other stream's bytes, and no bytes a
+// client sent, pass for this stream's.
 func CRC(inc Incarnation, p []byte) uint32 {
 	return crc32.Update(crcSeed(inc), castagnoli, p)
 }

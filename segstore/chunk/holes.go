@@ -2,8 +2,8 @@ package chunk
 
 import "fmt"
 
-// Hole is a range of offsets that a stream skips on purpose, because a lost copy of the stream may
-// have given them out. To is the offset of the first message after it.
+// Hole is an offset gap: a range of offsets that a stream skips on purpose, because a lost copy of
+// the stream may have given them out. To is the offset of the first message after it.
 type Hole struct {
 	From Offset `json:"from"`
 	To   Offset `json:"to"`
@@ -49,7 +49,7 @@ func (list Holes) Before(next Offset) Holes {
 	return list[:n:n]
 }
 
-// Reached is Before with the hole that begins at next.
+// Reached is like Before, but includes a hole that begins at next.
 func (list Holes) Reached(next Offset) Holes {
 	n := len(list.Before(next))
 	if n < len(list) && list[n].From <= next {
@@ -58,8 +58,9 @@ func (list Holes) Reached(next Offset) Holes {
 	return list[:n:n]
 }
 
-// Leave returns the holes of a log that ends at next, and must skip all that a lost copy may have given
-// out. shown is the highest end that this copy is known to have had. ok is false if the offsets are used up.
+// Leave returns the holes for a log that ends at next and must skip every offset that a lost copy may have
+// assigned. shown is the highest end offset that the lost copy is known to have had. ok is false if the
+// offsets are used up.
 func (list Holes) Leave(next, shown Offset) (_ Holes, ok bool) {
 	highest := max(next, shown, list.End())
 	if highest > CopiedOffsetMax-holeMargin-holeRound {

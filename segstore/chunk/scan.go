@@ -4,11 +4,10 @@ import "bytes"
 
 var magicBytes = []byte{magic >> 24, magic >> 16 & 0xff, magic >> 8 & 0xff}
 
-// ScanMagic returns the index of the next place in the window that may start a
-// chunk: the magic is there and, as far as the window shows them, the lengths
-// are within the limits. It returns −1 if there is none. A magic that the
-// window's end cuts is found by the next window if it overlaps this one by
-// MagicLength − 1 bytes.
+// ScanMagic returns the index of the next position in the window that may start a chunk: the magic
+// is there and, as far as the window shows them, the lengths are within the limits. It returns −1
+// if there is none. A magic that the window's end splits is found by the next window if it overlaps
+// this one by MagicLength − 1 bytes.
 func ScanMagic(window []byte) int {
 	for at := 0; ; at++ {
 		i := bytes.Index(window[at:], magicBytes)
@@ -22,8 +21,8 @@ func ScanMagic(window []byte) int {
 	}
 }
 
-// plausible is Peek without an error to build, and with what is cut short
-// taken for good: a scan meets the magic in any number of places.
+// plausible is like Peek, but accepts an incomplete header. It builds no error, because a scan may
+// meet the magic many times.
 func plausible(b []byte) bool {
 	if len(b) <= MagicLength {
 		return true
@@ -41,10 +40,10 @@ func plausible(b []byte) bool {
 // Scan returns the first chunk in the window whose head is whole and proven by
 // its CRC, whatever its data.
 //
-// With ok false at tells where the next window starts: where this one ends
-// inside of a head that may be one, so that a window which starts there and
-// holds HeadLengthMax bytes decides; otherwise close to this one's end. final
-// says that nothing follows the window, so that a head it cuts is none.
+// If ok is false, the next window should start at the returned position. That is the start of a
+// possible head that this window holds only in part, or else close to this window's end. A window
+// of HeadLengthMax bytes holds any head. final says that nothing follows the window, so an
+// incomplete head is invalid.
 func Scan(inc Incarnation, window []byte, final bool) (at int, h Header, ok bool) {
 	for ; at < len(window); at++ {
 		i := ScanMagic(window[at:])

@@ -31,10 +31,10 @@ func TestScan(t *testing.T) {
 		{"behind a huge length", false, append(hugeLength, user...), len(hugeLength), 42},
 		{"behind a damaged chunk", false, append(damaged, delta...), len(user), 46},
 		{"behind a message that holds another stream's chunk", false, append(foreign, delta...), len(user), 46},
-		{"head's end cut away", false, user[:HeadLengthMin-1], 0, 0},
-		{"storage header cut", false, user[:20], 0, 0},
-		{"magic cut", false, append([]byte("rubbish"), magicBytes[:2]...), 7, 0},
-		{"head's end cut away for good", true, user[:HeadLengthMin-1], HeadLengthMin - 3, 0},
+		{"head's end truncated", false, user[:HeadLengthMin-1], 0, 0},
+		{"storage header truncated", false, user[:20], 0, 0},
+		{"magic truncated", false, append([]byte("rubbish"), magicBytes[:2]...), 7, 0},
+		{"head's end truncated for good", true, user[:HeadLengthMin-1], HeadLengthMin - 3, 0},
 		{"nothing", false, make([]byte, 100), 98, 0},
 		{"empty", false, nil, 0, 0},
 	}
@@ -97,7 +97,7 @@ func TestScanMagic(t *testing.T) {
 		{"version 0", append(bytes.Clone(magicBytes), 0), -1},
 		{"no version yet", magicBytes, 0},
 		{"lengths out of limits", hugeFilter, -1},
-		{"lengths cut away", hugeFilter[:40], 0},
+		{"lengths truncated", hugeFilter[:40], 0},
 	} {
 		if at := ScanMagic(tt.window); at != tt.want {
 			t.Errorf("%s: found at %d, want %d", tt.name, at, tt.want)

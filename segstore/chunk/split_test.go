@@ -23,7 +23,7 @@ func contentOf(kinds string) Content {
 	return c
 }
 
-// parts cuts a content up, checks that the parts continue each other, and lists their records.
+// parts splits a Content, checks that the parts continue each other, and lists their records.
 func parts(t testing.TB, whole Content, split func(*Content) (Content, Content)) (records []uint32) {
 	var data []byte
 	next := whole.Start()
@@ -87,7 +87,7 @@ func TestStrip_keepsTheHole(t *testing.T) {
 	}
 }
 
-// FuzzSplit: the parts of any valid content are valid and unshared, and cutting an invalid one ends.
+// FuzzSplit: the parts of any valid content are valid and unshared, and splitting an invalid one ends.
 func FuzzSplit(f *testing.F) {
 	for _, kinds := range []string{"p", "ss", "ppsp"} {
 		c := contentOf(kinds)

@@ -14,8 +14,8 @@ type Offset uint64
 // means "before the first chunk".
 type LSN uint64
 
-// Epoch numbers one leader's reign over a stream; the first is 1, and 0 means
-// "before the first leader". Only the metadata raft gives out epochs (A1).
+// Epoch numbers the term of one leader of a stream; the first is 1, and 0 means "before the first
+// leader". Only the metadata raft gives out epochs (A1).
 type Epoch uint64
 
 // Incarnation names one life of a stream name: 64 random bits drawn by the

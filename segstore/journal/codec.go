@@ -72,13 +72,13 @@ var ErrDamaged = errors.New("segstore: node journal is damaged")
 // record's own seed is 0.
 //
 //	begin  1 major minor patch | magic u32 | id u64
-//	state  2 aside 0 0 | incarnation u64 | synced u64 | promise u64 |
+//	state  2 reason 0 0 | incarnation u64 | synced u64 | promise u64 |
 //	       commit u64 | mark u64 | registration u64
 //	gone   3 0 0 0 | incarnation u64 | synced u64
 //
-// A state record is complete, so a stream's last one counts. synced is the length of the
-// file that was durable when the record was written. Decode needs it to tell a torn write
-// from damage: one sync covers many records, and a power loss may keep any of them.
+// reason is a NonVotingReason. A state record is complete, so a stream's last one counts. synced is
+// the length of the file that was durable when the record was written. Decode needs it to tell a
+// torn write from damage: one sync covers many records, and a power loss may keep any of them.
 func AppendBegin(dst []byte, f Format, id chunk.Incarnation) []byte {
 	be := binary.BigEndian
 	b := make([]byte, 0, beginLength)

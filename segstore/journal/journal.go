@@ -42,7 +42,7 @@ type Journal struct {
 	states map[chunk.Incarnation]StreamState
 	file   *file
 	size   int64 // bytes of good records in the file
-	// made: there was none when the store was opened.
+	// made means that no journal existed when the store was opened.
 	made bool
 	// suspect: a write or sync of the file has failed.
 	suspect bool
@@ -84,9 +84,9 @@ type Options struct {
 	Prepare func(Format) error
 }
 
-// Open reads the node's journal, and moves a damaged one to quarantine. If the journal is
-// damaged or missing, the replicas' promises are unknown. Open then creates a journal that
-// sets every stream aside, and Lost returns the reason.
+// Open reads the node's journal, and moves a damaged one to quarantine. If the journal is damaged
+// or missing, the replicas' promises are unknown. Open then creates a journal that marks every
+// stream as non-voting, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys, streams := o.FS, o.Streams
 	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, prepare: o.Prepare, format: Format1}
@@ -123,8 +123,8 @@ func Open(o Options) (*Journal, error) {
 	return j, err
 }
 
-// writeOver makes the journal durable on a disk without room for a second file. Writing the
-// same bytes to the same place needs no space and can't harm them.
+// writeOver makes the journal durable on a disk without space for a second file. Writing the same
+// bytes to the same place needs no space and can't harm them.
 func (j *Journal) writeOver(name string, good []byte) error {
 	if err := j.fs.Remove(name + segfile.TempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -146,9 +146,9 @@ func (j *Journal) writeOver(name string, good []byte) error {
 	return nil
 }
 
-// create starts a journal with a new id. It sets the existing streams aside in the same
-// write. With two writes, a crash could leave a valid journal without any promises. Without
-// streams nothing was lost: the node is new, or died while it created its first journal.
+// create starts a journal with a new id. It marks the existing streams as non-voting in the same
+// write. With two writes, a crash could leave a valid journal without any promises. Without streams
+// nothing was lost: the node is new, or died while it created its first journal.
 func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
@@ -160,7 +160,7 @@ func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error 
 	return j.rewrite()
 }
 
-// Lost returns why Open set all streams aside, or nil.
+// Lost returns why Open marked all streams as non-voting, or nil.
 func (j *Journal) Lost() error { return j.lost }
 
 // Made reports whether Open had to create the journal. A node that was a member before has
@@ -182,8 +182,7 @@ func (j *Journal) Streams() []chunk.Incarnation {
 	return slices.Sorted(maps.Keys(j.states))
 }
 
-// Promise remembers that the replica takes nothing below the epoch any more
-// (A2). It never goes down.
+// Promise records that the replica refuses all lower epochs (A2). The promise never decreases.
 func (j *Journal) Promise(inc chunk.Incarnation, epoch chunk.Epoch, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Promise = max(s.Promise, epoch) }, done)
 }
@@ -206,8 +205,8 @@ func progress(mark, commit chunk.LSN) func(*StreamState) {
 	}
 }
 
-// Lower takes the durable mark back to n, and the known commit with it: before
-// a cut (C3), and after a failed sync.
+// Lower takes the durable mark back to n, and the known commit with it: before a truncation (C3),
+// and after a failed sync.
 func (j *Journal) Lower(inc chunk.Incarnation, n chunk.LSN, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Mark, s.Commit = min(s.Mark, n), min(s.Commit, n) }, done)
 }
@@ -412,7 +411,7 @@ func (j *Journal) Restore() error {
 	return err
 }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (j *Journal) Stats() Stats {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -1,11 +1,10 @@
 // Package manifest describes what the sealed segments of a log contain.
 //
-// A stream's MANIFEST is a log of small records: this segment was sealed, these
-// generations were replaced by that one, the log starts here, the log was cut
-// there. Folding the records gives a State, the one authority on which files
-// make up the log. The Summary of a segment is kept twice, in a sealed record
-// and as the footer of the segment's file, so that a lost MANIFEST is rebuilt
-// without reading data.
+// A stream's MANIFEST is a log of small records: this segment was sealed, these generations were
+// replaced by that one, the log starts here, the log was truncated there. Folding the records gives
+// a State, the one authority on which files make up the log. The Summary of a segment is kept
+// twice, in a sealed record and as the footer of the segment's file, so that a lost MANIFEST is
+// rebuilt without reading data.
 //
 // The package turns bytes into records and records into a State, and back. It
 // opens no file: segstore appends, syncs and rewrites. Read Summary first, then

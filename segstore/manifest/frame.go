@@ -84,7 +84,7 @@ func AllBefore(_ []byte, at int) int { return at }
 // judgeBad tells a torn end from damage. A record is torn if no later record proves it
 // durable and it does not look like bit rot.
 func judgeBad(inc chunk.Incarnation, b []byte, before, bad int, bodyLength func([]byte) int, durable func([]byte, int) int) error {
-	end := len(b) // of what is bad
+	end := len(b) // the end of the bad bytes
 	for at := bad + 1; at+frameHeaderLength < len(b); at++ {
 		n := bodyLength(b[at+frameHeaderLength:])
 		if n < 0 || binary.BigEndian.Uint32(b[at:]) != uint32(n) {

@@ -47,8 +47,7 @@ func TestDecode_roundTrip(t *testing.T) {
 	}
 }
 
-// Cut anywhere, a MANIFEST gives the records that are whole, and the rest is a
-// torn append.
+// Truncated anywhere, a MANIFEST gives the records that are whole, and the rest is a torn append.
 func TestDecode_tornAnywhere(t *testing.T) {
 	records := sampleRecords()
 	file := Encode(testIncarnation, records)
@@ -60,13 +59,13 @@ func TestDecode_tornAnywhere(t *testing.T) {
 		}
 		got, good, err := Decode(testIncarnation, file[:n])
 		if err != nil {
-			t.Fatalf("cut to %d: %v", n, err)
+			t.Fatalf("truncated to %d: %v", n, err)
 		}
 		if want := max(whole-1, 0); len(got) != want {
-			t.Fatalf("cut to %d: %d records, want %d", n, len(got), want)
+			t.Fatalf("truncated to %d: %d records, want %d", n, len(got), want)
 		}
 		if want := append([]int{0}, ends...)[whole]; good != want {
-			t.Fatalf("cut to %d: %d good bytes, want %d", n, good, want)
+			t.Fatalf("truncated to %d: %d good bytes, want %d", n, good, want)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type State struct {
 	Lines []EpochLine
 	// Obsolete names the files that a replaced record took out.
 	Obsolete []Name
-	// TruncateAfter is the LSN of a cut that was begun and not finished, if TruncationOpen.
+	// TruncateAfter is the LSN of a truncation that was begun and not finished, if TruncationOpen.
 	TruncateAfter  chunk.LSN
 	TruncationOpen bool
 	// UnitStart is the first LSN of the unsealed segment if a KindUnit record says that it
@@ -95,7 +95,7 @@ func (s *State) seal(seg *Summary) error {
 	for _, l := range seg.Lines {
 		if n := len(lines); n > 0 && l.Epoch <= lines[n-1].Epoch {
 			if s.knows(l) {
-				continue // a line record told it before
+				continue // an earlier KindLine record has added this line
 			}
 			return fmt.Errorf("%w: epoch %d of segment %s", ErrContradiction, l.Epoch, seg.Name())
 		}
@@ -210,7 +210,7 @@ func (s *State) truncate(n chunk.LSN) {
 // remove those files before a rewrite.
 func (s *State) Records() []Record {
 	var out []Record
-	// The cut comes first. At the end, it would void records that came after it.
+	// The truncation comes first. At the end, it would void records that came after it.
 	if s.TruncationOpen {
 		out = append(out, Record{Kind: KindTruncate, LSN: s.TruncateAfter})
 	}

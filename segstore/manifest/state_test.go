@@ -143,10 +143,10 @@ func TestState_truncationVoidsAndReopens(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			s := fold(t, append(records[:3:3], Record{Kind: KindTruncate, LSN: x.to})...)
 			if !reflect.DeepEqual(names(&s), x.segments) || len(s.Lines) != x.lines || !s.TruncationOpen || s.TruncateAfter != x.to {
-				t.Errorf("segments %v, lines %v, cut %d open %v", names(&s), s.Lines, s.TruncateAfter, s.TruncationOpen)
+				t.Errorf("segments %v, lines %v, truncation %d open %v", names(&s), s.Lines, s.TruncateAfter, s.TruncationOpen)
 			}
 			if err := s.Apply(&Record{Kind: KindTruncateDone, LSN: x.to + 1}); !errors.Is(err, ErrContradiction) {
-				t.Errorf("another cut's end: %v", err)
+				t.Errorf("another truncation's end: %v", err)
 			}
 			if err := s.Apply(&Record{Kind: KindTruncateDone, LSN: x.to}); err != nil || s.TruncationOpen {
 				t.Errorf("done: %v, open %v", err, s.TruncationOpen)
@@ -177,8 +177,8 @@ func sameState(a, b *State) bool {
 		len(a.Segments) == len(b.Segments) && (len(a.Segments) == 0 || reflect.DeepEqual(a.Segments, b.Segments))
 }
 
-// A unit that begins by a record: with the segment that comes next, until that
-// is sealed or cut away; a cut that opens it again keeps what its summary said.
+// A unit that begins by a record: with the segment that comes next, until that is sealed or
+// truncated; a truncation that opens it again keeps what its summary said.
 func TestState_unitStart(t *testing.T) {
 	l := newLog()
 	a, b := l.sealed(2), l.sealed(3)
@@ -192,15 +192,15 @@ func TestState_unitStart(t *testing.T) {
 		records []Record
 		want    chunk.LSN
 	}{
-		"noted":           {[]Record{begin, unit}, b.FirstLSN},
-		"twice":           {[]Record{begin, unit, unit}, b.FirstLSN},
-		"sealed":          {[]Record{begin, unit, sealedRecord(b)}, 0},
-		"cut inside":      {[]Record{begin, unit, {Kind: KindTruncate, LSN: b.FirstLSN}}, b.FirstLSN},
-		"cut away":        {[]Record{begin, unit, {Kind: KindTruncate, LSN: a.LastLSN}}, 0},
-		"opened again":    {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: b.LastLSN}}, b.FirstLSN},
-		"sealed, cut out": {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: a.FirstLSN}}, 0},
-		"the log's start": {[]Record{begin, unit, {Kind: KindStart, Start: startAt(&b, a.Lines[0])}}, b.FirstLSN},
-		"below the start": {[]Record{begin, unit, {Kind: KindStart, Start: Start{LSN: b.FirstLSN + 9, Line: a.Lines[0]}}}, 0},
+		"noted":             {[]Record{begin, unit}, b.FirstLSN},
+		"twice":             {[]Record{begin, unit, unit}, b.FirstLSN},
+		"sealed":            {[]Record{begin, unit, sealedRecord(b)}, 0},
+		"truncated inside":  {[]Record{begin, unit, {Kind: KindTruncate, LSN: b.FirstLSN}}, b.FirstLSN},
+		"truncated":         {[]Record{begin, unit, {Kind: KindTruncate, LSN: a.LastLSN}}, 0},
+		"opened again":      {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: b.LastLSN}}, b.FirstLSN},
+		"sealed, truncated": {[]Record{begin, unit, sealedRecord(b), {Kind: KindTruncate, LSN: a.FirstLSN}}, 0},
+		"the log's start":   {[]Record{begin, unit, {Kind: KindStart, Start: startAt(&b, a.Lines[0])}}, b.FirstLSN},
+		"below the start":   {[]Record{begin, unit, {Kind: KindStart, Start: Start{LSN: b.FirstLSN + 9, Line: a.Lines[0]}}}, 0},
 	} {
 		s := fold(t, x.records...)
 		if s.UnitStart != x.want {
@@ -240,11 +240,11 @@ func kinds(records []Record) (all []Kind) {
 	return all
 }
 
-// A damaged log keeps its cut open, and a leader may then reset it.
+// A damaged log keeps its truncation open, and a leader may then reset it.
 func TestState_rewriteKeepsAResetAboveAnOpenTruncation(t *testing.T) {
 	start := Start{LSN: 1000, Line: EpochLine{Epoch: 6, LSN: 900}}
 	s := fold(t, Record{Kind: KindTruncate, LSN: 10}, Record{Kind: KindStart, Start: start})
 	if again := fold(t, s.Records()...); !slices.Equal(again.Lines, []EpochLine{start.Line}) || !again.TruncationOpen {
-		t.Errorf("lines %v, cut open %t", again.Lines, again.TruncationOpen)
+		t.Errorf("lines %v, truncation open %t", again.Lines, again.TruncationOpen)
 	}
 }

@@ -169,7 +169,7 @@ func (s *Summary) AddSequences(h *chunk.Header, n int64) {
 // Name returns the name of the segment's file.
 func (s *Summary) Name() Name { return Name{FirstLSN: s.FirstLSN, Generation: s.Generation} }
 
-// Tail returns the place of the segment's last chunk in the order of tails.
+// Tail returns the epoch and LSN of the segment's last chunk.
 func (s *Summary) Tail() chunk.Tail { return chunk.Tail{Epoch: s.LastEpoch, LSN: s.LastLSN} }
 
 // Chunks counts the chunks that are in the file.

@@ -157,10 +157,10 @@ func TestFooter_refuses(t *testing.T) {
 	}
 	for n := range b {
 		if FooterLength(b[:n]) == n && n > 0 {
-			t.Errorf("cut to %d bytes it still ends like a footer", n)
+			t.Errorf("truncated to %d bytes it still ends like a footer", n)
 		}
 		if _, err := DecodeFooter(testIncarnation, b[:n]); !errors.Is(err, ErrNoFooter) {
-			t.Fatalf("cut to %d bytes: %v", n, err)
+			t.Fatalf("truncated to %d bytes: %v", n, err)
 		}
 	}
 }

@@ -43,7 +43,7 @@ type Inspection struct {
 	Incarnation chunk.Incarnation
 	Start       manifest.Start
 	Lines       []manifest.EpochLine
-	// TruncationOpen: a cut to TruncateAfter was begun; the next start of the node finishes it.
+	// TruncationOpen: a truncation to TruncateAfter was begun; the next start of the node finishes it.
 	TruncationOpen bool
 	TruncateAfter  chunk.LSN
 	// Segments are those that MANIFEST names and the unsealed one, ascending.
@@ -179,7 +179,7 @@ type DumpedChunk struct {
 	Header chunk.Header
 	Head   []byte // valid during the visit
 	Data   []byte // valid during the visit
-	// Footer is set for the block that ends a sealed file; the rest is not.
+	// Footer is set for the block that ends a sealed file; the fields of a chunk are then unset.
 	Footer *manifest.Summary
 	// Err says why the bytes are no good chunk. A chunk whose head is good and
 	// whose data is not has both Header and Err.
@@ -218,7 +218,7 @@ func walkFile(fsys vfs.FS, file string, inc chunk.Incarnation, data bool, visit 
 		switch {
 		case d.Err == nil:
 		case d.Header.LSN != 0 && errors.Is(d.Err, chunk.ErrDataCRC):
-			w.Position += int64(d.Header.Length()) // the head is good, so the length is
+			w.Position += int64(d.Header.Length()) // the head is good, so its length can be trusted
 		case !w.Resume(d.Position + 1):
 			w.Position = limit
 		}

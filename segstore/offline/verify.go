@@ -80,7 +80,7 @@ func (v *verification) visit(d *DumpedChunk) error {
 		}
 		return nil
 	}
-	v.place(d.Position, h)
+	v.checkOrder(d.Position, h)
 	if err := h.ValidateEntries(d.Data); h.Type == chunk.User && err != nil {
 		v.chunk(d.Position, h, err)
 	}
@@ -102,8 +102,8 @@ func (v *verification) chunk(at int64, h *chunk.Header, cause error) {
 	})
 }
 
-// place checks a good chunk against its predecessor, or ends the damage between them.
-func (v *verification) place(at int64, h *chunk.Header) {
+// checkOrder checks a good chunk against its predecessor, or ends the damage between them.
+func (v *verification) checkOrder(at int64, h *chunk.Header) {
 	if v.last.LSN == 0 {
 		v.sum = manifest.NewSummary(v.inc, v.segment.Generation, h)
 		if v.want != nil {
@@ -146,7 +146,7 @@ func (v *verification) end() {
 // Verification is what reading a stream's files through has found.
 type Verification struct {
 	Segments int
-	// Bytes were read of good chunks.
+	// Bytes is the total size of the valid chunks that were read.
 	Bytes int64
 	// Problems name the file they are about.
 	Problems []error

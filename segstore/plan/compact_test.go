@@ -141,7 +141,7 @@ func TestCompact_decisions(t *testing.T) {
 		{"sequences don't press (F7)",
 			newHistory().add(part{}, part{unit: true, user: 9000 * kb, trailer: 3320 * kb, sequences: 3200 * kb}, part{unit: true, user: 900 * kb}, user),
 			nil, "none until 0"},
-		{"no room for what is kept", newHistory().add(part{}, part{user: 400 * kb, deltas: 400 * kb}, user, user),
+		{"no space for what is kept", newHistory().add(part{}, part{user: 400 * kb, deltas: 400 * kb}, user, user),
 			func(in *CompactInput) { in.FreeBytes = 800_000 }, "none until 0"},
 		{"what keeps less may still go", newHistory().add(part{}, part{user: 400 * kb, deltas: 400 * kb}, tracking, user, user),
 			func(in *CompactInput) { in.FreeBytes = 0 }, "drop 2..3"},

@@ -39,7 +39,7 @@ type Appending uint8
 const (
 	// AppendingUser: a user chunk. Any roll may come before it.
 	AppendingUser Appending = iota
-	// AppendingDelta: a delta. Only a control roll may.
+	// AppendingDelta: a delta. Only a control roll may come before it.
 	AppendingDelta
 	// AppendingNothing asks only for the rolls that need no append: by age and for damage.
 	AppendingNothing
@@ -74,7 +74,7 @@ type RollInput struct {
 	Damaged bool
 }
 
-// Roll decides. Size goes before age, age before control.
+// Roll decides whether to begin a new segment. It checks size first, then age, then control chunks.
 func Roll(in *RollInput) RollKind {
 	switch {
 	// A full or old unit ends where it would without tracking, even directly after a control

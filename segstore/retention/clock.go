@@ -44,20 +44,21 @@ const (
 //     speed until they have caught up.
 //   - If a majority of all members keeps another time, no message is too old on this node.
 //     Once newer readings confirm that, the node takes their time, even an earlier one.
-//   - Ages are measured by the steady clock, which nobody can set. A message is
-//     older than a day if its timestamp is below what the time was a day ago. So
-//     it goes when it should, whatever the clocks were set to since. If the nodes kept
-//     different times a day ago, the earliest counts: that node may have stamped it.
+//   - Ages are measured by the monotonic clock, which nobody can set. A message is older than a day
+//     if its timestamp is below what the time was a day ago. So it goes when it should, whatever
+//     the clocks were set to since. If the nodes kept different times a day ago, the earliest
+//     counts: that node may have stamped it.
 //   - A node that starts, or that was cut off, takes over the time, and what it was
 //     before, from one that has kept running with a majority. If there is none, the
 //     clocks of a majority count. If those are two and disagree, the time stays
 //     unknown and no message is too old (unsettled.go).
 //   - Corrections record which timestamps were too low. They outlast restarts.
 //
-// The zero value is ready to use. The parameter steady is a monotonic clock in milliseconds.
+// The zero value is ready to use. The parameter monotonic is a reading of that clock in
+// milliseconds.
 type Timekeeper struct {
 	begun   bool
-	since   int64 // of the first look, or when the clocks were set last before settled
+	since   int64 // the monotonic time of the first Look, or of the last clock change before the time was settled
 	settled bool  // a majority has agreed on the time, now or at some moment before
 
 	// At the monotonic time at, the median clock showed most, and the kept time was time.
@@ -71,7 +72,7 @@ type Timekeeper struct {
 
 	// These fields count only until the time is settled.
 	answered bool            // a majority has answered
-	heard    int64           // since when, or when the clocks were set last
+	heard    int64           // when a majority first answered, or when the clocks were last set
 	latest   chunk.Timestamp // the latest of the known clocks at the monotonic time at
 	dispute  int64           // see Dispute
 	guesses  Corrections     // one for the chunks that were written meanwhile, if any
@@ -93,7 +94,7 @@ type suspicion struct {
 	since int64
 }
 
-// note records whether the readings still show it. It returns the readings that were
+// note records whether the readings still support the suspicion. It returns the readings that were
 // taken since they first did.
 func (s *suspicion) note(holds bool, monotonic int64, c *Clocks) (newer Clocks) {
 	if !s.holds {
@@ -164,9 +165,9 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	time := max(now, most)
 	s := Shift{k.at, monotonic, int64(time-k.time) - (monotonic - k.at)}
 	switch {
-	case s.By > ClockSlack: // it was set at some moment between: as late as can be
+	case s.By > ClockSlack: // the clocks were set between two looks; assume the latest moment
 		k.push(Shift{monotonic, monotonic, s.By})
-	case time-most > ClockSlack: // it runs slow
+	case time-most > ClockSlack: // the kept time is ahead of the clocks, so it runs slow
 		k.push(s)
 	default:
 		k.adjust(s)

@@ -122,7 +122,7 @@ func TestTimekeeper(t *testing.T) {
 			{0, 0, 3, nil, -hour, TimeGoesOn, false}, {hour, hour, 3, nil, hour, TimeGoesOn, false},
 		}},
 		{"the number of members is not known yet", 0, []clockLook{{0, 0, 0, nil, 0, TimeGoesOn, false}}},
-		{"a node that is cut off goes on by the steady clock", 0, []clockLook{
+		{"a node that is cut off goes on by the monotonic clock", 0, []clockLook{
 			{0, 0, 3, others(says(0), says(0)), 0, TimeBegins, true},
 			{minute, 2 * hour, 3, nil, minute, TimeGoesOn, true},
 			{2 * minute, -2 * hour, 3, nil, 2 * minute, TimeGoesOn, true},
@@ -173,7 +173,7 @@ func TestTimekeeper(t *testing.T) {
 			{2 * second, hour + second, 3, others(keeps(hour+second, 2*second), keeps(hour+second, 2*second)), hour + second, TimeGoesOn, false},
 			{3 * second, hour + 2*second, 3, others(keeps(hour+2*second, hour+2*second), keeps(hour+2*second, 3*second)), hour + 2*second, TimeGoesOn, true},
 		}},
-		{"a machine was suspended, and its steady clock with it", 0, []clockLook{
+		{"a machine was suspended, and its monotonic clock with it", 0, []clockLook{
 			{0, 0, 3, others(says(0), says(0)), 0, TimeBegins, true},
 			{second, 8 * hour, 3, others(says(8*hour), says(8*hour)), 8 * hour, TimeSet, true},
 		}},

@@ -15,7 +15,7 @@ type Clocks struct {
 	Others []OtherClock
 }
 
-// OtherClock is what another node says.
+// OtherClock is another node's report of its clock and its cluster time.
 type OtherClock struct {
 	// Wall is its machine's clock.
 	Wall chunk.Timestamp `json:"wall"`

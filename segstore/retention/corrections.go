@@ -20,7 +20,7 @@ import (
 type Correction struct {
 	Floor chunk.Timestamp `json:"floor,omitempty"`
 	Stamp chunk.Timestamp `json:"stamp"`
-	// Until is a reading of the steady clock inside a Timekeeper, and a timestamp elsewhere.
+	// Until is a reading of the monotonic clock inside a Timekeeper, and a timestamp elsewhere.
 	Until int64 `json:"until"`
 }
 
@@ -61,8 +61,8 @@ func (l *Corrections) add(c Correction) {
 	*l = list
 }
 
-// adopt adds corrections that are dated by a clock which showed reading at the moment steady.
-// They concern messages that were written by then, so none lasts beyond that moment.
+// adopt adds corrections that are dated by a clock which showed reading at the given monotonic
+// time. They concern messages that were written by then, so none lasts beyond that moment.
 func (l *Corrections) adopt(list Corrections, reading chunk.Timestamp, monotonic int64) {
 	for _, c := range list {
 		c.Until = monotonic - max(int64(reading)-c.Until, 0)

@@ -23,7 +23,8 @@ func restart(t *testing.T, k *Timekeeper, wall int64, c Clocks) *Timekeeper {
 	return next
 }
 
-// wantGoes checks that a message expires between two readings of the steady clock, at an age limit of an hour.
+// wantGoes checks that a message expires between two readings of the monotonic clock, at an age limit of an
+// hour.
 func wantGoes(t *testing.T, k *Timekeeper, stamp, notBefore, by int64) {
 	t.Helper()
 	for monotonic, want := range map[int64]bool{notBefore: false, by: true} {

@@ -5,7 +5,8 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// This file applies a policy to the messages that have left a log for a bucket. They go in whole parts.
+// This file applies a policy to the messages that have left a log for a bucket (tiered storage). They
+// are deleted in whole parts.
 //
 //	stream   First                   Last
 //	           ├───────── Past ────────┼────────── log ──────────▶
@@ -88,11 +89,11 @@ func (p *Past) Expiry(search Search) (first Mark, why Decision, err error) {
 		return p.First, Stays, nil
 	}
 	first, err = p.search(search, func(before, after Mark) bool {
-		verdict := p.judge(before, after)
-		if verdict != Stays {
-			why = verdict
+		decision := p.judge(before, after)
+		if decision != Stays {
+			why = decision
 		}
-		return verdict != Stays
+		return decision != Stays
 	})
 	return first, why, err
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// Decision is what retention makes of a unit.
+// Decision is whether retention deletes a unit (a run of segments), and why.
 type Decision uint8
 
-// The verdicts.
+// The decisions.
 const (
 	// Stays: it is within the policy.
 	Stays Decision = iota
@@ -68,7 +68,7 @@ func (h Hold) String() string {
 
 // Unit describes one retention unit for operators.
 type Unit struct {
-	From, To                int // its segments: From up to, without, To
+	From, To                int // its segments are [From, To)
 	FirstLSN                chunk.LSN
 	FirstOffset, NextOffset chunk.Offset
 	Records                 uint64
@@ -82,7 +82,7 @@ type Unit struct {
 	InBucket bool
 }
 
-// Goes tells whether retention takes the unit, now or as soon as its hold ends.
+// Goes tells whether retention deletes the unit, now or as soon as its hold ends.
 func (u *Unit) Goes() bool { return u.Verdict != Stays && !u.GoesLater() }
 
 // GoesLater tells whether the unit is beyond a limit, but may stay for long.
@@ -118,8 +118,8 @@ func Units(in *RetainInput) []Unit {
 	return units
 }
 
-// afterRoll returns the input as it is after the roll by age, if one is due. A unit with
-// timestamps in the future rolls by the steady clock, which only Policy.Aged shows here.
+// afterRoll returns the input as it is after the roll by age, if one is due. A unit with timestamps
+// in the future rolls by the monotonic clock, which only Policy.Aged shows here.
 func afterRoll(in *RetainInput, units []Unit) *RetainInput {
 	if len(units) == 0 {
 		return in
@@ -136,7 +136,7 @@ func afterRoll(in *RetainInput, units []Unit) *RetainInput {
 	return &rolled
 }
 
-// sumUp returns the units of a log without verdicts.
+// sumUp returns the units of a log with no Decision filled in.
 func sumUp(in *RetainInput) []Unit {
 	starts := unitStarts(in.Segments)
 	units := make([]Unit, len(starts))

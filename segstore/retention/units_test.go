@@ -12,8 +12,8 @@ func TestUnits(t *testing.T) {
 		seg{100, 1000, true, false}, seg{100, 2000, true, true}, seg{100, 3000, true, true}, seg{50, 4000, true, true})
 	bare := logOf(seg{100, 1000, true, false}, seg{100, 2000, true, false})
 	type unit struct {
-		verdict Decision
-		hold    Hold
+		decision Decision
+		hold     Hold
 	}
 	for _, c := range []struct {
 		name string
@@ -47,13 +47,13 @@ func TestUnits(t *testing.T) {
 		}
 		for i := range got {
 			if (unit{got[i].Verdict, got[i].Hold}) != c.want[i] {
-				t.Errorf("%s: unit %d: %s, held %q; want %s, %q", c.name, i, got[i].Verdict, got[i].Hold, c.want[i].verdict, c.want[i].hold)
+				t.Errorf("%s: unit %d: %s, held %q; want %s, %q", c.name, i, got[i].Verdict, got[i].Hold, c.want[i].decision, c.want[i].hold)
 			}
 		}
 	}
 }
 
-// What is said to go is what goes, and the figures are those of the segments.
+// What is said to go is what goes, and the stats are those of the segments.
 func TestUnits_agreeWithRetain(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 20_000 {

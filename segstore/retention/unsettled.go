@@ -57,7 +57,7 @@ func (k *Timekeeper) Dispute() int64 {
 	return k.dispute
 }
 
-// Latest returns the latest time that it may turn out to be.
+// Latest returns an upper bound on the cluster time, which may still be unknown.
 func (k *Timekeeper) Latest(monotonic int64) chunk.Timestamp {
 	if k.settled {
 		return k.Now(monotonic)
@@ -138,7 +138,7 @@ func (k *Timekeeper) ToSave() Corrections {
 	list := slices.Clone(k.corrections)
 	own := timeline{k.at, k.time, k.shifts}
 	for _, s := range k.shifts {
-		if s.By > apartMax { // smaller ones follow the drift of the steady clock
+		if s.By > apartMax { // smaller ones follow the drift of the monotonic clock
 			list.add(Correction{Stamp: own.at(s.To) - chunk.Timestamp(s.By), Until: s.To})
 		}
 	}

@@ -27,7 +27,7 @@ func (s *Syncer) Hold() {
 // the same sync. Resume ends the waits of all.
 func (s *Syncer) Defer(later func(sync func())) { s.later = later }
 
-// Resume answers what Hold and Defer made wait. Another Syncer needs none.
+// Resume runs the syncs that Hold and Defer have delayed. Only an inline Syncer needs it.
 func (s *Syncer) Resume() {
 	if !s.inline {
 		return

@@ -88,8 +88,8 @@ type Appender struct {
 	wrote time.Time
 }
 
-// Write puts the buffers at the end of the file, which is at. After an error, the caller must cut
-// the file back to at.
+// Write puts the buffers at the end of the file, which is at. After an error, the caller must
+// truncate the file back to at.
 func (a *Appender) Write(f File, bufs [][]byte, at int64) (written int, err error) {
 	now := time.Now()
 	if a.end == at && len(a.bytes) > 0 && now.Sub(a.wrote) >= WrittenFor && !f.Cached(at-1, 1) {
@@ -105,7 +105,7 @@ func (a *Appender) Write(f File, bufs [][]byte, at int64) (written int, err erro
 }
 
 // restore brings the last page back into the cache. The kernel reads a page even for a write that
-// ends with the file. So restore writes all of the page, and then cuts the zeros off.
+// ends with the file. So restore writes all of the page, and then truncates the zeros.
 func (a *Appender) restore(f File) error {
 	page := [][]byte{a.bytes, zeroPage[len(a.bytes):]}
 	if _, err := f.WriteVAt(page, a.end-int64(len(a.bytes))); err != nil {

@@ -144,7 +144,7 @@ func (OS) Lock(name string) (io.Closer, error) {
 type osFile struct {
 	*os.File
 	conn syscall.RawConn
-	// at is the file's place, nil until it was looked for.
+	// at is the file's device and inode, or nil until the first look-up.
 	at atomic.Pointer[fileID]
 }
 
@@ -230,7 +230,7 @@ func retryInterrupted(call func() error) error {
 // its function, so that writing and syncing allocate nothing.
 type call struct {
 	make func(c *call, fd int)
-	run  func(fd uintptr) // does it, bound once
+	run  func(fd uintptr) // makes the system call; the closure is created once
 	bufs [][]byte
 	off  int64
 	n    int

@@ -30,9 +30,9 @@ func blockSize(st *unix.Statfs_t) uint64 {
 	return uint64(st.Bsize)
 }
 
-// leadsTo reports whether a name is known to lead to a place. It does not ask for the file's times.
-// Once somebody has read them, Linux 6.13 and later give the next write an exact time. Every write
-// would then change the inode, and every sync would write it.
+// leadsTo reports whether a name is known to lead to the given device and inode. It does not ask
+// for the file's times. Once somebody has read them, Linux 6.13 and later give the next write an
+// exact time. Every write would then change the inode, and every sync would write it.
 func leadsTo(name string, at fileID) bool {
 	var st unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, unix.STATX_INO, &st)

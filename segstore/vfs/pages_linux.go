@@ -25,9 +25,10 @@ func pageCount(off, n int64) int64 {
 	return (off%page + n + page - 1) / page
 }
 
-// countedAsCached is the cheap way to a yes. Its no proves nothing: kernels before 6.5 and some sandboxes
-// lack cachestat, and it may not see through an overlay file system. cachestat also counts the pages
-// that the disk is still reading, so the last byte is tried where the file system allows that.
+// countedAsCached is the cheap check of the page cache. A result of false proves nothing: kernels before
+// 6.5 and some sandboxes lack cachestat, and it may not see through an overlay file system. cachestat
+// also counts the pages that the disk is still reading, so the last byte is tried where the file system
+// allows that.
 func countedAsCached(fd uintptr, off, n int64) bool {
 	var counts unix.Cachestat_t
 	err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &counts, 0)

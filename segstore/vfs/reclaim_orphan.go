@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// stepBytes is how much one step frees. Files are only ever cut at a multiple of it.
+// stepBytes is how much one step frees. Files are only ever truncated at a multiple of it.
 //
-// After sendfile returns, the socket still refers to the file's pages. A cut leaves the
+// After sendfile returns, the socket still refers to the file's pages. A truncation leaves the
 // content of the pages beyond it alone, but it zeroes the rest of a folio (an aligned group of
-// pages) that it splits. No folio exceeds a huge page, which has one page for each 8-byte
-// entry of a page table. So a step is a multiple of that size.
+// pages) that it splits. No folio exceeds a huge page, which has one page for each 8-byte entry of
+// a page table. So a step is a multiple of that size.
 var stepBytes = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize()/8))
 
 // readersTimeout bounds the wait for a file's readers. After it, the last of them frees the file.

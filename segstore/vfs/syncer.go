@@ -50,7 +50,7 @@ type Syncer struct {
 	inline, hold bool
 	held         *fileSyncs
 	later        func(sync func())
-	deferred     []*fileSyncs // those that later was asked about, in that order
+	deferred     []*fileSyncs // the files whose syncs Defer has delayed, in order
 }
 
 // Spaced is a File that many writers share. The Syncer lets its Spacer delay each sync, so that a
@@ -63,8 +63,8 @@ type Spaced interface {
 // fileSyncs holds the requests for one file.
 type fileSyncs struct {
 	file    File
-	waiting []func(error) // for the next sync
-	covered []func(error) // by the one that runs
+	waiting []func(error) // requests for the next sync
+	covered []func(error) // requests that the running sync covers
 	active  bool          // in the queue or at a worker
 	// deferred: an inline Syncer has asked when to sync.
 	deferred bool

@@ -159,7 +159,7 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	buf := make([]byte, size)
 	n, err := io.ReadFull(io.NewSectionReader(f, 0, size), buf)
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		err = nil // cut since Size: what is there is the content
+		err = nil // truncated since Size: what is there is the content
 	}
 	return buf[:n], err
 }

@@ -11,7 +11,7 @@ import (
 
 // A new salt cancels a file's records, but their bytes stay until newer ones overwrite them. On a
 // quiet node that never happens. An erasure therefore has checkpoints empty both files in turn, and
-// cuts each back to its head. One file takes records all the time, so no confirm waits.
+// truncates each back to its head. One file takes records all the time, so no confirm waits.
 
 // erasures counts the requests to erase. Log.mu guards it.
 type erasures struct {
@@ -112,7 +112,7 @@ func (l *Log) eraseStep(older int) (Progress, error) {
 	return Behind, nil
 }
 
-// shrink cuts an empty file back to its head. The file must take no record meanwhile.
+// shrink truncates an empty file back to its head. The file must take no record meanwhile.
 func (l *Log) shrink(i int) error {
 	l.mu.Lock()
 	f := l.files[i]

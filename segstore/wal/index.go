@@ -15,8 +15,8 @@ type index map[chunk.Incarnation]*stream
 type stream struct {
 	// writing is held during a write-back of the stream.
 	writing sync.Mutex
-	// places are the records that were not written back yet, oldest first.
-	places []recordLocation
+	// locations point to the records that were not written back yet, oldest first.
+	locations []recordLocation
 	// in says which files hold records. That outlasts the write-back, until the file is emptied.
 	in [2]bool
 }
@@ -33,7 +33,7 @@ func (x index) add(r *Record, file int, at int64) {
 		s = &stream{}
 		x[r.Stream] = s
 	}
-	s.places = append(s.places, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
+	s.locations = append(s.locations, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
 	s.in[file] = true
 }
 
@@ -46,11 +46,11 @@ func (x index) load(r *Record, file int, at int64) {
 	}
 }
 
-// doubt marks all records so far.
+// doubt marks all records so far as Doubtful: damage may hide a record that cancels them.
 func (x index) doubt() {
 	for _, s := range x {
-		for i := range s.places {
-			s.places[i].doubtful = true
+		for i := range s.locations {
+			s.locations[i].doubtful = true
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (x index) sorted() []chunk.Incarnation { return slices.Sorted(maps.Keys(x))
 // forget removes what an emptied file held.
 func (x index) forget(file int) {
 	for inc, s := range x {
-		s.places = slices.DeleteFunc(s.places, func(p recordLocation) bool { return int(p.file) == file })
+		s.locations = slices.DeleteFunc(s.locations, func(p recordLocation) bool { return int(p.file) == file })
 		if s.in[file] = false; !s.in[1-file] {
 			delete(x, inc)
 		}

@@ -56,8 +56,8 @@ func (l *Log) Settle() error {
 	return nil
 }
 
-// Retain lets the records of some streams wait, and gives up all others. Call it between Replay and
-// Start, in place of Quarantine. After an error the log must be opened again.
+// Retain keeps the records of some streams for a later write-back, and discards all others. Call it
+// between Replay and Start, in place of Quarantine. After an error the log must be opened again.
 func (l *Log) Retain(streams []chunk.Incarnation) error {
 	dir := path.Join(l.dir, unfinishedRetainedDir)
 	var markers []string
@@ -109,8 +109,8 @@ func (w *Waiting) finishRetainedDir() error {
 	return errors.Join(vfs.RemoveAll(w.fs, dir), w.fs.SyncDir(w.dir))
 }
 
-// fillRetainedDir moves the log's files to the unfinished shelf, creates empty ones, and gives the shelf
-// its final name. It may be repeated.
+// fillRetainedDir moves the log's files to the unfinished retained directory, creates empty ones, and
+// gives the retained directory its final name. It may be repeated.
 func (w *Waiting) fillRetainedDir() error {
 	dir := path.Join(w.dir, unfinishedRetainedDir)
 	sync := func() error {
@@ -153,7 +153,7 @@ func (w *Waiting) fillRetainedDir() error {
 	}
 }
 
-// readRetainedDir returns the streams that have a marker on a shelf, with their records.
+// readRetainedDir returns the streams that have a marker in a retained directory, with their records.
 func readRetainedDir(fsys vfs.FS, dir string) (map[chunk.Incarnation]*waiter, error) {
 	found, err := fsys.List(dir)
 	if err != nil {
@@ -183,17 +183,18 @@ func (w *waiter) add(r *Record, file int, at int64) {
 	if r.Kind == void {
 		w.voids = append(w.voids, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
 		w.Backlog = Backlog{}
-		w.places = nil
+		w.locations = nil
 		return
 	}
-	if len(w.places) == 0 {
+	if len(w.locations) == 0 {
 		w.Whole = r.Kind == Create || r.Kind == FirstBytes
 	}
 	w.Bytes += int64(len(r.Data))
-	w.places = append(w.places, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file), doubtful: true})
+	w.locations = append(w.locations, recordLocation{at: uint32(at), length: uint32(r.length()), file: uint8(file), doubtful: true})
 }
 
-// open lends the shelf's files to use. A file that is missing or has a bad head has the size 0.
+// open lends the retained directory's files to use. A file that is missing or has a bad head has the size
+// 0.
 func (s *retainedDir) open(flag int, use func(*[2]file) error) error {
 	var files [2]file
 	for i := range files {
@@ -226,7 +227,7 @@ func (s *retainedDir) erase(waiters []*waiter) error {
 	}
 	var keep [2][]recordLocation
 	for _, w := range waiters {
-		for _, p := range slices.Concat(w.places, w.voids) {
+		for _, p := range slices.Concat(w.locations, w.voids) {
 			keep[p.file] = append(keep[p.file], p)
 		}
 	}

@@ -150,7 +150,7 @@ func (f *file) readHead() error {
 	return nil
 }
 
-// number returns that of the current batch, or 0.
+// number returns the current batch's number, or 0.
 func (s *scanner) number() uint64 {
 	if s == nil || s.batch == nil {
 		return 0

@@ -14,22 +14,22 @@ import (
 )
 
 // Waiting holds the records that a start could not write back, because their stream's folder was
-// away or took no write. Its methods may be called concurrently.
+// missing or not writable. Its methods may be called concurrently.
 type Waiting struct {
 	fs  vfs.FS
 	dir string
 
-	// working is held while a shelf is read or changed. It comes before mu.
+	// working is held while a retained directory is read or changed. It comes before mu.
 	working sync.Mutex
 	mu      sync.Mutex // guards streams
 	streams map[chunk.Incarnation]*waiter
 }
 
-// waiter is a stream with records on a shelf.
+// waiter is a stream with records in a retained directory.
 type waiter struct {
 	Backlog
 	retainedDir *retainedDir
-	places      []recordLocation
+	locations   []recordLocation
 	voids       []recordLocation
 }
 
@@ -40,7 +40,7 @@ type Backlog struct {
 	Whole bool
 }
 
-// load finishes a move that a crash has interrupted, and reads all shelves.
+// load finishes a move that a crash has interrupted, and reads all retained directories.
 func (w *Waiting) load(flag int) error {
 	if flag == readWrite {
 		if err := w.finishRetainedDir(); err != nil {
@@ -106,7 +106,7 @@ func (w *Waiting) Show(inc chunk.Incarnation, writeBack WriteBack) error {
 	if s == nil {
 		return nil
 	}
-	return s.retainedDir.open(readOnly, func(files *[2]file) error { return writeBack(inc, recordsAt(files, inc, s.places)) })
+	return s.retainedDir.open(readOnly, func(files *[2]file) error { return writeBack(inc, recordsAt(files, inc, s.locations)) })
 }
 
 // Drop durably gives up a stream's records, if it has any.
@@ -132,7 +132,7 @@ func (w *Waiting) Drop(inc chunk.Incarnation) error {
 	return errors.Join(vfs.RemoveAll(w.fs, s.retainedDir.dir), w.fs.SyncDir(w.dir))
 }
 
-// retainedDirs returns the streams that wait on each shelf.
+// retainedDirs returns the streams that have records in each retained directory.
 func (w *Waiting) retainedDirs() map[*retainedDir][]*waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -143,7 +143,7 @@ func (w *Waiting) retainedDirs() map[*retainedDir][]*waiter {
 	return retainedDirs
 }
 
-// erase overwrites everything on the shelves but the records that wait.
+// erase overwrites everything in the retained WAL files but the records that wait.
 func (w *Waiting) erase() error {
 	w.working.Lock()
 	defer w.working.Unlock()

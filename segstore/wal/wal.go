@@ -40,7 +40,7 @@ type Options struct {
 // Log is the shared log. Its methods may be called concurrently, except where they say otherwise.
 // The order of the locks is emptying, stream.writing, mu.
 type Log struct {
-	// Waiting holds the records that earlier starts have shelved.
+	// Waiting holds the records that earlier starts could not write back.
 	Waiting *Waiting
 
 	fs        vfs.FS
@@ -73,7 +73,8 @@ type Log struct {
 
 // Stats counts a log's work since it was opened.
 type Stats struct {
-	// Records were taken. Refusals were not, because the log was full or had failed.
+	// Records counts the accepted records, and Refusals those that the log refused because it was full or had
+	// failed.
 	Records, Refusals  uint64
 	Syncs, Checkpoints uint64
 	// Bytes is the size of the records that a start would read.
@@ -141,7 +142,7 @@ func (l *Log) Append(r *Record, done func(error)) bool {
 	return true
 }
 
-// take adds a record if there is room. It goes on to the other file when the current one is full.
+// take adds a record if there is space. It goes on to the other file when the current one is full.
 func (l *Log) take(r *Record) bool {
 	if f := &l.files[l.current]; !f.empty() && f.end+int64(batchHeadLength+r.length()) > l.fileBytes {
 		if other := &l.files[1-l.current]; !other.empty() || l.shrinking || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
@@ -163,7 +164,7 @@ func (l *Log) step() int64 {
 	return cmp.Or(step-step%vfs.PageBytes, step)
 }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (l *Log) Stats() Stats {
 	return Stats{
 		Records: l.records.Load(), Refusals: l.refusals.Load(), Syncs: l.syncs.Load(), Checkpoints: l.checkpoints.Load(), Bytes: l.bytes.Load(),

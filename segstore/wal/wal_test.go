@@ -83,7 +83,7 @@ func TestOpen(t *testing.T) {
 		"older file second":          {[][]byte{fileOf(3, b), fileOf(1, a, c)}, []string{"a", "b", "c"}, nil},
 		"cancelled in the newer one": {[][]byte{fileOf(3, Record{Kind: void, Stream: 1}, b), fileOf(1, a, c)}, []string{"b", "c"}, nil},
 		"torn end":                   {[][]byte{flip(fileOf(1, a, b), -1), empty}, []string{"a"}, nil},
-		"cut end":                    {[][]byte{fileOf(1, a, b)[:100], empty}, []string{"a"}, nil},
+		"truncated end":              {[][]byte{fileOf(1, a, b)[:100], empty}, []string{"a"}, nil},
 		"old bytes after the end":    {[][]byte{append(fileOf(1, a), fileOf(2, b)[fileHeadLength:]...), empty}, []string{"a"}, nil},
 		"damage in the middle":       {[][]byte{flip(fileOf(1, a, b, c), 120), empty}, []string{"a?", "c"}, ErrDamaged},
 		"damage at the start":        {[][]byte{flip(fileOf(1, a, b), 50), empty}, []string{"b"}, ErrDamaged},

@@ -129,7 +129,7 @@ func (l *Log) Abandon(inc chunk.Incarnation, remove func() error) error {
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		s.places = nil
+		s.locations = nil
 		return nil
 	})
 	if !removed {
@@ -163,8 +163,8 @@ func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
 func (l *Log) awaitRecords(s *stream) {
 	l.mu.Lock()
 	out, waiting := l.out, false
-	if n := len(s.places); n > 0 {
-		waiting = int64(s.places[n-1].at) >= l.files[s.places[n-1].file].synced
+	if n := len(s.locations); n > 0 {
+		waiting = int64(s.locations[n-1].at) >= l.files[s.locations[n-1].file].synced
 	}
 	l.mu.Unlock()
 	if waiting && out != nil {
@@ -218,29 +218,29 @@ func (l *Log) withStream(inc chunk.Incarnation, f func(*stream) error) error {
 func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack) error {
 	l.mu.Lock()
 	files := l.files
-	places := slices.Clone(s.places)
+	locations := slices.Clone(s.locations)
 	l.mu.Unlock()
-	if i := slices.IndexFunc(places, func(p recordLocation) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
-		places = places[:i]
+	if i := slices.IndexFunc(locations, func(p recordLocation) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
+		locations = locations[:i]
 	}
-	if len(places) == 0 {
+	if len(locations) == 0 {
 		return nil
 	}
-	err := writeBack(inc, recordsAt(&files, inc, places))
+	err := writeBack(inc, recordsAt(&files, inc, locations))
 	if err == nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		s.places = slices.Clone(s.places[len(places):])
+		s.locations = slices.Clone(s.locations[len(locations):])
 	}
 	return err
 }
 
-// recordsAt reads a stream's records from their places.
-func recordsAt(files *[2]file, inc chunk.Incarnation, places []recordLocation) iter.Seq2[*Record, error] {
+// recordsAt reads a stream's records from their locations in the WAL files.
+func recordsAt(files *[2]file, inc chunk.Incarnation, locations []recordLocation) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		var buffer []byte
 		var r Record
-		for _, p := range places {
+		for _, p := range locations {
 			f := &files[p.file]
 			buffer = slices.Grow(buffer[:0], int(p.length))[:p.length]
 			if err := segfile.ReadFull(f, buffer, int64(p.at)); err != nil {

@@ -246,9 +246,9 @@ func (c *crash) bytes(kept []byte, pending []change, size int64) []byte {
 	return kept
 }
 
-// torn returns a write as it may have reached the disk: whole, or cut at a sector boundary.
-// Existing sectors after the cut keep their old bytes. Only new sectors can hold anything
-// else. A disk may write the sectors in any order, so the first part may be the missing one.
+// torn returns a write as it may have reached the disk: whole, or torn at a sector boundary.
+// Existing sectors after the tear keep their old bytes. Only new sectors can hold anything else. A
+// disk may write the sectors in any order, so the first part may be the missing one.
 func (c *crash) torn(w change, durable []byte) change {
 	var rests []Tears
 	for _, rest := range []Tears{TearOld, TearZero, TearGarbage, TearFront} {
@@ -286,7 +286,7 @@ func (c *crash) torn(w change, durable []byte) change {
 	return w
 }
 
-// borders returns where, counted from its start, a write may be cut.
+// borders returns where, counted from its start, a write may be torn.
 func (c *crash) borders(w change) []int64 {
 	if c.Tears == 0 {
 		return nil

@@ -191,10 +191,10 @@ func TestCrash_tearsAtSectorBorders(t *testing.T) {
 	got := states(t, m, Policy{Writes: KeepAll, Tears: TearAny})
 	want := []string{
 		"/a=o×500n×1000",
-		"/a=o×500n×12o×688",      // cut at 512, as long as before
+		"/a=o×500n×12o×688",      // torn at 512, as long as before
 		"/a=o×500n×12o×6880×300", // longer: what is new is zeros
 		"/a=o×500n×12o×688?×300",
-		"/a=o×500n×524o×176", // cut at 1,024
+		"/a=o×500n×524o×176", // torn at 1,024
 		"/a=o×500n×524o×1760×300",
 		"/a=o×500n×524o×176?×300",
 	}

@@ -112,8 +112,8 @@ func (m *Mem) begin(op Op, name string) {
 	observe(op, name)
 }
 
-// Edit replaces the content of a file, seen and durable alike, behind the back
-// of whoever uses it: rot, cuts, files taken from elsewhere.
+// Edit replaces the content of a file, seen and durable alike, behind the back of whoever uses it:
+// rot, truncations, files taken from elsewhere.
 func (m *Mem) Edit(name string, change func(content []byte) []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -40,7 +40,7 @@ func (c change) applyTo(buf []byte) []byte {
 	return buf
 }
 
-// resize cuts or grows buf; what is new is zero.
+// resize truncates or grows buf; what is new is zero.
 func resize(buf []byte, size int64) []byte {
 	old := int64(len(buf))
 	if size <= old {
