@@ -19,7 +19,7 @@ import (
 type FenceRequest struct {
 	Stream chunk.Incarnation
 	Epoch  chunk.Epoch
-	// Salvage lets a damaged replica cut off its damaged end and report the rest as whole (A9).
+	// Salvage lets a damaged replica truncate its damaged end and report the rest as whole (A9).
 	Salvage bool
 }
 

@@ -13,9 +13,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// assembly takes a leader's batches from publish to confirm. It drops duplicates,
-// copies entries into chunks, appends the chunks, and answers each batch when the
-// chunk with its last entry is committed.
+// assembly takes a leader's batches from publish to confirm. It drops duplicates, which makes named
+// publishers idempotent, copies entries into chunks, appends the chunks, and answers each batch
+// when the chunk with its last entry is committed.
 type assembly struct {
 	core       *core
 	pacing     *pacing
@@ -37,9 +37,9 @@ type assembly struct {
 	unused    []*reference // references that may have lost their last session
 }
 
-// queuedBytesMax bounds the published bytes that wait for a slow log. It equals the
-// bytes that a node's connections may have unconfirmed. Without a majority, the protocol
-// refuses batches much earlier (B7).
+// queuedBytesMax bounds the published bytes that wait for a slow log (backpressure). It equals the
+// bytes that a node's connections may have unconfirmed. Without a majority, the protocol refuses
+// batches much earlier (B7).
 const queuedBytesMax = 256 << 20
 
 // enqueue puts a batch into the inbox, or fails it. Any goroutine may call it.
@@ -161,9 +161,8 @@ func (a *assembly) refusal(p *Publisher) error {
 	return nil
 }
 
-// ensureSpace gives the open chunk a buffer with room for more bytes. The first buffer is
-// sized like recent chunks: one that is too small costs a copy, and one that is too
-// large wastes cache.
+// ensureSpace gives the open chunk a buffer with capacity for more bytes. The first buffer is sized
+// like recent chunks: one that is too small costs a copy, and one that is too large wastes cache.
 func (a *assembly) ensureSpace(bytes int) {
 	if !a.draft.open {
 		a.growing = segstore.NewChunk(max(bytes, a.dataGuess))

@@ -15,7 +15,7 @@ import (
 // before Next.
 type RestorePoint struct {
 	First, Next chunk.Offset
-	Holes       uint64 // offsets between them without a message
+	Holes       uint64 // offsets between First and Next without a message
 	// LogFirst is where the log starts. The stream's History has the messages before it.
 	LogFirst chunk.Offset
 	// Skips are Settings.Holes. They may also lie before First, or from Next on.
@@ -26,9 +26,9 @@ type RestorePoint struct {
 	Tracked
 }
 
-// BeginRestorePoint takes a cut at the end of the log. It answers when that end is committed and a
-// majority has confirmed that this replica still leads, so the cut holds every message that
-// was confirmed before the call.
+// BeginRestorePoint takes a restore point at the end of the log. It answers when that end is
+// committed and a majority has confirmed that this replica still leads, so the restore point holds
+// every message that was confirmed before the call.
 //
 // Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed, a *RefusedError.
 func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
@@ -52,16 +52,16 @@ func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
 	})
 }
 
-// Progress tells whether a stream needs a new cut.
+// Progress tells whether a stream needs a new restore point.
 type Progress struct {
-	Epoch chunk.Epoch // that the replica leads, or 0
+	Epoch chunk.Epoch // the epoch that the replica leads, or 0
 	// Changes rises with every commit and every stored offset, and Bytes with the data of every chunk.
 	Changes, Bytes uint64
 	// Expired is where retention would start the log but for Settings.Floor, or 0.
 	Expired chunk.Offset
 }
 
-// Progress waits for no turn.
+// Progress returns the replica's current Progress without waiting for a turn.
 func (r *Replica) Progress() Progress {
 	commit, _ := r.committed.get()
 	return Progress{r.ElectionState().Leads, uint64(commit) + r.stores.stored(), r.counters.bytes.Load(), chunk.Offset(r.retention.expired.Load())}
@@ -76,9 +76,9 @@ type Copy struct {
 	TrackingKnown bool
 }
 
-// BeginCopy describes the replica's own log, and with withRestorePoint takes a cut at its end. It needs no
-// leader, so that a backup can save a stream that has none. The cut may lack confirmed messages,
-// and may hold unconfirmed ones.
+// BeginCopy describes the replica's own log, and with withRestorePoint takes a restore point at its end.
+// It needs no leader, so that a backup can save a stream that has none. The restore point may lack
+// confirmed messages, and may hold unconfirmed ones.
 //
 // Errors: ErrUnavailable, ErrClosed.
 func (r *Replica) BeginCopy(withRestorePoint bool, answer func(Copy, *RestorePoint, error)) {

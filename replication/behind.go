@@ -64,7 +64,7 @@ func (r *Replica) progress() LeaderProgress {
 	}
 }
 
-// Delays are the findings of one look. The streams are sorted.
+// Delays are the findings of one call of DelayWatch.Look. The streams are sorted.
 type Delays struct {
 	Behind Behind
 	// Slow lists the streams whose tail of DelayMax ago is not committed.
@@ -85,7 +85,7 @@ type DelayWatch struct {
 type progressHistory struct {
 	epoch   chunk.Epoch
 	samples []progressSample // oldest first; only the first may be older than DelayMax
-	// reached never falls. The leader forgets a follower's acks with its session.
+	// reached never decreases, although the leader forgets a follower's acks with its session.
 	reached map[protocol.NodeID]chunk.LSN
 	// still counts the looks in a row that found work, and this commit and number of confirms. A
 	// time would also count a pause of the process, after which the work ends at once.
@@ -99,7 +99,7 @@ type progressSample struct {
 	tail, commit chunk.LSN
 }
 
-// Look takes the result of Progress.
+// Look records the result of Node.Progress, and returns the followers and streams that are delayed.
 func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) Delays {
 	known, found := w.streams, Delays{Behind: Behind{}}
 	w.streams = make(map[chunk.Incarnation]*progressHistory, len(leaders))

@@ -30,7 +30,7 @@ type core struct {
 	// monotonic is a monotonic time in milliseconds. It advances even while stamp waits for
 	// the clock to catch up with the log.
 	monotonic chunk.Timestamp
-	uptime    time.Duration // steady at full precision
+	uptime    time.Duration // the monotonic time at full precision
 	spacer    vfs.Spacer
 
 	run     *run            // nil between runs
@@ -58,7 +58,7 @@ type run struct {
 	wantedID   uint64
 	syncing    bool // the sync syncID is in flight
 	syncID     uint64
-	syncBegan  time.Duration           // its core.uptime
+	syncBegan  time.Duration           // core.uptime when that sync began
 	synced     func(chunk.Tail, error) // created once, so that a sync allocates nothing
 }
 

@@ -11,17 +11,17 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// damage decides what a damaged segment means for the replica (A7).
+// damage decides what a damaged (corrupt or missing) segment means for the replica (A7).
 //
-// Damage at or below the known commit affects only that segment, and a peer can repair
-// it. Above the commit, no other replica need have the same chunks, so this one cannot
-// prove what it has acknowledged. It is set aside: it counts towards no majority until a
-// leader has refilled its log.
+// Damage at or below the known commit affects only that segment, and a peer can repair it. Above
+// the commit, no other replica need have the same chunks, so this one cannot prove what it has
+// acknowledged. It becomes non-voting: it counts towards no majority until a leader has refilled
+// its log.
 type damage struct {
 	core      *core
 	retention *retainer
 
-	unproven chunk.Tail // how far the log was durable when the replica was set aside
+	unproven chunk.Tail // how far the log was durable when the replica became non-voting
 	suspect  bool       // segments above the known commit may be damaged
 }
 
@@ -85,10 +85,10 @@ func (d *damage) setNonVoting(durable chunk.Tail) {
 	d.core.step(protocol.Input{Kind: protocol.InDamaged, Tail: d.unproven})
 }
 
-// dropIfLed cuts the damage from the log once a leader has opened a session. A damaged
-// replica accepts a session only after it has registered again. A majority elected that
-// leader without this replica, so the leader has every committed chunk. Until then
-// nothing is cut: a stream's only replica keeps its damage until an operator accepts the loss.
+// dropIfLed truncates the log at the damage once a leader has opened a session. A damaged replica
+// accepts a session only after it has registered again. A majority elected that leader without this
+// replica, so the leader has every committed chunk. Until then nothing is truncated: a stream's
+// only replica keeps its damage until an operator accepts the loss.
 func (d *damage) dropIfLed() {
 	if !d.core.healthy() {
 		return
@@ -99,7 +99,7 @@ func (d *damage) dropIfLed() {
 	}
 }
 
-// dropEnd cuts the damaged end that recovery has found.
+// dropEnd truncates the damaged end that recovery has found.
 func (d *damage) dropEnd() {
 	c := d.core
 	if !errors.Is(c.run.log.Err(), segstore.ErrDamaged) {
@@ -116,7 +116,7 @@ func (d *damage) dropEnd() {
 	}
 }
 
-// dropUnproven cuts the log at damage between the known commit and an intact end. A cut
+// dropUnproven truncates the log at damage between the known commit and an intact end. A truncation
 // ends the run, because its protocol knows of chunks that are gone.
 func (d *damage) dropUnproven() {
 	c := d.core

@@ -109,7 +109,7 @@ func TestDamage_leaderAboveCommit(t *testing.T) {
 		if !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "orders") || !strings.Contains(err.Error(), "chunks") {
 			t.Errorf("it is lost by %v", err)
 		}
-		until(t, "the reign is over", func() bool { return l.replica.Stats().Role == RoleFollowing })
+		until(t, "the epoch is over", func() bool { return l.replica.Stats().Role == RoleFollowing })
 		reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
 		if r := reports[0]; !r.Damaged || !r.NonVoting || r.Mark != tail {
 			t.Errorf("it reports %+v, durable was %v", r, tail)
@@ -118,13 +118,13 @@ func TestDamage_leaderAboveCommit(t *testing.T) {
 			t.Errorf("election: %v %s", d.Kind, d.Node)
 		}
 		if l.replica.Stats().Log.Tail != tail {
-			t.Error("something was cut")
+			t.Error("something was truncated")
 		}
 	})
 }
 
-// A replica that is set aside drops its damaged chunks only when a leader connects, and is
-// then refilled. It registers twice, because cutting the log ends its run.
+// A non-voting replica drops its damaged chunks only when a leader connects, and is then refilled.
+// It registers twice, because truncating the log ends its run.
 func TestDamage_filledAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, smallSegments)
@@ -142,7 +142,7 @@ func TestDamage_filledAgain(t *testing.T) {
 		register := func(as protocol.Registration) { l.must(c.register(l, 2, as)) }
 		register(5)
 		if l.replica.Stats().Log.Tail != tail {
-			t.Error("something was cut while no leader had come")
+			t.Error("something was truncated while no leader had come")
 		}
 		c.link("n1", true)
 		if err := l.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
@@ -162,9 +162,9 @@ func TestDamage_filledAgain(t *testing.T) {
 	})
 }
 
-// Damage above the commit in the unsealed file is treated as in a sealed one, whether
-// recovery meets it or starts at a later checkpoint. Nothing is cut before a leader
-// connects, and then the log is refilled.
+// Damage above the commit in the unsealed file is treated as in a sealed one, whether recovery
+// meets it or starts at a later checkpoint. Nothing is truncated before a leader connects, and then
+// the log is refilled.
 func TestDamage_unsealed(t *testing.T) {
 	for name, last := range map[string]bool{"met by the next start": true, "behind a checkpoint": false} {
 		t.Run(name, func(t *testing.T) {
@@ -211,7 +211,7 @@ func TestDamage_unsealed(t *testing.T) {
 				c.link("n1", true)
 				until(t, "what is damaged is gone", func() bool {
 					select {
-					case err := <-l.lost: // a run that has cut its log is over
+					case err := <-l.lost: // a run that has truncated its log is over
 						if !errors.Is(err, segstore.ErrDamaged) {
 							t.Fatalf("a run ends by %v", err)
 						}
@@ -338,8 +338,8 @@ func TestDamage_unsealedBeforeItLeads(t *testing.T) {
 	})
 }
 
-// If the unsealed file is deleted, later appends would be lost too. The replica is set
-// aside wherever its commit is.
+// If the unsealed file is deleted, later appends would be lost too. The replica becomes non-voting
+// wherever its commit is.
 func TestDamage_unsealedGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -367,8 +367,8 @@ func TestDamage_unsealedGone(t *testing.T) {
 	})
 }
 
-// A start misses a sealed file that reaches above the known commit. Others may not have
-// those chunks, so the replica is set aside and refilled.
+// A start misses a sealed file that reaches above the known commit. Others may not have those
+// chunks, so the replica becomes non-voting and refilled.
 func TestDamage_sealedMissingAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := vfstest.NewMem()
@@ -396,8 +396,8 @@ func TestDamage_sealedMissingAtStart(t *testing.T) {
 	})
 }
 
-// Damage above what a sole voter knows to be committed stops the stream: nobody
-// guesses, nothing is cut, and the error names what is lost.
+// Damage above what a sole voter knows to be committed stops the stream: nobody guesses, nothing is
+// truncated, and the error names what is lost.
 func TestDamage_soleVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := vfstest.NewMem()
@@ -427,7 +427,7 @@ func TestDamage_soleVoter(t *testing.T) {
 			t.Errorf("election: %v up to %v, the tail was %v; %+v", d.Kind, d.Mark, tail, report)
 		}
 		if f.replica.Stats().Log.Tail != tail {
-			t.Error("something was cut")
+			t.Error("something was truncated")
 		}
 	})
 }
@@ -459,7 +459,7 @@ func TestDamage_soleVotersEnd(t *testing.T) {
 			t.Errorf("the end is damaged, the log says %v", err)
 		}
 		if n := size(); n != whole {
-			t.Errorf("its file was cut from %d bytes to %d", whole, n)
+			t.Errorf("its file was truncated from %d bytes to %d", whole, n)
 		}
 	})
 }

@@ -98,7 +98,7 @@ func (d *diskWatch) full() bool {
 		return false
 	}
 	if !d.exhausted.Swap(true) {
-		d.arm(0) // room is only an estimate, so measure now
+		d.arm(0) // freeSpace is only an estimate, so measure now
 	}
 	return true
 }
@@ -106,7 +106,7 @@ func (d *diskWatch) full() bool {
 // fits reports whether the disk stays above its floor if that many more bytes are written.
 func (d *diskWatch) fits(bytes int) bool { return !d.watched || d.freeSpace.Load() > int64(bytes) }
 
-// wrote subtracts a chunk's length from room.
+// wrote subtracts a chunk's length from freeSpace.
 func (d *diskWatch) wrote(bytes int) {
 	if d.watched {
 		d.freeSpace.Add(-int64(bytes))
@@ -188,7 +188,7 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	return begin
 }
 
-// refill resets room from a measurement, and wakes replicas that wait for space.
+// refill resets freeSpace from a measurement, and wakes replicas that wait for space.
 func (d *diskWatch) refill(s *DiskStatus) {
 	space := max(int64(min(s.Free, 1<<62))-int64(min(s.Limits.Floor, 1<<62)), 0)
 	d.freeSpace.Store(space)

@@ -127,7 +127,7 @@ func TestDisk_alarmComesAndGoesWithAMargin(t *testing.T) {
 }
 
 // A node writes no message while its free space is below the floor. It confirms the waiting
-// messages once there is room.
+// messages once there is space.
 func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
@@ -170,8 +170,8 @@ func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 	})
 }
 
-// Only a write uses up the room above the floor. A chunk that waited for more messages
-// would keep taking them after the room is gone.
+// Only a write uses up the space above the floor. A chunk that waited for more messages would keep
+// taking them after the space is gone.
 func TestDisk_aChunkThatReachesTheFloorDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var faulty *vfstest.Faulty

@@ -16,7 +16,7 @@ type draft struct {
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	limit chunkLimit
-	// shares lets sub-batches share a chunk with other entries. It waits for data format 3.
+	// shares lets sub-batches share a chunk with other entries. It is set only from data format 3 on.
 	shares bool
 
 	open bool // the builder has buffers, and at least one entry
@@ -38,7 +38,7 @@ type draft struct {
 // A sub-batch is never split, so a chunk's last one may exceed the limit.
 type chunkLimit struct {
 	doublings int             // at most doublingsMax
-	busyAt    chunk.Timestamp // steady time of the last chunk with firstChunkRecords or more
+	busyAt    chunk.Timestamp // monotonic time of the last chunk with firstChunkRecords or more
 }
 
 const (
@@ -100,8 +100,8 @@ func (d *draft) run(b *Batch, i int) int {
 	return i + sort.Search(j-i, func(n int) bool { return !d.builder.Fits(int(b.Ends[i+n]-first), n+1) })
 }
 
-// sequencesLengthMax bounds the sequences of a chunk, to leave room for stored
-// offsets in its trailer.
+// sequencesLengthMax bounds the sequences of a chunk, to leave space for stored offsets in its
+// trailer.
 const sequencesLengthMax = chunk.TrailerLengthMax / 2
 
 // rising returns the end of the run of strictly rising ids from i on.

@@ -59,7 +59,7 @@ func (e *editor) tracked() (*Tracked, error) {
 	return e.list(), nil
 }
 
-// list works on any replica whose tracking is known.
+// list returns the stored offsets and sequences. It works on any replica whose tracking state is complete.
 func (e *editor) list() *Tracked {
 	state := e.core.run.log.Tracking()
 	list := &Tracked{Time: e.core.node.time.Time(e.core.now)}
@@ -101,7 +101,8 @@ type TrackingChange struct {
 	New bool
 }
 
-// outranksHeld reports whether older stores must yield to the change, even if it changes no value.
+// outranksHeld reports whether the change overrides older offset stores that arrive late, even if it
+// changes no value.
 func (c TrackingChange) outranksHeld() bool { return !c.Publisher && !c.New && c.Before == 0 }
 
 // BeginChangeTracking applies all changes in one turn, writes them at once, and answers

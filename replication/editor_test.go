@@ -193,10 +193,10 @@ func TestChangeTracking_conditions(t *testing.T) {
 		time.Sleep(time.Hour)
 		f.must(f.replica.StoreOffset("young", 1))
 		f.must(f.replica.StoreOffset("refreshed", 1)) // the same value: only its time moves
-		cut := chunk.Timestamp(time.Now().Add(-time.Minute).UnixMilli())
+		before := chunk.Timestamp(time.Now().Add(-time.Minute).UnixMilli())
 		var expire []TrackingChange
 		for _, ref := range []string{"old", "refreshed", "young", "none"} {
-			expire = append(expire, TrackingChange{Reference: ref, Forget: true, Before: cut})
+			expire = append(expire, TrackingChange{Reference: ref, Forget: true, Before: before})
 		}
 		f.wantChanged([]string{"old"}, expire...)
 		f.wantOffset("refreshed", 1)

@@ -344,8 +344,8 @@ func TestJournalLost(t *testing.T) {
 	}
 }
 
-// TestDamage: damage at the end of the log, below the durable mark, sets the
-// replica aside; it says so in its report, and is not elected.
+// TestDamage: damage at the end of the log, below the durable mark, marks the replica as
+// non-voting; it says so in its report, and is not elected.
 func TestDamage(t *testing.T) {
 	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")

@@ -10,10 +10,11 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// A saved stream may begin before its log. This file moves the log start by the local limits, and adds the
-// messages before it to figures, cuts and reports. Followers and the protocol see only a log start that moves.
+// With tiered storage, a stream that is saved to a bucket may begin before its log. This file moves the log
+// start by the local limits, and adds the messages before it to stats, restore points and reports. Followers
+// and the protocol see only a log start that moves.
 
-// History is a stream's messages in a bucket. Only Search may wait.
+// History is a stream's messages in a bucket (tiered storage). Only Search may wait.
 type History interface {
 	segstore.History
 	// Saved returns false if the stream is not saved.
@@ -91,7 +92,7 @@ func (c *core) pastUnder(policy retention.Policy, now chunk.Timestamp) *retentio
 	return past
 }
 
-// addPast extends a cut of the log to the whole stream.
+// addPast extends a restore point of the log to the whole stream.
 func (c *RestorePoint) addPast(past *retention.Past) {
 	c.LogFirst = c.First
 	if past != nil {
@@ -138,7 +139,8 @@ func (r *retainer) boundLocally() error {
 	return err
 }
 
-// reportTimeout bounds the search for a report, within the time in which another node expects that.
+// reportTimeout bounds the bucket search for a retention report. It is shorter than the timeout of a node
+// that asks for the report.
 const reportTimeout = 3 * time.Second
 
 // withHistory returns an answer that first puts the History's units before those of the log.
@@ -162,8 +164,9 @@ func withHistory(h History, trimAt *retention.Mark, answer func(*RetentionReport
 	}
 }
 
-// pastUnits divides the History into what goes now, what goes later, and what stays. If the bucket does
-// not answer, all counts as going, so that no guard lets a limit pass unseen.
+// pastUnits divides the History into the messages that retention deletes now, deletes later, and keeps.
+// If the bucket does not answer, all are reported as deleted, so that a check for data loss errs on the
+// safe side.
 func (r *RetentionReport) pastUnits(trimAt *retention.Mark, search retention.Search) (units []retention.Unit, _ error) {
 	at := r.past.First
 	add := func(to retention.Mark, why retention.Decision, hold retention.Hold) {

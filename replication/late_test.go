@@ -39,7 +39,7 @@ func (m *move) store(n *entryNode, offset chunk.Offset) {
 	n.outbox.Put(streamUnderTest, m.leader, "r", offset, m.now())
 }
 
-// deliver carries a node's parcels for a while. A node that is cut off gives no answer.
+// deliver carries a node's batches of offsets for a while. A node that is truncated off gives no answer.
 func (m *move) deliver(n *entryNode) {
 	for range 20 {
 		m.tick()

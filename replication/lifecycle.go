@@ -103,9 +103,9 @@ func logStart(log *segstore.Log) protocol.LogStart {
 	}
 }
 
-// checkRun ends a run that failed or that the protocol stopped. After a disk failure the
-// log is cut to its durable part and opened again, as after a power loss. Any other
-// reason needs an operator.
+// checkRun ends a run that failed or that the protocol stopped. After a disk failure the log is
+// truncated to its durable part and opened again, as after a power loss. Any other reason needs an
+// operator.
 func (l *lifecycle) checkRun() {
 	c := l.core
 	if c.run == nil {
@@ -152,8 +152,8 @@ func (l *lifecycle) endRun(cause error) (restartNow bool) {
 	l.replica.log.Store(nil)
 	poisoned := errors.Is(log.Err(), segstore.ErrPoisoned)
 	if err := log.Close(); err != nil && poisoned {
-		// Close could not record where the log must be cut. A new run might take
-		// unsynced bytes for durable, so Close must succeed first.
+		// Close could not record where the log must be truncated. A new run might take unsynced bytes for
+		// durable, so Close must succeed first.
 		l.unclosed = log
 		l.backOff(fmt.Errorf("%w: %w", cause, err))
 		return false

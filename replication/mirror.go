@@ -14,7 +14,7 @@ import (
 // store it, and lists leave it out.
 const positionReference = "\x00mirror"
 
-// mirrorTrailerMax leaves room for a hole.
+// mirrorTrailerMax leaves space for a hole.
 const mirrorTrailerMax = chunk.TrailerLengthMax - chunk.HoleLength
 
 // MirrorEnd is the committed end of a mirror.
@@ -247,7 +247,7 @@ func (p *pacing) promoted() {
 		return
 	}
 	c, state := p.core, p.core.run.log.Tracking()
-	p.flush() // makes room for all references
+	p.flush() // makes space for all references
 	for _, r := range p.pending.References(state) {
 		if ref := []byte(r.Ref); r.Ref != positionReference {
 			p.pacer.Forget(state, ref, c.stamp, c.monotonic) // an unchanged value would not be written

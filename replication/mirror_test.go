@@ -53,7 +53,7 @@ func TestMirror_refusesBadBatches(t *testing.T) {
 		"a missing chunk":            func(b *MirrorBatch) { b.Chunks[0].Hole = 0 },
 		"an earlier time":            func(b *MirrorBatch) { b.Chunks[0].Timestamp = 0 },
 		"wrong entries":              func(b *MirrorBatch) { b.Chunks[0].Records++ },
-		"a cut entry":                func(b *MirrorBatch) { b.Chunks[0].Data = b.Chunks[0].Data[:4] },
+		"a truncated entry":          func(b *MirrorBatch) { b.Chunks[0].Data = b.Chunks[0].Data[:4] },
 		"a bad filter after staging": func(b *MirrorBatch) { f.must(b.Chunks[0].Stage()); b.Chunks[0].Filter = []byte{1} },
 		"a publisher twice":          func(b *MirrorBatch) { b.Chunks[0].Sequences = append(b.Chunks[0].Sequences, b.Chunks[0].Sequences...) },
 		"no publisher":               func(b *MirrorBatch) { b.Sequences = []tracking.SequenceUpdate{{}} },

@@ -89,7 +89,7 @@ type Node struct {
 	time       *timeKeeper
 	disk       *diskWatch
 	failures   *diskFailures
-	parked     atomic.Int64  // bytes of chunks that wait for room on the disk
+	parked     atomic.Int64  // bytes of chunks that wait for space on the disk
 	stopped    chan struct{} // see Stopped
 
 	mu       sync.RWMutex // guards the fields below

@@ -23,7 +23,7 @@ type pacing struct {
 	pending  *tracking.Pending
 	pacer    *tracking.Pacer // nil unless the replica leads
 	urgent   bool            // the pending offsets must not wait for a user chunk
-	lastUser chunk.Timestamp // steady time of this leader's last user chunk
+	lastUser chunk.Timestamp // monotonic time of this leader's last user chunk
 	// heard is the position at which this replica last learned something from another leader,
 	// or was opened. It knows of no change in earlier epochs that came later (F8).
 	heard uint64
@@ -57,7 +57,7 @@ func (p *pacing) inherit(left *protocol.Inheritance) {
 	}
 }
 
-// hear notes that offsets may have changed elsewhere until now.
+// hear records that another leader may have changed stored offsets up to this moment.
 func (p *pacing) hear() { p.heard = p.core.node.position(p.core.now) }
 
 // decode reads pending offsets from another node. Malformed ones are counted and
@@ -160,8 +160,8 @@ func (p *pacing) dueInTrailer() bool {
 	return p.pacer.Decide(p.core.monotonic, true).Action == tracking.Ride
 }
 
-// userTrailer encodes the trailer of a user chunk: the publishers' sequences and, if
-// they are due, up to room bytes of pending offsets.
+// userTrailer encodes the trailer of a user chunk: the publishers' sequences and, if they are due,
+// as many pending offsets as fit.
 func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, space int) (trailer []byte, offsetBytes int) {
 	p.updates = p.updates[:0]
 	if p.dueInTrailer() {
@@ -223,7 +223,7 @@ func (p *pacing) writeDelta() {
 // returns false if the run is over.
 func (p *pacing) roll(next plan.Appending) bool {
 	log := p.core.run.log
-	var offsetBytes int64 // that the next chunk will carry
+	var offsetBytes int64 // bytes of stored offsets that the next chunk will carry
 	if next == plan.AppendingDelta || next == plan.AppendingUser && p.dueInTrailer() {
 		offsetBytes = int64(p.pending.Bytes())
 	}
@@ -309,8 +309,8 @@ func (p *pacing) scheduleWrite() {
 // evictionsEvery is the shortest time between two reports of one stream's evictions.
 const evictionsEvery = time.Minute
 
-// updateStats publishes the tracking figures, and reports references that were evicted
-// because the stream has too many.
+// updateStats publishes the tracking stats, and reports references that were evicted because the
+// stream has too many.
 func (p *pacing) updateStats() {
 	c := p.core
 	stats := c.run.log.Tracking().Stats()

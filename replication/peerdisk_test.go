@@ -196,7 +196,7 @@ func TestShort_publishersAreTold(t *testing.T) {
 	leader.node.DisksChanged()
 	until(t, "newcomers are refused", func() bool { _, err := leader.replica.Declare("late"); return errors.Is(err, ErrStarved) })
 	if !leader.replica.Stats().Starved {
-		t.Error("the figures don't tell")
+		t.Error("the stats don't show it")
 	}
 	before := leader.replica.Stats().Published
 	published := make(chan struct{})

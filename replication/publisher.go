@@ -28,9 +28,9 @@ type Publisher struct {
 	home      *publishers
 	epoch     chunk.Epoch
 	reference *reference // nil: no de-duplication
-	// place numbers this declaration among all declarations of the reference.
-	place uint64
-	state atomic.Uint32
+	// ordinal numbers this declaration among all declarations of the reference.
+	ordinal uint64
+	state   atomic.Uint32
 	// refusedBefore is set once a batch was refused that the client may resend. Later
 	// batches must be refused too, or the resent one would count as a duplicate (F2).
 	refusedBefore atomic.Bool
@@ -68,7 +68,7 @@ func (p *Publisher) isDisplaced() bool {
 	case publisherDisplaced:
 		return true
 	case publisherClosed:
-		return p.reference != nil && p.place < p.reference.declared.Load()
+		return p.reference != nil && p.ordinal < p.reference.declared.Load()
 	}
 	return false
 }
@@ -164,7 +164,7 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 		ref.sessions = ref.sessions[:0]
 	}
 	ref.sessions = append(ref.sessions, p)
-	p.reference, p.place = ref, ref.declared.Add(1)
+	p.reference, p.ordinal = ref, ref.declared.Add(1)
 	return p, nil
 }
 

@@ -59,7 +59,7 @@ func TestDeclare_duplicates(t *testing.T) {
 func TestDeclare_needsALeaderAndAFitReference(t *testing.T) {
 	ps := &publishers{unused: func(*reference) {}}
 	if _, err := ps.declare("a"); !errors.Is(err, ErrNotLeader) {
-		t.Fatalf("without a reign: %v", err)
+		t.Fatalf("before it leads: %v", err)
 	}
 	ps.begin(3)
 	if _, err := ps.declare(strings.Repeat("x", 256)); !errors.Is(err, ErrReferenceLength) {
@@ -72,7 +72,7 @@ func TestDeclare_needsALeaderAndAFitReference(t *testing.T) {
 	p.Close()
 	ps.end()
 	if _, err := ps.declare(""); !errors.Is(err, ErrNotLeader) {
-		t.Fatalf("after the reign: %v", err)
+		t.Fatalf("after its epoch: %v", err)
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Damage lists the known damage in the replica's segments, and at the end of its log if
-// that has set the replica aside.
+// Damage lists the known damage in the replica's segments, and at the end of its log if that has
+// marked the replica as non-voting.
 func (r *Replica) Damage() []*segstore.DamageError {
 	log := r.log.Load()
 	if log == nil {

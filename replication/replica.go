@@ -130,8 +130,8 @@ func (r *Replica) Sequence(reference string, answer func(sequence uint64, ok boo
 	r.inbox.ask(event{kind: eventSequence, name: reference, sequence: answer})
 }
 
-// StoreOffset stores an offset under a reference. QueryOffset returns it at once, and it
-// reaches the log within Stats.WindowMilliseconds. The caller may reuse the memory of
+// StoreOffset stores an offset under a reference (a consumer name). QueryOffset returns it at once,
+// and it reaches the log within Stats.WindowMilliseconds. The caller may reuse the memory of
 // reference.
 //
 // Errors: ErrNotLeader, ErrReferenceLength.
@@ -159,9 +159,10 @@ func (r *Replica) StoreOffsetFrom(from Origin, reference string, offset chunk.Of
 	return place, nil
 }
 
-// StoreLate judges the stores that a node has held for the leader of an epoch, and takes those
-// that no later change has overtaken (F8). node is empty for this node. The references must be
-// valid. The replica answers for its last epoch even after it has stepped down or was closed.
+// StoreLate checks the offset stores that a node has buffered for the leader of an epoch, and
+// accepts those that no later change has overtaken (F8). node is empty for this node. The
+// references must be valid. The replica answers for its last epoch even after it has stepped down
+// or was closed.
 func (r *Replica) StoreLate(node string, epoch chunk.Epoch, held []tracking.Held) tracking.Receipt {
 	receipt := r.stores.putLate(node, epoch, held, r.core.node.position(r.core.node.config.Clock.Now()))
 	if receipt.Verdict == tracking.Taken && len(receipt.Overtaken) < len(held) {

@@ -28,9 +28,9 @@ type retainer struct {
 	// sourceFirst is where the source of a mirror begins, or 0 until this node has copied from it.
 	sourceFirst chunk.Offset
 
-	// A node with a wrong clock may have written a timestamp in the future. Timestamps
-	// never decrease, so all later messages repeat it until that time comes. Meanwhile
-	// these two fields measure age by the steady clock.
+	// A node with a wrong clock may have written a timestamp in the future. Timestamps never decrease,
+	// so all later messages repeat it until that time comes. Meanwhile these two fields measure age by
+	// the monotonic clock.
 	sightings retention.Sightings // when the log reached which LSN
 	unitBegan chunk.Timestamp     // when the newest unit began, or 0 if unknown
 }

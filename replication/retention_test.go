@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-// jumpingClock is the machine's clock, set forward or back by the test; its
-// steady half is never set.
+// jumpingClock is the machine's clock, set forward or back by the test; its monotonic half is never
+// set.
 type jumpingClock struct {
 	SystemClock
 	began time.Time

@@ -10,8 +10,8 @@ import (
 )
 
 // An operator may continue a stream from a damaged replica (A9). Remains shows what that would
-// keep, and a fence with Salvage does it. Only the log's damaged end is cut. A damaged segment in
-// the middle stays, because cutting there would lose all the good ones after it.
+// keep, and a fence with Salvage does it. Only the log's damaged end is truncated. A damaged
+// segment in the middle stays, because truncating there would lose all the good ones after it.
 
 // Remains returns what a recovery could keep of the replica. It changes nothing.
 //
@@ -83,7 +83,7 @@ func (d *damage) damagedBase() (first *segstore.SegmentInfo) {
 	return first
 }
 
-// salvageAndFence fails the fence if the cut ends the run. The coordinator then asks the next run.
+// salvageAndFence fails the fence if the truncation ends the run. The coordinator then asks the next run.
 func (n *Node) salvageAndFence(r *Replica, q FenceRequest, answer func(FenceResult)) {
 	r.inbox.call(func(err error) {
 		if err == nil {
@@ -97,8 +97,8 @@ func (n *Node) salvageAndFence(r *Replica, q FenceRequest, answer func(FenceResu
 	})
 }
 
-// salvage cuts off the damaged end, and keeps a copy of its file in quarantine. A late fence cuts
-// nothing, because the damage may be newer than the operator's decision.
+// salvage truncates the damaged end, and keeps a copy of its file in quarantine. A late fence
+// truncates nothing, because the damage may be newer than the operator's decision.
 func (d *damage) salvage(epoch chunk.Epoch) error {
 	c := d.core
 	if !c.healthy() {

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-// salvaged fences the replica as a recovery does, again after a cut that has ended the run.
+// salvaged fences the replica as a recovery does, again after a truncation that has ended the run.
 func (f *fixture) salvaged(epoch chunk.Epoch) (report protocol.Report) {
 	f.t.Helper()
 	until(f.t, "it reports", func() bool {

@@ -154,8 +154,7 @@ func (c *counters) fail(err error) {
 	c.err = err
 }
 
-// setTracking records the tracking figures, which now include all values taken from the
-// stores.
+// setTracking records the tracking stats, which now include all values taken from the stores.
 func (c *counters) setTracking(stats tracking.Stats, pending *tracking.Pending, pacer *tracking.Pacer, from *stores) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,18 +15,18 @@ import (
 // in transit to the followers.
 const storesEvery = 20 * time.Millisecond
 
-// stores lets clients store and query offsets without waiting for a turn. It holds the
-// newest value of each reference that was stored in this epoch, and judges late stores (F8).
+// stores lets clients store and query offsets without waiting for a turn. It holds the newest value
+// of each reference (consumer name) that was stored in this epoch, and judges late stores (F8).
 //
-// A position is a reading of the node's steady clock (Node.position). No two changes have
-// the same position.
+// A position is a reading of the node's monotonic clock (Node.position). No two changes have the
+// same position.
 type stores struct {
 	mu sync.Mutex // guards the fields below
-	// reign is the last epoch that the replica has led, and gate says whether it takes stores.
+	// epochState describes the last epoch that the replica has led, and gate says whether it takes stores.
 	epochState
 	gate gate
-	// previous is the reign before that. A leader that is elected again must still judge its late
-	// stores, like any other old leader.
+	// previous describes the epoch that the replica led before that. A leader that is elected again
+	// must still judge its late stores, like any other old leader.
 	previous epochState
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
@@ -46,12 +46,12 @@ type epochState struct {
 	before    predecessors
 }
 
-// gate says whether a leader takes stores.
+// gate says whether a leader accepts offset stores.
 type gate uint8
 
 const (
-	gateEnded  gate = iota // no more in this epoch
-	gatePaused             // not during this handover
+	gateEnded  gate = iota // stores are refused for the rest of this epoch
+	gatePaused             // stores are refused during this handover
 	gateOpen
 )
 
@@ -68,7 +68,7 @@ type latestStore struct {
 	offset    chunk.Offset
 	cached    bool // offset is the reference's value
 	changed   bool
-	late      bool // the value was held by a node
+	late      bool // a node had buffered the value; see putLate
 	// node is the node whose client stored the value, and at is the latest position at which
 	// it may have done so. foreign is the same for the last change through any other node.
 	node        string
@@ -84,9 +84,9 @@ type Origin struct {
 	// Epoch is the epoch that the store was sent to, or 0 for any. A later leader refuses
 	// it, because it might overwrite a newer value.
 	Epoch chunk.Epoch
-	// Since is set when a node resends a store before all run release 0.3. It is one more than
-	// the last position that the node knew when its client stored. The leader accepts the
-	// store only if no other node has changed the reference from that position on (F8).
+	// Since is set when a node resends a store before all nodes run release 0.3. It is one more than
+	// the last position that the node knew when its client stored. The leader accepts the store only
+	// if no other node has changed the reference from that position on (F8).
 	Since uint64
 }
 
@@ -114,7 +114,8 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 	return s.order, time.Time{}, false, nil
 }
 
-// putLate judges the stores that a node has held, and records those that no change has overtaken.
+// putLate checks the offset stores that a node has buffered, and records those that no newer change has
+// overtaken.
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,8 +126,8 @@ func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, n
 	if epoch != judge.epoch || epoch == 0 {
 		return tracking.Receipt{Verdict: tracking.Unanswered}
 	}
-	verdicts := [...]tracking.BatchOutcome{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
-	receipt := tracking.Receipt{Verdict: verdicts[gate], Clock: now}
+	outcomes := [...]tracking.BatchOutcome{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
+	receipt := tracking.Receipt{Verdict: outcomes[gate], Clock: now}
 	for i, h := range held {
 		e := judge.latest[h.Ref]
 		if judge.lastOfOthers(e, node) >= h.Since || h.Cleared < judge.before.epoch && judge.before.position >= h.Since {
@@ -297,8 +298,8 @@ func (s *stores) stepDown() {
 	s.gate, s.changed, s.moving = gateEnded, nil, 0
 }
 
-// release frees the times of the epochs that have ended. Only stores after an epoch's last change
-// pass from then on.
+// release frees the change times of the epochs that have ended. From then on, a late store is
+// accepted only if it is newer than its epoch's last change.
 func (s *stores) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -308,6 +309,6 @@ func (s *stores) release() {
 	}
 }
 
-// position returns the node's steady clock, for the order of stores. It begins at an hour, so
+// position returns the node's monotonic clock, for the order of stores. It begins at an hour, so
 // that a store from before the node's start has a position too.
 func (n *Node) position(now time.Time) uint64 { return uint64(time.Hour + n.time.Monotonic(now)) }

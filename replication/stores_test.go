@@ -184,7 +184,7 @@ func TestStores_ofAnotherEpoch(t *testing.T) {
 	}
 	s.stepDown()
 	if _, _, _, err := s.put(Origin{}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("without a reign: %v", err)
+		t.Errorf("before it leads: %v", err)
 	}
 }
 

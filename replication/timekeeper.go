@@ -27,8 +27,8 @@ type timeKeeper struct {
 
 	mu     sync.Mutex // guards the fields below
 	keeper retention.Timekeeper
-	due    time.Duration // steady time of the next comparison
-	slept  time.Duration // how long the machine had been suspended at the last one
+	due    time.Duration // monotonic time of the next comparison
+	slept  time.Duration // how long the machine had been suspended at the last comparison
 }
 
 // newTimeKeeper returns a timeKeeper with the corrections of the node's last run.
@@ -50,8 +50,8 @@ func (k *timeKeeper) Monotonic(now time.Time) time.Duration {
 	return now.Sub(k.started)
 }
 
-// compare compares the clocks if that is due. It returns the steady time in
-// milliseconds, including the time for which the machine was suspended.
+// compare compares the clocks if that is due. It returns the monotonic time in milliseconds,
+// including the time for which the machine was suspended.
 func (k *timeKeeper) compare(now time.Time) (monotonic int64) {
 	passed := k.Monotonic(now)
 	k.mu.Lock()
@@ -118,7 +118,7 @@ func (k *timeKeeper) Wrote(stamp chunk.Timestamp, own bool, now time.Time) {
 	}
 }
 
-// Latest returns the latest time that it may turn out to be.
+// Latest returns an upper bound on the cluster time, which may still be unknown.
 func (k *timeKeeper) Latest(now time.Time) chunk.Timestamp {
 	monotonic := k.compare(now)
 	k.mu.Lock()

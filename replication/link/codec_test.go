@@ -204,7 +204,7 @@ func TestCodec_strict(t *testing.T) {
 	}
 	for name, p := range all {
 		for n := range p {
-			refused(fmt.Sprintf("%s cut to %d", name, n), p[:n])
+			refused(fmt.Sprintf("%s truncated to %d", name, n), p[:n])
 		}
 		refused(name+" and a byte", append(bytes.Clone(p), 0))
 		for bit := 3; bit < 8; bit++ {

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// flow tracks, for each stream, the received bytes whose credit has not been returned to
-// the peer. They never exceed one window plus one frame.
+// flow provides backpressure. It tracks, for each stream, the received bytes whose credit has not
+// been returned to the peer. They never exceed one window plus one frame.
 type flow struct {
 	window int
 	in     map[chunk.Incarnation]*inflow

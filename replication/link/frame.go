@@ -118,7 +118,7 @@ var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, 
 // Bounds of a frame, in bytes.
 const (
 	lengthBytes = 4
-	// fieldsMax leaves room for a gap of 40,000 epochs or 100,000 segments.
+	// fieldsMax leaves space for a gap of 40,000 epochs or 100,000 segments.
 	fieldsMax = 1 << 20
 	// pendingMax is twice what package replication puts into one frame.
 	pendingMax = 2 << 20

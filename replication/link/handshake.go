@@ -214,7 +214,7 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	if len(cred.secrets) > 0 && secret == nil || len(cred.secrets) == 0 && !isEmpty(third) {
 		return nil, nil, refuse(over, fmt.Errorf("%s: %w", h.from, ErrUnproven))
 	}
-	if h.purpose != PurposeOneShot { // a knock needs no membership
+	if h.purpose != PurposeOneShot { // a one-shot RPC needs no membership
 		if err := m.config.Member(h.purpose, h.from); err != nil {
 			return nil, nil, refuse(over, fmt.Errorf("%s: %w: %w", h.from, ErrStranger, err))
 		}

@@ -16,8 +16,8 @@ import (
 type MuxConfig struct {
 	// Listener is the port between nodes; the mux closes it.
 	Listener net.Listener
-	// Cluster is the id of the node's cluster. It may be empty until Belong sets it.
-	// Meanwhile only knocks are accepted.
+	// Cluster is the id of the node's cluster. It may be empty until Belong sets it. Meanwhile only
+	// one-shot RPCs are accepted.
 	Cluster  string
 	Node     protocol.NodeID
 	Security Security
@@ -30,7 +30,7 @@ type MuxConfig struct {
 	// Member is called for each authenticated connection, and returns an error to refuse
 	// it. nil accepts all.
 	Member func(Purpose, protocol.NodeID) error
-	// ServeOneShot answers a knock. It may block until ctx ends. nil gives empty answers.
+	// ServeOneShot answers a one-shot RPC. It may block until ctx ends. nil gives empty answers.
 	ServeOneShot func(ctx context.Context, from protocol.NodeID, question []byte) []byte
 	// Refused is called for each refused incoming connection. It must not block, and should
 	// limit the rate of its logging.
@@ -85,7 +85,7 @@ type Mux struct {
 	ctx       context.Context
 	stop      context.CancelFunc
 	wg        sync.WaitGroup
-	oneShots  chan struct{}    // holds a token for each knock that is being answered
+	oneShots  chan struct{}    // holds a token for each one-shot RPC that is being answered
 	ephemeral *tls.Certificate // for TLS when nodes authenticate by the secret
 
 	mu    sync.Mutex // guards config.Cluster and the fields below

@@ -13,10 +13,10 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// A knock is one question to whichever node listens at an address. A joining node needs it,
-// because it knows neither the other nodes' names nor, without certificates, their cluster.
-// Both ends authenticate as usual, but only certificates show that they are in the same
-// cluster. Question and answer have this layout:
+// A one-shot RPC is one question to whichever node listens at an address. A joining node needs it,
+// because it knows neither the other nodes' names nor, without certificates, their cluster. Both
+// ends authenticate as usual, but only certificates show that they are in the same cluster.
+// Question and answer have this layout:
 //
 //	0        4
 //	+--------+- - - -+

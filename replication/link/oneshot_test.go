@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// echo answers a knock with who asked what.
+// echo answers a one-shot RPC with who asked what.
 func echo(c *MuxConfig, _ *Config) {
 	c.ServeOneShot = func(_ context.Context, from protocol.NodeID, question []byte) []byte {
 		return fmt.Appendf(nil, "%s asked %s", from, question)

@@ -71,7 +71,7 @@ func TestRead_badFrames(t *testing.T) {
 			{"kind 0", frameOf(0, 0), false, ErrFrame},
 			{"heartbeat with a flag", frameOf(kindHeartbeat, 1), false, ErrFrame},
 			{"heartbeat with more", frameOf(kindHeartbeat, 0, 0), false, ErrFrame},
-			{"a message cut short", frameOf(kindAck, 0, 1, 2, 3), false, ErrFrame},
+			{"a truncated message", frameOf(kindAck, 0, 1, 2, 3), false, ErrFrame},
 			{"credit that was never spent", appendControl(nil, &control{kind: kindCredit, stream: 9, bytes: 1}), false, ErrCredit},
 			{"request among streams", request(1), false, ErrFrame},
 			{"message among requests", encoded(t, samples()["ack"]), true, ErrFrame},
@@ -115,7 +115,7 @@ func TestRead_badFrames(t *testing.T) {
 	})
 }
 
-// A peer that stalls within a frame is cut off, although its other connections send
+// A peer that stalls within a frame is disconnected, although its other connections send
 // heartbeats.
 func TestRead_frameThatDripsIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -133,8 +133,8 @@ func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadli
 // requestTimeout is the deadline of a request whose context has none.
 const requestTimeout = 30 * time.Second
 
-// Request sends a request and waits for the answer. If too many are open, it first waits
-// for room.
+// Request sends a request and waits for the answer. If too many are open, it first waits until one
+// of them is answered.
 func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, body []byte) (Response, error) {
 	deadline, has := ctx.Deadline()
 	if !has {
@@ -167,7 +167,7 @@ func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, 
 	}
 }
 
-// answered takes a response.
+// answered reads a response and passes it to the request that waits for it.
 func (c *conn) answered(ctl *control) error {
 	var into []byte
 	c.mu.Lock()
@@ -220,7 +220,7 @@ func (c *conn) body(n int, into []byte) ([]byte, error) {
 	return into[:n], err
 }
 
-// asked takes a request. More than the peer has credit for breaks the link.
+// asked reads a request from the peer. The link breaks if the peer exceeds its limit of open requests.
 func (c *conn) asked(ctl *control) error {
 	config := &c.b.peer.links.config
 	c.mu.Lock()

@@ -75,7 +75,7 @@ func secretPermissions(info fs.FileInfo) fs.FileMode {
 	return 0o600
 }
 
-// protocolNames are the names of ALPN.
+// protocolNames are the ALPN names. "knock" is the wire name of a one-shot RPC.
 var protocolNames = map[Purpose]string{PurposeRaft: "millrace-raft/1", PurposeLink: "millrace-link/1", PurposeOneShot: "millrace-knock/1"}
 
 // identityScheme begins the URI in a certificate that names cluster and node:

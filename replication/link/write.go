@@ -62,7 +62,7 @@ func (c *conn) tick() {
 	}
 }
 
-// flush writes one batch; false if nothing was there.
+// flush writes one batch; it returns false if the queue was empty.
 func (c *conn) flush(w *writer) (bool, error) {
 	c.mu.Lock()
 	w.control, c.control = c.control, w.control[:0]

@@ -10,7 +10,7 @@ import (
 type backlog struct {
 	marks ring.Queue[mark]
 	first chunk.LSN // LSN of the oldest entry
-	bytes int64     // of all entries
+	bytes int64     // the total size of all entries
 }
 
 type mark struct {

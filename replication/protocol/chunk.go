@@ -27,7 +27,7 @@ func ChunkOf(h *chunk.Header) Chunk {
 // Next is the offset after the chunk's last record.
 func (c *Chunk) Next() chunk.Offset { return c.Offset + c.Hole + chunk.Offset(c.Records) }
 
-// Tail is the chunk's place in the order of tails.
+// Tail returns the chunk's epoch and LSN.
 func (c *Chunk) Tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN} }
 
 func (c *Chunk) has(f chunk.Flags) bool { return c.Flags&f == f }

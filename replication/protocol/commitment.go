@@ -11,7 +11,7 @@ import (
 type Commitment struct {
 	// First is the epoch's first LSN, the barrier's; 0 before it is written.
 	First chunk.LSN
-	// Quorum is a majority of all voters, those set aside included.
+	// Quorum is a majority of all voters, including those that are marked NonVoting.
 	Quorum int
 
 	acks []chunk.LSN // the durable LSNs of the voters that count, unordered
@@ -23,7 +23,7 @@ func (c *Commitment) Begin() { c.acks = c.acks[:0] }
 // Count adds the durable LSN of one voter that counts.
 func (c *Commitment) Count(n chunk.LSN) { c.acks = append(c.acks, n) }
 
-// Held is the highest LSN that a majority holds, of whatever epoch.
+// Held is the highest LSN that a majority holds, regardless of its epoch.
 func (c *Commitment) Held() chunk.LSN {
 	if c.Quorum == 0 || len(c.acks) < c.Quorum {
 		return 0

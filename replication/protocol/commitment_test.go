@@ -20,7 +20,7 @@ func TestCommitment(t *testing.T) {
 		{"two of three", 1, 2, []chunk.LSN{5, 9, 7}, 7, 7},
 		{"three of five, two silent", 1, 3, []chunk.LSN{5, 9, 7}, 5, 5},
 		{"a majority is missing", 1, 3, []chunk.LSN{5, 9}, 0, 0},
-		{"set aside stays in the denominator", 1, 2, []chunk.LSN{9}, 0, 0},
+		{"a non-voting member stays in the denominator", 1, 2, []chunk.LSN{9}, 0, 0},
 		{"four need three", 1, 3, []chunk.LSN{4, 3, 2, 1}, 2, 2},
 	} {
 		k := Commitment{First: c.first, Quorum: c.quorum}
@@ -81,7 +81,7 @@ func TestBacklog(t *testing.T) {
 	}
 	b.truncate(498)
 	if end, ok := b.release(600); !ok || end != 4980 || b.bytes != 0 {
-		t.Fatalf("after a cut: %d %v, %d bytes", end, ok, b.bytes)
+		t.Fatalf("after a truncation: %d %v, %d bytes", end, ok, b.bytes)
 	}
 	if _, ok := b.release(600); ok {
 		t.Fatal("released nothing twice")
@@ -115,6 +115,6 @@ func TestFlight(t *testing.T) {
 	}
 	f.release(1)
 	if f.full(1000, 200) {
-		t.Fatal("an empty window has room")
+		t.Fatal("an empty window has space")
 	}
 }

@@ -6,9 +6,9 @@
 // its bytes. It has no clock, disk, network or goroutine, so a simulator can replay any
 // run. The driver, package replication, performs the actions.
 //
-// Read Replica first, then its two roles, Leader and Follower. EpochTable finds where
-// two logs diverge, Commitment decides what is committed, and SelectLeader decides an
-// election. A stream with one replica uses the same code and is its own majority.
+// Read Replica first, then its two roles, Leader and Follower. EpochTable finds where two logs
+// diverge, Commitment decides what is committed, and SelectLeader decides an election, and so a
+// failover. A stream with one replica uses the same code and is its own quorum.
 //
 // # How a driver uses it
 //

@@ -42,10 +42,10 @@ type Decision struct {
 // Among equal tails the first of prefer wins, then the first in the
 // configuration's order.
 //
-// A voter that is set aside cannot win or vote, but a majority is still counted over all
+// A voter that is marked NonVoting cannot win or vote, but a majority is still counted over all
 // voters. Every majority that committed a chunk therefore shares a voter with the electing
-// majority, and that voter still has the chunk. A chunk that only damaged replicas held was
-// never committed.
+// majority, and that voter still has the chunk. A chunk that only damaged replicas held was never
+// committed.
 //
 // Of paired voters one is enough, once the other has reported that it does not count (A8).
 func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer ...NodeID) Decision {
@@ -91,9 +91,9 @@ func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer .
 	return d
 }
 
-// counts reports whether neither the replica nor the metadata has set it aside. A sole
-// voter that lost only its journal still counts, because nobody else could lead. One whose
-// log is gone or damaged does not.
+// counts reports whether neither the replica nor the metadata has marked it as non-voting. A sole
+// voter that lost only its journal still counts, because nobody else could lead. One whose log is
+// gone or damaged does not.
 func counts(r *Report, m Member, c Configuration) bool {
 	if r.Damaged {
 		return false

@@ -9,8 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// voters makes a configuration; a name in capitals is set aside, one with a
-// minus is a learner.
+// voters makes a configuration; a name in capitals is non-voting, one with a minus is a learner.
 func voters(names ...string) Configuration {
 	c := Configuration{Version: 1}
 	for _, n := range names {
@@ -54,8 +53,8 @@ func TestSelectLeader(t *testing.T) {
 			[]Report{report("a", 2, 9), report("b", 2, 4), report("a", 2, 3)}, nil, "elected b"},
 		{"strangers and learners say nothing", voters("a", "b", "-l"),
 			[]Report{report("l", 9, 9), report("x", 9, 9), report("a", 2, 3)}, nil, "wait [b]"},
-		{"set aside by the metadata", voters("A", "b", "c"), []Report{report("a", 9, 9), report("b", 2, 3)}, nil, "wait [c]"},
-		{"set aside by itself", voters("a", "b", "c"), []Report{with(report("a", 9, 9), nonVoting), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
+		{"marked non-voting by the metadata", voters("A", "b", "c"), []Report{report("a", 9, 9), report("b", 2, 3)}, nil, "wait [c]"},
+		{"marked non-voting by itself", voters("a", "b", "c"), []Report{with(report("a", 9, 9), nonVoting), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
 		{"another registration", voters("a", "b", "c"),
 			[]Report{with(report("a", 9, 9), func(r *Report) { r.Registration = 1 }), report("b", 2, 3), report("c", 2, 2)}, nil, "elected b"},
 		{"stay in the denominator", voters("A", "B", "c"), []Report{report("a", 1, 1), report("b", 1, 1), report("c", 1, 1)}, nil, "lost []"},
@@ -90,8 +89,8 @@ func TestSelectLeader(t *testing.T) {
 	}
 }
 
-// TestSelectLeader_leavesAnInheritance: the highest log start and all pending
-// updates, those of set-aside voters too (A6, F5).
+// TestSelectLeader_leavesAnInheritance: the highest log start and all pending updates, those of
+// non-voting members too (A6, F5).
 func TestSelectLeader_leavesAnInheritance(t *testing.T) {
 	give := func(start chunk.LSN, p string) func(*Report) {
 		return func(r *Report) { r.LogStart, r.Pending = start, []byte(p) }

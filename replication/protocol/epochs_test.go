@@ -75,7 +75,7 @@ func TestEpochTable_keepsWhatHoldsTheStart(t *testing.T) {
 		table := lines(2, 1, 3, 5, 7, 6)
 		table.truncate(n)
 		if len(table.Lines()) != want {
-			t.Errorf("cut to %d keeps %v", n, table.Lines())
+			t.Errorf("truncated to %d keeps %v", n, table.Lines())
 		}
 	}
 }

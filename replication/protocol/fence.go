@@ -101,9 +101,9 @@ func (r *Replica) startCheck(a *Assignment) Reason {
 	return 0
 }
 
-// configured records a newer configuration. If that lets the replica's current registration
-// count, the replica is no longer set aside. An older registration of the same node does
-// not clear it (D2).
+// configured records a newer configuration. If that lets the replica's current registration count,
+// the replica is no longer non-voting. An older registration of the same node does not clear it
+// (D2).
 func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	if c.Version < r.config.Version {
 		return out
@@ -155,7 +155,7 @@ func (r *Replica) registered(in *Input, out []Output) []Output {
 	return r.persist(out)
 }
 
-// damaged sets the replica aside and asks for a new registration.
+// damaged marks the replica as non-voting and asks for a new registration.
 func (r *Replica) damaged(mark chunk.Tail, out []Output) []Output {
 	out = r.follower.leave(ReasonNonVoting, r.stepDown(out))
 	r.setNonVoting(mark)

@@ -106,8 +106,8 @@ func (l *local) refusal(to NodeID, m *Message, why Reason) Output {
 		Kind: MsgRefuse, Epoch: m.Epoch, Session: m.Session, Reason: why, Promised: l.journal.Promise}}
 }
 
-// promised sends the welcome once the journal is synced and no earlier session's truncation
-// is running. It sends another whenever the registration or the set-aside state changes.
+// promised sends the welcome once the journal is synced and no earlier session's truncation is
+// running. It sends another whenever the registration or the non-voting state changes.
 func (f *Follower) promised(out []Output) []Output {
 	if f.phase == followIdle || f.busy || f.synced != f.journal {
 		return out

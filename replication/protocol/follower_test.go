@@ -255,7 +255,7 @@ func TestFollower_resetsOnlyWhatNobodyKnowsCommitted(t *testing.T) {
 			d.step(hear(Message{Kind: MsgChunk, Chunk: user(n, chunk.Offset(n-2)), Commit: 5}))
 		}
 		if start == 1 {
-			d.r.commit = 0 // or a cut to 0 would be stopped by B6
+			d.r.commit = 0 // or a truncation to 0 would be stopped by B6
 		}
 		d.step(hear(Message{Kind: MsgHello, Stream: 1, Session: 2}))
 		begin := LogStart{LSN: start, Offset: 40, Line: EpochLine{Epoch: 3, LSN: 2}, Digest: 7}
@@ -282,8 +282,7 @@ func truncating(t *testing.T) *stepper {
 	return d
 }
 
-// TestFollower_fenceWaitsForTheTruncation: a report must not speak of what is being
-// cut away.
+// TestFollower_fenceWaitsForTheTruncation: a report must not speak of what is being truncated.
 func TestFollower_fenceWaitsForTheTruncation(t *testing.T) {
 	d := truncating(t)
 	id := d.want(Input{Kind: InFence, Epoch: 2}, "persist refuse>b")[0].ID

@@ -17,8 +17,8 @@ const (
 	InAssign
 	// InConfig brings the newest Config, to leader and followers alike.
 	InConfig
-	// InRegistered offers the Registration of a replica that is set aside, with the stream's
-	// Epoch (D1). It comes before the InConfig that shows it, and may be repeated.
+	// InRegistered offers the Registration of a non-voting replica, with the stream's Epoch (D1). It
+	// comes before the InConfig that shows it, and may be repeated.
 	InRegistered
 	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
 	// chooses.
@@ -30,8 +30,8 @@ const (
 	InPersisted
 	// InDurable: the sync of OutSync ID ended; all up to LSN is durable.
 	InDurable
-	// InTruncated: the log was cut to LSN, durably; Offset is the next one and
-	// Digest the running digest.
+	// InTruncated: the log was truncated to LSN, durably; Offset is the next one and Digest the
+	// running digest.
 	InTruncated
 	// InReset: the log now begins, empty, at the Start that OutReset named.
 	InReset

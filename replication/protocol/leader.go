@@ -159,14 +159,14 @@ func (l *Leader) tally() {
 	}
 }
 
-// counts reports whether neither the metadata nor the replica has set it aside, and both
+// counts reports whether neither the metadata nor the replica has marked it as non-voting, and both
 // agree on its registration.
 func (l *Leader) counts(m Member, nonVoting bool, r Registration) bool {
 	return m.Counts() && !nonVoting && r == m.Registration
 }
 
-// countsItself applies counts to the leader. An elected sole voter always counts, even if
-// the metadata still has it set aside.
+// countsItself applies counts to the leader. An elected sole voter always counts, even if the
+// metadata still lists it as non-voting.
 func (l *Leader) countsItself() bool {
 	if l.member && !l.me.Learner && l.adopted.Voters() == 1 {
 		return true

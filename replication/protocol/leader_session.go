@@ -62,8 +62,8 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// welcomed records that the follower has promised the epoch, or that it is no longer set
-// aside. It ignores a follower that has restarted since the session began.
+// welcomed records that the follower has promised the epoch, or that it is no longer non-voting. It
+// ignores a follower that has restarted since the session began.
 func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Output {
 	switch {
 	case p.phase == phaseHello:
@@ -108,7 +108,7 @@ func (l *Leader) acknowledged(p *Progress, n chunk.LSN, now Tick, out []Output) 
 	return l.pump(p, now, out)
 }
 
-// pump asks for chunks to be read for a follower that lags and has room in its window.
+// pump asks for chunks to be read for a follower that lags and has space in its window.
 func (l *Leader) pump(p *Progress, now Tick, out []Output) []Output {
 	switch {
 	case p.phase != phaseStreaming || p.reading || p.next > l.tail || l.windowFull(p):

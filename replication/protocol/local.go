@@ -102,7 +102,7 @@ type local struct {
 	lastSnapshot chunk.LSN // last part of the newest complete snapshot seen in this run
 }
 
-// tailOf is the tail at an LSN of the log.
+// tailOf returns an LSN of the log together with its epoch.
 func (l *local) tailOf(n chunk.LSN) chunk.Tail {
 	return chunk.Tail{Epoch: l.table.At(n), LSN: n}
 }

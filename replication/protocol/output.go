@@ -46,7 +46,7 @@ const (
 	// OutSync: sync the log, then InDurable ID with what is durable. Do it
 	// once, after all writes of the turn.
 	OutSync
-	// OutTruncate: cut the log to LSN durably, then InTruncated.
+	// OutTruncate: truncate the log to LSN durably, then InTruncated.
 	OutTruncate
 	// OutReset: drop the log and begin at Start, durably, then InReset.
 	OutReset
@@ -127,10 +127,10 @@ type ProposalKind uint8
 
 const (
 	_ ProposalKind = iota
-	// ProposeRegister: Node has lost data. Register it again as set aside, and tell it
-	// Epoch and Registration (D1).
+	// ProposeRegister: Node has lost data. Register it again as non-voting, and tell it Epoch and
+	// Registration (D1).
 	ProposeRegister
-	// ProposeClear: the set-aside Node has caught up; count it again (D2).
+	// ProposeClear: the non-voting Node has caught up; count it again (D2).
 	ProposeClear
 	// ProposePromote: the learner Node has caught up; make it a voter (D2, D3).
 	ProposePromote
@@ -166,7 +166,7 @@ const (
 	ReasonNotLeader   // this replica does not lead, or has handed over
 	ReasonNoReport    // no report for this epoch in this run (A5)
 	ReasonOtherRun    // the report is another run's (A5)
-	ReasonNonVoting   // this replica is set aside
+	ReasonNonVoting   // this replica is non-voting
 	ReasonLostTail    // the durable tail is below the report (A5)
 	ReasonStaleConfig // a newer configuration is known here
 	ReasonTarget      // the target can't take over
@@ -178,7 +178,7 @@ const (
 	// Stops.
 
 	ReasonTwoLeaders        // two leaders in one epoch (I1)
-	ReasonTruncateCommitted // a truncation would cut committed chunks (B6)
+	ReasonTruncateCommitted // a truncation would truncate committed chunks (B6)
 	ReasonResetCommitted    // a reset would drop committed chunks (C4)
 	ReasonGapUncommitted    // a gap ends above the commit (C5)
 	ReasonTrackingUnknown   // the winner's tracking is unknown (A6)

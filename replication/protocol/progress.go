@@ -32,7 +32,7 @@ type Progress struct {
 	registration Registration
 	nonVoting    bool
 
-	acked chunk.LSN // durable there; invariant: acked < next
+	acked chunk.LSN // the highest LSN that is durable on the follower; invariant: acked < next
 	next  chunk.LSN // first LSN not sent yet; 0 until joined
 	first bool      // the next frame names the chunk before it
 
@@ -46,7 +46,7 @@ type Progress struct {
 	startSent  chunk.LSN
 	pendingAt  Tick   // when pending updates were last sent
 	pendingSet bool   // this session has had the full set
-	pendingTo  uint64 // version of the newest sent
+	pendingTo  uint64 // the version of the newest pending offset that was sent
 
 	checked    uint64 // highest check confirmed
 	proposed   bool   // a clearing or promotion is asked for

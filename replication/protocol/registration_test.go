@@ -74,7 +74,7 @@ func TestRegistered_damagedReplicaNeverReturnsToARegistration(t *testing.T) {
 			for _, nonVoting := range []bool{true, true, false} {
 				r.register(3)
 				if asks := r.configure(3, nonVoting); !r.NonVoting() || len(asks) != 1 || asks[0] != 3 {
-					t.Fatalf("it is %+v, and asks to replace %v; want it set aside, and asking to replace 3", r.journal, asks)
+					t.Fatalf("it is %+v, and asks to replace %v; want it non-voting, and asking to replace 3", r.journal, asks)
 				}
 			}
 			r.register(5)

@@ -209,7 +209,7 @@ func (r *Replica) Persistable() chunk.LSN { return r.persistable() }
 // Promise returns the lowest epoch that this replica still accepts.
 func (r *Replica) Promise() chunk.Epoch { return r.journal.Promise }
 
-// NonVoting reports whether the replica's own journal has it set aside.
+// NonVoting reports whether the replica's own journal lists it as non-voting.
 func (r *Replica) NonVoting() bool { return r.journal.NonVoting }
 
 // Diverged reports whether the run has stopped because its leader lacks chunks that it knows to be

@@ -37,8 +37,8 @@ type Member struct {
 	Node NodeID
 	// A Learner receives chunks but is not a voter.
 	Learner bool
-	// A voter that is set NonVoting receives chunks, but its acks and reports do not count
-	// until the leader has it cleared (D2). It still adds to the size of a majority.
+	// A voter that is marked NonVoting receives chunks, but its acks and reports do not count until
+	// the leader has it cleared (D2). It still adds to the size of a majority.
 	NonVoting bool
 	// Registration is the registration that these flags apply to.
 	Registration Registration
@@ -52,8 +52,8 @@ func (m Member) Counts() bool { return !m.Learner && !m.NonVoting }
 type Configuration struct {
 	Version ConfigVersion
 	Members []Member
-	// Paired means that there are two voters, and that each one holds every committed chunk
-	// unless it is set aside (A8). Only elections use it.
+	// Paired means that there are two voters, and that each one holds every committed chunk unless it
+	// is non-voting (A8). Only elections use it.
 	Paired bool
 }
 
@@ -65,7 +65,7 @@ func (c Configuration) Find(n NodeID) (Member, bool) {
 	return Member{}, false
 }
 
-// Voters is the number of members that are not learners, set aside or not.
+// Voters is the number of members that are not learners, including those that are marked NonVoting.
 func (c Configuration) Voters() int {
 	n := 0
 	for _, m := range c.Members {
@@ -104,11 +104,11 @@ type Inheritance struct {
 // promised never to follow a lower epoch again (A2, A3).
 type Report struct {
 	Stream       chunk.Incarnation
-	Epoch        chunk.Epoch // the one promised
+	Epoch        chunk.Epoch // the promised epoch
 	Node         NodeID
 	Run          RunID
 	Registration Registration
-	Tail         chunk.Tail // durable
+	Tail         chunk.Tail // the last durable chunk
 	Commit       chunk.LSN  // known to be committed
 	LogStart     chunk.LSN  // first LSN held
 	// NonVoting excludes the replica from majorities, whatever the metadata says.
@@ -123,7 +123,7 @@ type Report struct {
 
 // Remains is what a recovery could keep of a replica (A9).
 type Remains struct {
-	Report              // without an epoch; Tail ends before any damage that must be cut
+	Report              // without an epoch; Tail ends before any damage that must be truncated
 	Next   chunk.Offset // the offset after Tail
 	Leads  chunk.Epoch  // the epoch that the replica leads, or 0
 	// DamagedSegments counts the unreadable segments that would stay in the log.

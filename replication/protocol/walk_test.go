@@ -15,9 +15,8 @@ var (
 	walkLen  = flag.Int("walk-length", 250, "steps of each")
 )
 
-// TestWalk takes random walks through the scripted world. Each is a script: a
-// walk that fails is printed as one, to be cut down and kept. With -off RULE it
-// tells how soon the walks miss a rule.
+// TestWalk takes random walks through the scripted world. Each is a script: a walk that fails is
+// printed as one, to be shortened and kept. With -off RULE it tells how soon the walks miss a rule.
 func TestWalk(t *testing.T) {
 	reached := map[string]int{}
 	for seed := *walkFrom; seed < *walkFrom+uint64(*walks); seed++ {

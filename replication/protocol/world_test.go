@@ -342,7 +342,7 @@ func (w *world) append(p *peer, e entry) {
 func (w *world) truncate(p *peer, n chunk.LSN) {
 	for l := n + 1; l <= min(p.d.tail(), chunk.LSN(len(w.committed))); l++ {
 		if e := *p.d.at(l); l <= p.d.durable && !e.hole && e.same(w.committed[l-1]) {
-			w.fail("%s cuts committed LSN %d", p.id, l)
+			w.fail("%s truncates committed LSN %d", p.id, l)
 		}
 	}
 	w.say("%s: cut to %d", p.id, n)
