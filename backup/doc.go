@@ -6,6 +6,8 @@
 //	export   stream ─▶ source ─▶ cut ─▶ chunks …
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
 //
+// The calls "cut" and "room" return a restore point and the nodes' free space.
+//
 // A node keeps no state between calls, and every call may be repeated on any node. A command
 // can therefore continue after any crash. Calls name a stream by its incarnation, so they
 // never reach a later stream of the same name.

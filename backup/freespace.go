@@ -15,13 +15,13 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// freeSpaceTimeout bounds the wait for a node's figures. A restore goes on without them.
+// freeSpaceTimeout bounds the wait for a node to report its free space. A restore goes on without that report.
 const freeSpaceTimeout = time.Second
 
 // FreeSpace tells how much a restore may put on a node.
 type FreeSpace struct {
 	Node string `json:"node"`
-	// Known is false for a node that does not answer, or runs release 0.2. The figures are then 0.
+	// Known is false for a node that does not answer, or runs release 0.2. The numbers are then 0.
 	Known bool `json:"known"`
 	// Bytes is the free space above the low mark. Below that mark the node gives up its deleted
 	// streams, and the disk alarm is near.
@@ -42,7 +42,7 @@ type LocalLimits struct {
 	MaxAgeMillis int64  `json:"max_age_ms,omitempty"`
 }
 
-// ownFreeSpace measures the disk, because a restore can outrun the watcher's figure.
+// ownFreeSpace measures the disk now, because a restore can fill it between two measurements of the disk watcher.
 func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
 	free, err := vfs.OS{}.FreeSpace(s.Replicas.DataDir)
 	disk, watched := s.Replicas.Running.Disk()
@@ -55,7 +55,7 @@ func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
 	return FreeSpace{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, s.localLimits(r.View)}, err
 }
 
-// localLimits returns nil unless they apply.
+// localLimits returns this node's limits for tiered storage, or nil if they don't apply.
 func (s *service) localLimits(view *catalog.State) *LocalLimits {
 	c, b := &s.Config.Bucket, view.Bucket()
 	if c.URL == "" || c.LocalMaxBytes == 0 && c.LocalMaxAge == 0 || view.Agreed() < catalog.Release04 || b != nil && b.Halt != "" {
@@ -93,7 +93,7 @@ func (s *service) freeSpaceOf(r *admin.Request, nodes []string) []FreeSpace {
 	return spaces
 }
 
-// shortNode returns a node of the stream that has no room for so many bytes, or "".
+// shortNode returns a node of the stream that lacks the free space for so many bytes, or "".
 func (s *service) shortNode(r *admin.Request, stream *catalog.Stream, bytes int) string {
 	spaces := s.freeSpaceOf(r, nodesOf(stream))
 	if at := slices.IndexFunc(spaces, func(space FreeSpace) bool { return space.Known && space.Bytes < uint64(bytes) }); at >= 0 {

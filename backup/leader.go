@@ -102,7 +102,8 @@ func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePo
 	return binary(body)
 }
 
-// ReferencesOf returns a cut's stored offsets and sequences. withStarts includes the consumers that begin at offset 0.
+// ReferencesOf returns a restore point's stored offsets and sequences. withStarts includes the consumers that
+// begin at offset 0.
 func ReferencesOf(point *replication.RestorePoint, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
 	stored := point.Offsets
 	if withStarts {
@@ -117,7 +118,7 @@ func ReferencesOf(point *replication.RestorePoint, withStarts bool) (offsets []a
 	return offsets, sequences
 }
 
-// mirrorRestorePoints lets the audit log name each user and stream once an hour. A mirror takes a cut every
+// mirrorRestorePoints lets the audit log name each user and stream once an hour. A mirror takes a restore point every
 // 250 ms to 5 s.
 type mirrorRestorePoints struct {
 	mu    sync.Mutex

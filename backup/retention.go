@@ -13,12 +13,12 @@ func DescriptionOf(s *catalog.Stream) *archive.Description {
 	d := &archive.Description{
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
 	}
-	// Set needs archive.Version2, so it stays out if the arguments tell the same.
+	// Set needs archive.Version2, so it is omitted if the arguments imply the same limits.
 	implied := catalog.Stream{Arguments: s.InForce(), Declared: new(s.AsDeclared())}
 	if set := s.Setting().Map(); !maps.Equal(set, implied.Setting().Map()) {
 		d.Set = set
 	}
-	// A cluster with an older node records no number, because that node would refuse the restore.
+	// A cluster with an older node records no replication factor, because that node would refuse the restore.
 	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
 		d.Replicas = wanted
 	}

@@ -32,7 +32,7 @@ const (
 	ownFreeSpacePath = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
-	// forwardedRestorePointBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
+	// forwardedRestorePointBytesMax bounds a restore point that crosses a link. It must fit one answer to be consistent.
 	forwardedRestorePointBytesMax = 16 << 20
 	// callTimeout bounds the wait for a majority. The command then tries again.
 	callTimeout = 15 * time.Second

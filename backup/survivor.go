@@ -24,11 +24,11 @@ const surveyTimeout = 3 * time.Second
 type Source struct {
 	// Led means that the leader and a majority seem to run. The other fields are then empty.
 	Led bool `json:"led,omitempty"`
-	// Stranded means that too few voters answer and count to elect a leader.
+	// Stranded means that the eligible voters that answer are no quorum, so they can't elect a leader.
 	Stranded bool `json:"stranded,omitempty"`
 	// Away lists the voters that don't answer.
 	Away []string `json:"away,omitempty"`
-	// Best has no Node if no copy answers that holds anything.
+	// Best is the copy to read. Its Node is empty if no replica that answers holds any data.
 	Best Copy `json:"best,omitzero"`
 }
 
@@ -38,12 +38,12 @@ type Copy struct {
 	// Epoch and LSN are the tail.
 	Epoch      chunk.Epoch `json:"epoch"`
 	LSN        chunk.LSN   `json:"lsn"`
-	NonVoting  bool        `json:"aside,omitempty"`
+	NonVoting  bool        `json:"aside,omitempty"` // "aside" is its name on the wire
 	Damaged    bool        `json:"damaged,omitempty"`
 	NoTracking bool        `json:"no_tracking,omitempty"`
 }
 
-// remains is what a backup can keep of the copy. A recovery cuts a damaged end off, but a backup
+// remains is what a backup can keep of the copy. A recovery truncates a corrupt end, but a backup
 // reads past the damage, so the whole tail counts.
 func (c Copy) remains() (r protocol.Remains) {
 	r.Node = protocol.NodeID(c.Node)
@@ -72,7 +72,7 @@ func (s *service) source(r *admin.Request) (any, error) {
 		if s.Cluster.Up(replica.Node) {
 			asking.Go(func() {
 				request := &admin.PeerRequest{Method: http.MethodGet, Target: target, User: r.User}
-				copies[i], _ = admin.Ask[Copy](ctx, s.peers, string(replica.Node), request) // an error leaves it away
+				copies[i], _ = admin.Ask[Copy](ctx, s.peers, string(replica.Node), request) // after an error the replica counts as away
 			})
 		}
 	}
@@ -121,7 +121,7 @@ func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.
 		})
 	})
 	if err != nil {
-		return replication.Copy{}, nil, err // the turn may still write the results
+		return replication.Copy{}, nil, err // the replica's goroutine may still write the results
 	}
 	return own, point, nil
 }
@@ -149,7 +149,7 @@ func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.C
 	return own, point, err
 }
 
-// copyRestorePoint is cut for any replica.
+// copyRestorePoint is like restorePoint, but any replica can answer it.
 func (l local) copyRestorePoint(r *admin.Request) (any, error) {
 	_, point, err := l.unchanged(r, true)
 	if err != nil {

@@ -22,7 +22,7 @@ const (
 
 	recordHeadBytes = 5
 	crcBytes        = 4
-	// payloadBytesMax leaves room for the largest chunk and for a manifest of 100,000 streams.
+	// payloadBytesMax fits the largest chunk and a manifest of 100,000 streams.
 	payloadBytesMax = 256 << 20
 	// trustedBytesMax is the most memory that is allocated before the bytes have arrived.
 	trustedBytesMax = 2 << 20
@@ -56,7 +56,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
-// FormatError reports input that is damaged, truncated or of another format.
+// FormatError reports input that is corrupt, truncated or of another format.
 type FormatError struct {
 	Position int64 // where the bad record starts
 	Reason   string

@@ -58,9 +58,9 @@ type Description struct {
 	Set map[string]string `json:"set,omitzero"`
 	// OtherArguments were declared, and have no effect.
 	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
-	// Replicas is the wanted number of replicas if it differs from the declared one.
+	// Replicas is the replication factor if it differs from the declared one.
 	Replicas int       `json:"replicas,omitempty"`
-	Time     time.Time `json:"time"` // of the cut
+	Time     time.Time `json:"time"` // of the restore point
 	// Created is when clients could first use the stream. Only the objects of a bucket have it.
 	Created chunk.Timestamp `json:"created_ms,omitempty"`
 	// LogFirst is where the log began whose LSNs the sequences have. Only the objects of a bucket have it.
@@ -94,7 +94,7 @@ func (c *Contents) Version() Version {
 	return c.Description.Version()
 }
 
-// A Batch is a run of records. The leader's cut is a Batch without chunks.
+// A Batch is a run of records. The leader's restore point is a Batch without chunks.
 type Batch struct {
 	Chunks      []Chunk
 	Offsets     []Offset

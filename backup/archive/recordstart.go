@@ -23,7 +23,7 @@ type RecordStart struct {
 	crc      uint32
 }
 
-// Begin reads the BeginBytes of a stream file, and returns the place of its first chunk. Errors: *FormatError.
+// Begin reads the BeginBytes of a stream file, and returns the start of its first chunk. Errors: *FormatError.
 func Begin(start []byte) (source chunk.Incarnation, first chunk.Offset, _ RecordStart, _ error) {
 	r, err := newReader(bytes.NewReader(start))
 	if err != nil {
@@ -41,8 +41,8 @@ func (p RecordStart) RecordBytes(head []byte) (int, error) {
 	return recordHeadBytes + int(length) + crcBytes, nil
 }
 
-// Chunk checks a record of RecordBytes, and returns its chunk and the next place. The chunk's data and filter
-// alias the record. Errors: *FormatError.
+// Chunk checks a record of RecordBytes, and returns its chunk and the start of the next record. The chunk's data
+// and filter alias the record. Errors: *FormatError.
 func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 	end := len(record) - crcBytes
 	next = RecordStart{p.Position + int64(len(record)), crc32.Update(p.crc, castagnoli, record[:end])}

@@ -41,13 +41,13 @@ func (w *Writer) Add(c *Chunk) error {
 	return w.encoder.err
 }
 
-// Finish completes the file with the stored offsets, sequences and description of a cut.
-func (w *Writer) Finish(cut *Batch) (*Contents, error) {
-	description := *cut.Description
+// Finish completes the file with the stored offsets, sequences and description of a restore point.
+func (w *Writer) Finish(point *Batch) (*Contents, error) {
+	description := *point.Description
 	description.Extent = w.digester.Extent()
-	end := Batch{Offsets: cut.Offsets, Sequences: cut.Sequences, Description: &description}
+	end := Batch{Offsets: point.Offsets, Sequences: point.Sequences, Description: &description}
 	end.encode(w.encoder)
-	return &Contents{Description: description, Offsets: cut.Offsets, Sequences: cut.Sequences, Checksum: w.encoder.crc}, w.encoder.err
+	return &Contents{Description: description, Offsets: point.Offsets, Sequences: point.Sequences, Checksum: w.encoder.crc}, w.encoder.err
 }
 
 // Prefix is the start of a stream file, up to its last intact chunk.
