@@ -21,8 +21,9 @@ const (
 	roundStreamsMax = 1000
 )
 
-// expirer raises Stored.First up to the log's start, as the limits and trims of the streams that this node
-// leads ask for it. Package saving raises it within the log. A stream whose oldest part stays causes no request.
+// expirer applies retention and trims to the messages that only the bucket holds, for the streams that this node
+// leads. It raises Stored.First up to the local log's start, and package saving raises it from there. A stream
+// whose oldest part stays causes no request.
 type expirer struct {
 	parts  *admin.Parts
 	past   *history.Service
@@ -38,7 +39,7 @@ type expiry struct {
 	void retention.Trim
 }
 
-// raise is a step, with the limits from which it follows.
+// raise is a step that raises Stored.First, with the retention limits that caused it.
 type raise struct {
 	step    catalog.StoreStep
 	replica *replication.Replica

@@ -34,7 +34,7 @@ const (
 const (
 	// bodyBytesMax fits the streams of a virtual host, or thousands of damaged keys.
 	bodyBytesMax = 4 << 20
-	// checkTimeout lets one request run into its own limit.
+	// checkTimeout is long enough for one request to the store to reach its own timeout.
 	checkTimeout = 45 * time.Second
 )
 

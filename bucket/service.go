@@ -1,4 +1,5 @@
-// Package bucket connects a node with the bucket to which its cluster saves streams.
+// Package bucket connects a node with the bucket to which its cluster saves streams, for continuous backup and
+// tiered storage.
 //
 // It gives package saving the node's replicas and metadata, and serves the calls below /api/v1/bucket.
 // Package history reads what has left the disks, package objects reaches the store, and package layout
@@ -125,7 +126,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 }
 
 // SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails.
-// Only a final one is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
+// Only a final deletion is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
 func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cluster.Finality) error {
 	ctx, cancel := context.WithTimeout(ctx, deletionTimeout)
 	defer cancel()

@@ -58,7 +58,7 @@ type StreamStatus struct {
 	HistoryMessages uint64 `json:"history_messages"`
 	// HistoryUnknown means that no leader has counted them.
 	HistoryUnknown bool `json:"history_unknown,omitempty"`
-	// SavedAt is the time of the last cut. UnsavedMS is the age of the oldest change since.
+	// SavedAt is the time of the last restore point. UnsavedMS is the age of the oldest change since.
 	SavedAt   time.Time `json:"saved_at,omitzero"`
 	UnsavedMS int64     `json:"unsaved_ms"`
 }

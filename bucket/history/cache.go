@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Private buffers would be lost whenever a reader's credit ends, and whole parts in a cache would leave room
-// for only a few readers. So the cache holds small blocks, and each reader may have a share of half of it
-// fetched ahead. Blocks that a reader has finished go first. The others stay for guardedFor at least, and
-// loads queue for their memory in order.
+// Private buffers would be lost whenever a reader's credit ends, and a cache of whole parts would serve only a
+// few readers. So the cache holds small blocks, and each reader may have a share of half of it fetched ahead.
+// Blocks that a reader has finished are evicted first. The others stay for guardedFor at least, and loads queue
+// for their memory in order.
 
 const (
 	// blockBytes is the size of a block, unless one chunk is larger.
@@ -24,13 +24,13 @@ const (
 	// A reader fetches loadBytes at once, or more if it is fast. Its share may lower that to loadBytesMin.
 	loadBytes    = 512 << 10
 	loadBytesMin = 64 << 10
-	// guardedFor lets a reader that was woken get its block.
+	// guardedFor protects an unread block from eviction, so that the reader that waited for it gets it.
 	guardedFor = time.Second
 	// memoryPollEvery is how often the first load in the queue looks for memory.
 	memoryPollEvery = 10 * time.Millisecond
-	// unusedFor is the time after which an unused block goes.
+	// unusedFor is the time after which an unused block is evicted.
 	unusedFor = 2 * time.Minute
-	// censusEvery is the time for which a reader counts.
+	// censusEvery is the period in which the cache counts its active readers, to divide read-ahead among them.
 	censusEvery = 5 * time.Second
 	// A node has one request under way for every requestMemory of its cache, within bounds.
 	requestMemory = 6 << 20
@@ -46,14 +46,14 @@ type cache struct {
 	requests chan struct{} // a token for each request to the store
 	turn     chan struct{} // its token lets a load look for memory
 
-	mu            sync.Mutex // guards the fields below, and those of shelves, parts, blocks and requests
+	mu            sync.Mutex // guards the fields below, and those of part indexes, parts, blocks and requests
 	bytes         int64
 	spent, unread list.List // of *block; the least recently used is first
 	indexes       map[label]*partIndex
-	listed        int // parts that were added since the shelves were tidied
+	listed        int // parts that were added since the part indexes were tidied
 	waiting       int // requests
 
-	census              int64 // the number of the present one
+	census              int64 // the number of the current period of censusEvery
 	readers, lastCensus int64
 }
 
@@ -161,7 +161,7 @@ func (c *cache) readAhead(b *block, bytes int64, below chunk.Offset) {
 	}
 }
 
-// reserve waits for the memory of a block. A block beyond the whole cache gets it while that is empty.
+// reserve waits for the memory of a block. A block larger than the whole cache gets memory once the cache is empty.
 func (c *cache) reserve(bytes int) (*segstore.Chunk, error) {
 	if err := enter(c.context, c.turn); err != nil {
 		return nil, err
@@ -219,7 +219,7 @@ func (c *cache) free(data *segstore.Chunk) {
 	data.Release()
 }
 
-// touch makes a block the last to go.
+// touch marks a block as the most recently used, so that it is evicted last.
 func (c *cache) touch(b *block, now time.Time) {
 	b.used = now
 	b.moveTo(&c.unread)

@@ -7,15 +7,15 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor is one Reader's place in a history. It implements segstore.Cursor.
+// cursor is one Reader's position in a history. It implements segstore.Cursor.
 type cursor struct {
 	stream *Stream
-	// No chunk before floor is as young as sought.
+	// sought is the timestamp that the Reader seeks. All chunks before floor are older.
 	sought chunk.Timestamp
 	floor  chunk.Offset
 
 	held     *segstore.Chunk // the data of block, or nil
-	position int             // of last in it
+	position int             // of the chunk last within held
 	last     chunk.Header    // of the chunk that was looked at last, or zero
 
 	// Guarded by the cache's lock. They keep no messages in memory.
@@ -149,7 +149,7 @@ func (c *cursor) collect(q *segstore.Demand) error {
 	return nil
 }
 
-// finish lets the cache take the block first.
+// finish marks the current block as read, so that the cache evicts it before the unread ones.
 func (c *cursor) finish() {
 	cache := c.stream.service.cache
 	cache.mu.Lock()

@@ -165,8 +165,8 @@ func TestRead_neverSkips(t *testing.T) {
 		"missing to end":  {remove(1, 2), false, 20, "offset 40: no part"},
 		"empty list":      {remove(0, 1, 2), false, 0, "no part"},
 		"deleted later":   {remove(1), true, 20, "offsets 40 to 79: no part"},
-		"cut":             {replace(func(b []byte) []byte { return b[:len(b)/2] }), false, 20, "offsets 40 to 79: the object is damaged"},
-		"cut later":       {replace(func(b []byte) []byte { return b[:2000] }), true, 27, "ends too early"},
+		"truncated":       {replace(func(b []byte) []byte { return b[:len(b)/2] }), false, 20, "offsets 40 to 79: the object is damaged"},
+		"truncated later": {replace(func(b []byte) []byte { return b[:2000] }), true, 27, "ends too early"},
 		"flipped bit":     {replace(func(b []byte) []byte { b[2000] ^= 1; return b }), false, 27, "offsets 40 to 79: the object is damaged"},
 		"flipped length":  {replace(func(b []byte) []byte { b[archive.BeginBytes+2] ^= 1; return b }), false, 20, "claims"},
 		"no stream file":  {replace(func(b []byte) []byte { return make([]byte, len(b)) }), false, 20, "damaged"},
@@ -388,8 +388,8 @@ func TestRead_slowReadersShareTheCache(t *testing.T) {
 	}
 }
 
-// A start inside a part costs one walk, whose places serve later starts.
-func TestRead_remembersPlaces(t *testing.T) {
+// A start inside a part costs one walk, whose seek points serve later starts.
+func TestRead_remembersSeekPoints(t *testing.T) {
 	t.Parallel()
 	inWorld(t, 2*mib, func(w *world) {
 		w.fill(1, 512, 8<<10)

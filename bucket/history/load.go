@@ -19,7 +19,7 @@ import (
 const (
 	// silenceMax is how long the store may take to answer a reader, or to send more bytes.
 	silenceMax = 5 * time.Second
-	// headGrowth is the room by which a chunk may exceed its record.
+	// headGrowth is the number of bytes by which a chunk may exceed its record.
 	headGrowth = 128
 	// bufferBytes are read from the store at once.
 	bufferBytes = 32 << 10
@@ -30,8 +30,8 @@ var (
 	errSilent  = errors.New("the store does not answer in time")
 )
 
-// load turns a range of a part into blocks. It begins at the last known place before the wanted chunk.
-// It checks and drops the chunks between them, and notes places for later loads.
+// load turns a range of a part into blocks. It begins at the last known seek point before the wanted chunk.
+// It checks and drops the chunks between them, and notes seek points for later loads.
 type load struct {
 	cache *cache
 	part  *part
@@ -49,14 +49,14 @@ type load struct {
 
 // start begins the part's next load. The caller holds the lock.
 func (c *cache) start(p *part, w want, bytes int64) {
-	later := sort.Search(len(p.places), func(i int) bool { return p.places[i].offset > w.from && p.places[i].before >= w.since })
-	l := &load{cache: c, part: p, want: w, bytes: bytes, at: p.places[later-1]}
+	later := sort.Search(len(p.seekPoints), func(i int) bool { return p.seekPoints[i].offset > w.from && p.seekPoints[i].before >= w.since })
+	l := &load{cache: c, part: p, want: w, bytes: bytes, at: p.seekPoints[later-1]}
 	latest := p.Size // the wanted chunk does not begin after it
 	switch {
 	case w.since == 0 && l.at.offset == w.from:
 		latest = l.at.Position
-	case later < len(p.places):
-		latest = p.places[later].Position
+	case later < len(p.seekPoints):
+		latest = p.seekPoints[later].Position
 	}
 	l.end = latest + bytes
 	if l.end+bytes/4 > p.Size {
@@ -187,7 +187,7 @@ func (l *load) freeSpace(bytes int, left int64) ([]byte, error) {
 	return l.filling.data.Data[l.filled:], nil
 }
 
-// add builds a chunk in the room in which its record lies. A part does not keep epochs and digests. It keeps
+// add builds a chunk in the buffer that holds its record. A part does not keep epochs and digests. It keeps
 // the LSNs and the publishers' marks, which a backup needs.
 func (l *load) add(c *archive.Chunk, space []byte) {
 	if b := l.filling; l.filled == 0 {
@@ -325,7 +325,7 @@ func (d *download) explain(err error) error {
 	return err
 }
 
-// close ends the present request. It reads a rest of up to so many bytes, because that keeps the connection.
+// close ends the present request. It drains up to restMax remaining bytes, so that the connection can be reused.
 func (d *download) close(restMax int64) {
 	if d.body != nil {
 		if rest := d.end - d.position; rest <= restMax {

@@ -25,8 +25,8 @@ const (
 	spareKeys = 8
 	// listedMax parts may be added before those without blocks are forgotten. So the memory does not grow with a history.
 	listedMax = 1024
-	// placesMax bounds the remembered places of a part.
-	placesMax = 128
+	// seekPointsMax bounds the remembered seek points of a part.
+	seekPointsMax = 128
 	// quietFor is how long a stream is not read ahead after a failure.
 	quietFor = time.Second
 )
@@ -39,7 +39,8 @@ type label struct {
 
 func labelOf(s *catalog.Stream) label { return label{s.Incarnation, s.Stored.Since} }
 
-// partIndex has the parts of a stream that were listed lately. A forgotten shelf or part still serves the cursors that have it.
+// partIndex caches the recently listed parts of a stream. An evicted index or part still serves the cursors that
+// hold it.
 type partIndex struct {
 	label  label
 	folder objects.Store
@@ -54,11 +55,11 @@ type part struct {
 	layout.Part
 	index *partIndex
 
-	places  []seekPoint // in order; the first is the object's start
-	blocks  []*block
-	loading *load          // one at a time, so that readers share it
-	changed wait.Broadcast // announces a block, or the end of a load
-	gone    bool
+	seekPoints []seekPoint // in order; the first is the object's start
+	blocks     []*block
+	loading    *load          // one at a time, so that readers share it
+	changed    wait.Broadcast // announces a block, or the end of a load
+	gone       bool
 }
 
 // seekPoint is where a load can begin.
@@ -76,17 +77,17 @@ func (c *cache) partIndexOf(l label, folder objects.Store) *partIndex {
 }
 
 // after returns the index of the first part that ends after an offset.
-func (s *partIndex) after(o chunk.Offset) int {
-	at, _ := slices.BinarySearchFunc(s.parts, o+1, func(p *part, next chunk.Offset) int { return cmp.Compare(p.Next, next) })
+func (x *partIndex) after(o chunk.Offset) int {
+	at, _ := slices.BinarySearchFunc(x.parts, o+1, func(p *part, next chunk.Offset) int { return cmp.Compare(p.Next, next) })
 	return at
 }
 
-// holding returns the part of the highest epoch with an offset, or nil. s may be nil. Parts may overlap, so the first after the offset need not hold it.
-func (s *partIndex) holding(o chunk.Offset) (best *part) {
-	if s == nil {
+// holding returns the part of the highest epoch with an offset, or nil. x may be nil. Parts may overlap, so the first after the offset need not hold it.
+func (x *partIndex) holding(o chunk.Offset) (best *part) {
+	if x == nil {
 		return nil
 	}
-	for _, p := range s.parts[s.after(o):] {
+	for _, p := range x.parts[x.after(o):] {
 		if p.First <= o && (best == nil || p.Epoch > best.Epoch) {
 			best = p
 		}
@@ -94,14 +95,14 @@ func (s *partIndex) holding(o chunk.Offset) (best *part) {
 	return best
 }
 
-func (s *partIndex) add(listed layout.Part) {
-	at := s.after(listed.Next - 1)
-	for ; at < len(s.parts) && s.parts[at].Next == listed.Next; at++ {
-		if s.parts[at].Part == listed {
+func (x *partIndex) add(listed layout.Part) {
+	at := x.after(listed.Next - 1)
+	for ; at < len(x.parts) && x.parts[at].Next == listed.Next; at++ {
+		if x.parts[at].Part == listed {
 			return
 		}
 	}
-	s.parts = slices.Insert(s.parts, at, &part{Part: listed, index: s, places: []seekPoint{{offset: listed.First}}})
+	x.parts = slices.Insert(x.parts, at, &part{Part: listed, index: x, seekPoints: []seekPoint{{offset: listed.First}}})
 }
 
 func (p *part) forget() {
@@ -126,17 +127,17 @@ func (p *part) find(w want) *block {
 	return nil
 }
 
-// remember adds a place. If there are too many, every second one goes.
+// remember adds a seek point. If the part has too many, it drops every second one.
 func (p *part) remember(at seekPoint) {
-	if len(p.places) >= placesMax {
-		for i := range placesMax / 2 {
-			p.places[i] = p.places[2*i]
+	if len(p.seekPoints) >= seekPointsMax {
+		for i := range seekPointsMax / 2 {
+			p.seekPoints[i] = p.seekPoints[2*i]
 		}
-		p.places = p.places[:placesMax/2]
+		p.seekPoints = p.seekPoints[:seekPointsMax/2]
 	}
-	i, found := slices.BinarySearchFunc(p.places, at.offset, func(q seekPoint, o chunk.Offset) int { return cmp.Compare(q.offset, o) })
+	i, found := slices.BinarySearchFunc(p.seekPoints, at.offset, func(q seekPoint, o chunk.Offset) int { return cmp.Compare(q.offset, o) })
 	if !found && at.offset < p.Next {
-		p.places = slices.Insert(p.places, i, at)
+		p.seekPoints = slices.Insert(p.seekPoints, i, at)
 	}
 }
 
@@ -186,7 +187,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 
 // settled leaves out the parts of a page that an unlisted one may outrank later: those at the end of a full
 // page, and those that reach into the log. It also leaves out those that a listed one outranks, because
-// the shelf may lack that one. The part to read for an offset stays.
+// the part index may lack that one. The part to read for an offset stays.
 func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
 	holder, _ := layout.Holder(parts, o)
 	for i, p := range parts {

@@ -18,7 +18,7 @@ import (
 const (
 	// waitTimeout is how long a reader waits for a block. The relay of package route waits longer for its source.
 	waitTimeout = 20 * time.Second
-	// attemptsMin have failed before the node reports a store that may recover.
+	// attemptsMin attempts must fail before the node reports a store error that may be temporary.
 	attemptsMin = 3
 	// The pause between two attempts doubles from pauseMin to pauseMax.
 	pauseMin = 50 * time.Millisecond
@@ -127,7 +127,7 @@ type rangeError struct {
 func (e *rangeError) Error() string { return fmt.Sprintf("%s: %v", e.offsets, e.cause) }
 func (e *rangeError) Unwrap() error { return e.cause }
 
-// lack tells where an export of what is left can go on.
+// lack returns the error for missing offsets. It names the offset from which an export can continue.
 func (r *request) lack(cause error) error {
 	if e, ok := errors.AsType[*rangeError](cause); ok {
 		return &segstore.LackError{Next: min(e.offsets.Next, r.below), Cause: cause}

@@ -14,7 +14,8 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// This file finds a place by the keys of the parts. A node keeps no index of them, and lists a few pages in its place.
+// This file searches a stream's history by the keys of its parts. A node keeps no complete index of the parts,
+// so it lists a few pages of keys.
 
 // search returns the end of the last part after from that passes, or from. It stops at the offset below.
 // next is the end of the part that does not pass, or zero.
@@ -59,7 +60,7 @@ func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.I
 	return last, next, nil
 }
 
-// listAll is listParts with the flawed parts in their places, because their keys still tell what they held.
+// listAll is like listParts but includes the flawed parts, because their keys still tell what they held.
 // It leaves out the spare parts, and those whose end a higher epoch has written anew.
 func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ []layout.Part, more bool, _ error) {
 	page, more, err := listParts(ctx, folder, stream, o, limit)

@@ -1,13 +1,14 @@
-// Package history reads the messages that have left a node's disk from the bucket's parts.
+// Package history is the read path of tiered storage. It reads the messages that have left a node's disk from
+// the bucket's parts.
 //
 // It decides nothing about deleting, and writes nothing. Read Stream and cursor first.
 //
-//	segstore.Reader → cursor → block ← load ← part ← shelf ← LIST
+//	segstore.Reader → cursor → block ← load ← part ← partIndex ← LIST
 //	                     └─ request ────┘      GET
 //
 // A cursor never waits. If the cache lacks its offset, a request finds the part (request.go), and a load
 // turns a range of that into blocks of verified chunks (load.go). All readers of a node share one cache of
-// blocks (cache.go). A cursor that rests holds only a place, so the cache bounds the memory.
+// blocks (cache.go). An idle cursor holds only a position, so the cache bounds the memory.
 //
 // Invariant: only Stored.First lets a reader skip an offset. Every other reason not to have a chunk is an error.
 package history
@@ -38,7 +39,7 @@ type Config struct {
 	Stream func(chunk.Incarnation) *catalog.Stream
 	// Bucket returns the catalog's record, or nil.
 	Bucket func() *catalog.Bucket
-	// CatchUp returns once those two know all that a majority knows.
+	// CatchUp returns once Stream and Bucket know all that a majority knows.
 	CatchUp func(context.Context) error
 	// Claimed reports whether the cluster holds a fresh claim in Store.
 	Claimed func() bool
@@ -55,7 +56,7 @@ type Service struct {
 	failures map[chunk.Incarnation]*failure
 }
 
-// failure is the last one that a stream's readers have met.
+// failure is the last error that a stream's readers have met.
 type failure struct {
 	since  chunk.Epoch // of Stored
 	from   chunk.Offset
@@ -130,9 +131,9 @@ type Stream struct {
 	service     *Service
 	incarnation chunk.Incarnation
 	promised    chunk.Epoch
-	// last stays when the stream is purged. Its readers then fail, and don't skip.
+	// last is the stream's last known catalog entry. It outlives a purge, so that readers then fail and don't skip messages.
 	last atomic.Pointer[catalog.Stream]
-	// oldest spares the limits a request while the stream's first part stays.
+	// oldest caches the stream's first part, so that retention makes no request while that part stays.
 	oldest atomic.Pointer[oldestPart]
 }
 
@@ -144,7 +145,7 @@ func (s *Service) Of(i chunk.Incarnation, promised chunk.Epoch) *Stream {
 
 var unknown catalog.Stream
 
-// known never returns nil.
+// known returns the stream's last known catalog entry, and never nil.
 func (h *Stream) known() *catalog.Stream {
 	s, last := h.service.config.Stream(h.incarnation), h.last.Load()
 	if s != nil && h.mayBeSaved(s) {
@@ -199,7 +200,7 @@ func firm(s *catalog.Stream, b *catalog.Bucket) bool {
 	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
 	// The findings of streams come first. If they fill the list, it may lack this stream's.
 	unlisted := len(b.Findings) == catalog.FindingsMax && b.Findings[catalog.FindingsMax-1].Stream != 0
-	// After a recovery the log may have other messages than the parts, until a cut or a resume has compared them.
+	// After a recovery the log may have other messages than the parts, until a restore point or a resume has compared them.
 	compared := max(s.Stored.RestorePoint.Epoch, s.Stored.Since) >= s.Recovered
 	return b.Halt == "" && s.Stored.Halt == "" && compared && !flawed && !unlisted
 }

@@ -59,7 +59,7 @@ func inWorld(t *testing.T, memoryBytes int64, test func(*world)) {
 		time.Sleep(unusedFor)
 		w.service.cache.expire()
 		if r := w.service.Report(); r.CacheBytes != 0 || r.Waiting != 0 || len(w.service.cache.indexes) != 0 {
-			t.Errorf("an idle node has %+v, and %d shelves", r, len(w.service.cache.indexes))
+			t.Errorf("an idle node has %+v, and %d part indexes", r, len(w.service.cache.indexes))
 		}
 	})
 }

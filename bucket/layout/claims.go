@@ -8,7 +8,7 @@ import (
 )
 
 // JudgeClaims returns why a cluster must not use its folder, or "". b must have been current when
-// the list began. The verdict holds only if b has not changed since.
+// the list began. The result holds only if b has not changed since.
 //
 // A claim below the held one is a leftover. It may be a late upload of our own. If a rival wrote it,
 // that rival finds our higher claim, and halts.

@@ -122,7 +122,7 @@ func (v *Inventory) Strays() (texts []string) {
 	return texts
 }
 
-// LastRestorePoint returns the newest cut by the order of the keys.
+// LastRestorePoint returns the newest restore point by the order of the keys.
 func (o *Objects) LastRestorePoint() (_ RestorePoint, ok bool) {
 	if len(o.RestorePoints) == 0 {
 		return RestorePoint{}, false
@@ -130,7 +130,7 @@ func (o *Objects) LastRestorePoint() (_ RestorePoint, ok bool) {
 	return o.RestorePoints[len(o.RestorePoints)-1], true
 }
 
-// newestClock returns the highest clock of a cut, or 0.
+// newestClock returns the highest clock of a restore point, or 0.
 func (o *Objects) newestClock() (newest int64) {
 	for _, c := range o.RestorePoints {
 		newest = max(newest, c.ClockMillis)
@@ -138,7 +138,7 @@ func (o *Objects) newestClock() (newest int64) {
 	return newest
 }
 
-// Keys returns the keys of the cuts, and then those of the parts.
+// Keys returns the keys of the restore points, and then those of the parts.
 func (o *Objects) Keys() (keys []string) {
 	for _, c := range o.RestorePoints {
 		keys = append(keys, c.Key())
@@ -219,7 +219,8 @@ func (o *Objects) Faults(before, after *catalog.Stream, view *catalog.State) (fa
 	return append(faults, o.restorePointFaults(after.Stored.First, view)...)
 }
 
-// restorePointFaults describes the gaps below an offset that cuts need. It leaves out the cuts that a sweep may be deleting.
+// restorePointFaults describes the gaps below an offset that restore points need. It leaves out the restore
+// points that a sweep may be deleting.
 func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (faults []string) {
 	kept := o.keptRestorePoints(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
 	for _, gap := range gapsOf(o.Parts, 0, below) {
@@ -236,7 +237,7 @@ func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (f
 	return faults
 }
 
-// keptRestorePoints returns the cuts from the last old one on.
+// keptRestorePoints returns the restore points from the last old one on.
 func (o *Objects) keptRestorePoints(old func(clockMillis int64) bool) []RestorePoint {
 	kept := o.RestorePoints
 	for len(kept) > 1 && old(kept[1].ClockMillis) {
@@ -245,7 +246,7 @@ func (o *Objects) keptRestorePoints(old func(clockMillis int64) bool) []RestoreP
 	return kept
 }
 
-// Lacks reports whether a cut that was written before the list is missing, and has no successor.
+// Lacks reports whether a restore point that was written before the list is missing, and has no successor.
 func (o *Objects) Lacks(point catalog.SavedRestorePoint) bool {
 	last, _ := o.LastRestorePoint()
 	return last.Place().Compare(point) < 0

@@ -17,11 +17,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// The prefixes of the kinds of keys. A list shows all cuts before the parts that they need.
+// The prefixes of the kinds of keys. A list shows all restore points before the parts that they need.
 const (
 	AsidePrefix         = "aside/"
 	ClaimsPrefix        = "claims/"
-	RestorePointsPrefix = "cuts/"
+	RestorePointsPrefix = "cuts/" // "cut" is the stored name of a restore point
 	ManifestsPrefix     = "manifests/"
 	PartsPrefix         = "parts/"
 )
@@ -35,7 +35,7 @@ func IsCluster(name string) bool {
 	return err == nil && ClusterName(n) == name
 }
 
-// Seal ends the key of a file. So a key always names the same bytes, and a list shows a file that was cut.
+// Seal ends the key of a file. So a key always names the same bytes, and a list shows a file that was truncated.
 type Seal struct {
 	Size     int64
 	Checksum uint32 // the file's last CRC
@@ -72,33 +72,33 @@ func PartsAfter(stream chunk.Incarnation, o chunk.Offset) string {
 }
 
 // RestorePoint is a stream file with a stream's state at one moment. The stream then had the offsets from
-// First up to Next. Parts hold those below From, and the cut holds the rest.
+// First up to Next. Parts hold those below From, and the restore point holds the rest.
 type RestorePoint struct {
 	Stream            chunk.Incarnation
 	Epoch             chunk.Epoch
-	ClockMillis       int64 // catalog.Bucket.ClockMillis; it rises with each cut of an epoch
+	ClockMillis       int64 // catalog.Bucket.ClockMillis; it rises with each restore point of an epoch
 	Time              chunk.Timestamp
 	First, From, Next chunk.Offset
 	Digest            chunk.Digest // the log's running digest at Next
 	Seal
 }
 
-// Key returns the cut's key.
-func (c RestorePoint) Key() string {
-	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", RestorePointsFrom(c.Stream, c.Place()), c.Time, c.First, c.From, c.Next, c.Digest, c.text())
+// Key returns the restore point's key.
+func (p RestorePoint) Key() string {
+	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", RestorePointsFrom(p.Stream, p.Place()), p.Time, p.First, p.From, p.Next, p.Digest, p.text())
 }
 
-// Place returns what orders the cut among those of its stream.
-func (c RestorePoint) Place() catalog.SavedRestorePoint {
-	return catalog.SavedRestorePoint{Epoch: c.Epoch, ClockMillis: c.ClockMillis}
+// Place returns the sort key of the restore point among those of its stream.
+func (p RestorePoint) Place() catalog.SavedRestorePoint {
+	return catalog.SavedRestorePoint{Epoch: p.Epoch, ClockMillis: p.ClockMillis}
 }
 
-// RestorePointsOf returns the prefix of a stream's cuts.
+// RestorePointsOf returns the prefix of a stream's restore points.
 func RestorePointsOf(stream chunk.Incarnation) string {
 	return RestorePointsPrefix + stream.String() + "-"
 }
 
-// RestorePointsFrom returns a text that sorts before a cut and all later ones.
+// RestorePointsFrom returns a text that sorts before a restore point and all later ones.
 func RestorePointsFrom(stream chunk.Incarnation, c catalog.SavedRestorePoint) string {
 	return fmt.Sprintf("%s%020d-%015d-", RestorePointsOf(stream), c.Epoch, c.ClockMillis)
 }
@@ -135,7 +135,7 @@ func ParsePart(key string) (Part, bool) {
 	return p, p.First < p.Next && p.Key() == key
 }
 
-// ParseRestorePoint reverses Cut.Key.
+// ParseRestorePoint reverses RestorePoint.Key.
 func ParseRestorePoint(key string) (RestorePoint, bool) {
 	f := fieldsOf(strings.TrimPrefix(key, RestorePointsPrefix))
 	c := RestorePoint{

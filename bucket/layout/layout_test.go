@@ -36,7 +36,7 @@ func TestKeys_golden(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
-		t.Error("a list does not find the part or the cut")
+		t.Error("a list does not find the part or the restore point")
 	}
 }
 
@@ -137,7 +137,8 @@ func TestJudgeClaims(t *testing.T) {
 	}
 }
 
-// TestSweep changes one thing at a time in a folder from which the sweep deletes a manifest, a cut, a part and a deleted stream.
+// TestSweep changes one thing at a time in a folder from which the sweep deletes a manifest, a restore point, a
+// part and a deleted stream.
 func TestSweep(t *testing.T) {
 	do := func(s *catalog.State, bodies ...catalog.Body) *catalog.State {
 		for _, body := range bodies {
@@ -169,10 +170,10 @@ func TestSweep(t *testing.T) {
 	}
 	keys := map[string]string{
 		"claim": ClaimKey(claim), "manifest": Manifest{ClockMillis: 1}.Key(), "last manifest": Manifest{ClockMillis: 870}.Key(),
-		"cut": point(1, 1, 5, 0), "second cut": point(1, 1, 870, 10), "last cut": point(1, 1, 871, 20),
+		"restore point": point(1, 1, 5, 0), "second restore point": point(1, 1, 870, 10), "last restore point": point(1, 1, 871, 20),
 		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": point(2, 1, 869, 0),
 	}
-	const all = "manifest, cut, part, orphan"
+	const all = "manifest, restore point, part, orphan"
 	for _, row := range []struct {
 		name, lacks, truncated, adds string
 		after                        []catalog.Body
@@ -181,21 +182,21 @@ func TestSweep(t *testing.T) {
 		deletes, finds               string
 	}{
 		{name: "as it is", deletes: all},
-		{name: "a manifest names the deleted stream", named: map[chunk.Incarnation]bool{2: true}, deletes: "manifest, cut, part"},
-		{name: "a manifest can't be read", unread: true, deletes: "manifest, cut, part"},
-		{name: "a manifest is cut", truncated: "last manifest", deletes: "cut, part", finds: "has 1 bytes"},
-		{name: "the deleted stream has a young cut", adds: point(2, 1, 871, 0), deletes: "manifest, cut, part"},
-		{name: "no old manifest follows its last cut", adds: point(2, 1, 870, 0), deletes: "manifest, cut, part"},
-		{name: "the stream appears during the list", after: []catalog.Body{create("t", 2)}, deletes: "manifest, cut, part"},
+		{name: "a manifest names the deleted stream", named: map[chunk.Incarnation]bool{2: true}, deletes: "manifest, restore point, part"},
+		{name: "a manifest can't be read", unread: true, deletes: "manifest, restore point, part"},
+		{name: "a manifest is truncated", truncated: "last manifest", deletes: "restore point, part", finds: "has 1 bytes"},
+		{name: "the deleted stream has a young restore point", adds: point(2, 1, 871, 0), deletes: "manifest, restore point, part"},
+		{name: "no old manifest follows its last restore point", adds: point(2, 1, 870, 0), deletes: "manifest, restore point, part"},
+		{name: "the stream appears during the list", after: []catalog.Body{create("t", 2)}, deletes: "manifest, restore point, part"},
 		{name: "it can be undeleted", after: []catalog.Body{&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s", Incarnation: 1}}, KeepMillis: 1}}, deletes: "manifest, orphan"},
 		{name: "parts are recorded during the list", after: []catalog.Body{step(catalog.StoreStep{Parts: catalog.NewParts{From: 30, Next: 40}})}, deletes: all},
 		{name: "the stream is halted", after: []catalog.Body{step(catalog.StoreStep{Halt: "why"})}, deletes: "manifest, orphan"},
 		{name: "a part is missing", lacks: "last part", deletes: "manifest, orphan", finds: "lacks offsets 20 to 29"},
-		{name: "only an earlier cut needs it", lacks: "second part", deletes: "manifest, orphan", finds: "lacks offsets 10 to 19, which a restore"},
-		{name: "only an expired cut needs it", lacks: "part", deletes: "manifest, cut, orphan"},
-		{name: "a part is cut", truncated: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
-		{name: "the last cut is missing", lacks: "last cut", deletes: "manifest, orphan"},
-		{name: "a cut is from the future", adds: point(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},
+		{name: "only an earlier restore point needs it", lacks: "second part", deletes: "manifest, orphan", finds: "lacks offsets 10 to 19, which a restore"},
+		{name: "only an expired restore point needs it", lacks: "part", deletes: "manifest, restore point, orphan"},
+		{name: "a part is truncated", truncated: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
+		{name: "the last restore point is missing", lacks: "last restore point", deletes: "manifest, orphan"},
+		{name: "a restore point is from the future", adds: point(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},
 		{name: "a foreign key", adds: "parts/x", deletes: all, finds: `"parts/x" is not an object`},
 		{name: "a member keeps longer", after: []catalog.Body{&catalog.ReportBucket{Cluster: "c", Member: catalog.BucketMember{Node: "n2", KeepMillis: 101}}}},
 		{name: "the cluster is halted", after: []catalog.Body{&catalog.HaltBucket{Ref: ref(4), Why: "why"}}},

@@ -37,7 +37,7 @@ func (l *Log) agrees(s *catalog.Stream, next chunk.Offset, digest chunk.Digest) 
 }
 
 // Differs returns why a new leader must not add to a stream's objects, or "". o need only hold the
-// last recorded cut, and the keys after it and after Stored.Next.
+// last recorded restore point, and the keys after it and after Stored.Next.
 func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	stored := &s.Stored
 	_, boundary := l.Digests[stored.Next]
@@ -188,7 +188,7 @@ func (v *Inventory) ManifestAt(clockMillis int64) (last Manifest, found bool) {
 }
 
 // Strangers returns what a halted cluster must move aside, because its catalog does not explain it. The
-// cluster may have lost a time, and `cluster recover` drops streams without deleting them. So a stream
+// cluster may have lost recent changes, and `cluster recover` drops streams without deleting them. So a stream
 // that the catalog lacks counts as deleted only if a manifest has said so. named holds the streams of
 // the ManifestAt the catalog's clock, and is nil if that can't be read.
 //

@@ -24,7 +24,7 @@ type Sweeping struct {
 	// Delete must be carried out in order, and only up to the first failure.
 	Delete   []string
 	Findings []catalog.SweepFinding
-	// WithoutRestorePoint are the streams whose last cut is missing.
+	// WithoutRestorePoint are the streams whose last restore point is missing.
 	WithoutRestorePoint []chunk.Incarnation
 	// Manifest asks for a new one, whose age will show how long a stream has been deleted.
 	Manifest bool
@@ -90,8 +90,8 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 		w.WithoutRestorePoint = append(w.WithoutRestorePoint, o.Stream)
 		return
 	}
-	last, point := o.LastRestorePoint()
-	if len(faults) > 0 || !point || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
+	last, hasPoint := o.LastRestorePoint()
+	if len(faults) > 0 || !hasPoint || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
 		return
 	}
 	kept := o.keptRestorePoints(s.old)
@@ -109,10 +109,11 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 	}
 }
 
-// Orphans returns the streams that go unless a manifest names them. The caller reads the manifests only if there are some.
+// Orphans returns the streams whose objects the sweep deletes unless a manifest names them. The caller reads the
+// manifests only if there are some.
 //
-// An idle stream has old cuts even if it was just deleted, and no manifest may have named it. So it needs
-// an old manifest that is newer than its cuts. If that lacks the stream, the deletion is as old.
+// An idle stream has old restore points even if it was just deleted, and no manifest may have named it. So it needs
+// an old manifest that is newer than its restore points. If that lacks the stream, the deletion is as old.
 func (s *Survey) Orphans() []chunk.Incarnation {
 	if !s.sound() || len(s.Inventory.Flawed) > 0 {
 		return nil
@@ -157,7 +158,7 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 	return faults
 }
 
-// dates reports whether an old manifest is newer than a stream's cuts.
+// dates reports whether an old manifest is newer than a stream's restore points.
 func (v *Inventory) dates(o *Objects, old func(clockMillis int64) bool) bool {
 	newest := o.newestClock()
 	return slices.ContainsFunc(v.Manifests, func(m Manifest) bool { return m.ClockMillis > newest && old(m.ClockMillis) })

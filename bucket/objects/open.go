@@ -28,7 +28,7 @@ type Location struct {
 	Path string
 }
 
-// prefixBytesMax leaves room for our keys within the 1,024 bytes that S3 allows.
+// prefixBytesMax keeps our keys within the 1,024 bytes that S3 allows.
 const prefixBytesMax = 512
 
 // IsURL reports whether a text is meant as the URL of a store, and not as a path.

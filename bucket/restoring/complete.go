@@ -80,7 +80,7 @@ func (p *Plan) judge(claim *saving.Statement) {
 	}
 	p.Complete = last.Time
 	switch {
-	case p.stop != NoEnd && p.chosen < len(p.restorePoints)-1: // an interrupted restore keeps its older cut
+	case p.stop != NoEnd && p.chosen < len(p.restorePoints)-1: // an interrupted restore keeps its older restore point
 		p.Complete = p.Saved
 	case p.bounds.Until <= last.Time:
 	case last.Place().Compare(stated.Place()) < 0:
@@ -92,12 +92,13 @@ func (p *Plan) judge(claim *saving.Statement) {
 	}
 }
 
-// findGivenUp looks for a cut that a resume has moved aside, and that may have had changes up to the wanted time.
-// Such a cut lies between the two cuts of the main folder that enclose that time.
+// findGivenUp looks for a restore point that a resume has moved aside, and that may have had changes up to the
+// wanted time. Such a restore point lies between the two restore points of the main folder that enclose that
+// time.
 func (p *Plan) findGivenUp(aside *layout.Objects) {
 	at := lastIndex(p.restorePoints, func(c piece) bool { return c.time <= p.bounds.Until })
 	if at < 0 && p.Basis == LaterRestorePoint || at >= 0 && p.restorePoints[at].time == p.bounds.Until {
-		return // Inexact says so already, or the cut is exact
+		return // Inexact says so already, or the restore point is exact
 	}
 	for _, c := range withFlawed(aside.RestorePoints, aside.Flawed, layout.ParseRestorePoint) {
 		follows := at < 0 || c.Place().Compare(p.restorePoints[at].restorePoint.Place()) > 0

@@ -11,14 +11,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Listing holds the keys of a Source. Unlike a layout.Inventory it keeps flawed objects in their
-// places, so that a restore never takes an earlier object in silence.
+// Listing holds the keys of a Source. Unlike a layout.Inventory it keeps flawed objects in order among the sound
+// ones, so that a restore never silently falls back on an earlier object.
 type Listing struct {
 	aside bool
 	own   layout.Inventory
-	// shared is the rest of the folder if own is what lies aside. Cuts there still need its parts.
+	// shared lists the main folder if own lists aside/. Restore points in aside/ still need the main folder's parts.
 	shared layout.Inventory
-	// givenUp is what lies aside if own is the main folder.
+	// givenUp lists aside/ if own lists the main folder.
 	givenUp  layout.Inventory
 	hasAside bool
 }
@@ -70,7 +70,7 @@ func (l *Listing) manifests() []layout.Manifest {
 	return withFlawed(l.own.Manifests, l.own.Flawed, layout.ParseManifest)
 }
 
-// A piece is a part, a cut, or with neither a gap.
+// A piece is a part or a restore point. If it has neither, it stands for an offset gap.
 type piece struct {
 	// Range holds the offsets of the object. In a plan it holds those that are taken from it.
 	layout.Range
@@ -91,7 +91,7 @@ const (
 	rankFlawed
 )
 
-// compare puts the piece first that is read in place of the other. A part beats a cut of its epoch, because it lasts longer.
+// compare sorts the preferred piece first. A part beats a restore point of its epoch, because it lasts longer.
 func (p piece) compare(q piece) int {
 	isRestorePoint := func(p piece) int {
 		if p.restorePoint != nil {
@@ -158,7 +158,7 @@ func lastIndex[T any](list []T, is func(T) bool) int {
 	return -1
 }
 
-// manifestLagMillis is how long manifests may have failed while cuts were written. Otherwise the
+// manifestLagMillis is how long manifests may have failed while restore points were written. Otherwise the
 // next claim brings a manifest that names a new stream.
 const manifestLagMillis = 10 * 60 * 1000
 
@@ -188,8 +188,8 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 	return created, deleted
 }
 
-// savedLater returns the streams that a manifest does not name, and whose cuts all follow it and a time.
-// Some may have existed by then, because an outage delays both the manifest and the first cut.
+// savedLater returns the streams that a manifest does not name, and whose restore points all follow it and a time.
+// Some may have existed by then, because an outage delays both the manifest and the first restore point.
 func (l *Listing) savedLater(m layout.Manifest, named map[chunk.Incarnation]bool, until chunk.Timestamp) []chunk.Incarnation {
 	return slices.DeleteFunc(l.streams(), func(i chunk.Incarnation) bool {
 		points := l.restorePoints(i)
@@ -200,11 +200,11 @@ func (l *Listing) savedLater(m layout.Manifest, named map[chunk.Incarnation]bool
 
 // Damage is a gap, or an object that can't be read.
 type Damage struct {
-	// Range holds the offsets that are lost with it. A manifest has none, and a cut may have none.
+	// Range holds the offsets that are lost with it. A manifest has none, and a restore point may have none.
 	Range layout.Range
 	// Key is relative to the cluster's folder, and Why follows it in a sentence. Both are empty for a gap.
 	Key, Why string
-	// Earlier is the cut before a damaged one, if any.
+	// Earlier is the restore point before a damaged one, if any.
 	Earlier *layout.RestorePoint
 }
 

@@ -24,11 +24,11 @@ type Bounds struct {
 type Basis int
 
 const (
-	// EarlierRestorePoint is the last cut within the bounds. The marks of later chunks raise its sequences.
+	// EarlierRestorePoint is the last restore point within the bounds. The marks of later chunks raise its sequences.
 	EarlierRestorePoint Basis = iota
-	// NewStream had no cut yet. It gets no stored offsets.
+	// NewStream had no restore point yet. It gets no stored offsets.
 	NewStream
-	// LaterRestorePoint is the oldest cut, because the earlier ones are swept. Its state is moved back.
+	// LaterRestorePoint is the oldest restore point, because the earlier ones are swept. Its state is moved back.
 	LaterRestorePoint
 	// NoRestorePoint leaves only the marks in the parts.
 	NoRestorePoint
@@ -40,7 +40,7 @@ type Plan struct {
 	Basis  Basis
 	// Inexact means that the bucket no longer knows the stored offsets of Bounds.Until.
 	Inexact bool
-	// Saved is the time of the cut, or with NoRestorePoint that of the last part.
+	// Saved is the time of the restore point, or with NoRestorePoint that of the last part.
 	Saved chunk.Timestamp
 	// Halt is Stream.Halt.
 	Halt string
@@ -50,7 +50,7 @@ type Plan struct {
 	Deleted bool
 	// Foreign are the keys among the stream's own that Millrace does not write.
 	Foreign []string
-	// Lost is set by Scan. It is a gap after the cut that no later cut needs, and the stream ends
+	// Lost is set by Scan. It is a gap after the restore point that no later restore point needs, and the stream ends
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range
 
@@ -60,10 +60,10 @@ type Plan struct {
 	source        *Source
 	bounds        Bounds
 	restorePoints []piece
-	chosen        int // in cuts, or -1
+	chosen        int // index in restorePoints, or -1
 	pieces        []piece
 	first         chunk.Offset
-	// The stream had the offsets below sure, whatever their timestamps say. A later cut has those
+	// The stream had the offsets below sure, whatever their timestamps say. A later restore point has those
 	// from vouched on. A gap in either range is damage.
 	sure, vouched chunk.Offset
 	// stop is where an interrupted restore ends.
@@ -77,7 +77,7 @@ type Origin struct {
 	// Request is a checksum of the flags that decide the result.
 	Request uint32
 	Stream  chunk.Incarnation
-	// Manifest and Cut are checksums, or 0 for none.
+	// Manifest and RestorePoint are checksums, or 0 for none.
 	Manifest, RestorePoint uint32
 	First, Next            chunk.Offset
 }
@@ -94,7 +94,7 @@ func ParseOrigin(text string) (o Origin, ok bool) {
 	return o, err == nil && layout.IsCluster(o.Cluster) && o.First <= o.Next && o.String() == text
 }
 
-// RestorePointChecksum returns Origin.Cut.
+// RestorePointChecksum returns Origin.RestorePoint.
 func (p *Plan) RestorePointChecksum() uint32 {
 	if p.chosen < 0 {
 		return 0
@@ -102,8 +102,8 @@ func (p *Plan) RestorePointChecksum() uint32 {
 	return p.restorePoints[p.chosen].restorePoint.Checksum
 }
 
-// plan chooses a stream's objects. isNew means that the stream's first cut can't have been swept.
-// begun is nil unless a restore is continued. The result is nil if the cut of that restore is gone.
+// plan chooses a stream's objects. isNew means that the stream's first restore point can't have been swept.
+// begun is nil unless a restore is continued. The result is nil if the restore point of that restore is gone.
 func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
 	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd}
 	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
@@ -174,7 +174,7 @@ func (p *Plan) fromEarlierRestorePoint(parts []piece) (end chunk.Offset) {
 	return end
 }
 
-// fromLaterRestorePoint also takes the parts that lead up to the cut's first offset.
+// fromLaterRestorePoint also takes the parts that lead up to the restore point's first offset.
 func (p *Plan) fromLaterRestorePoint(parts []piece, isNew bool) (end chunk.Offset) {
 	c := p.restorePoints[p.chosen].restorePoint
 	p.Basis = LaterRestorePoint
@@ -196,7 +196,7 @@ func (p *Plan) fromLaterRestorePoint(parts []piece, isNew bool) (end chunk.Offse
 // candidates returns the objects that may be read.
 //
 // A resume moves aside the messages that the cluster has lost, and the cluster gives their offsets to
-// new ones. So a cut from there takes no part of the main folder that is newer or longer than itself.
+// new ones. So a restore point from there takes no part of the main folder that is newer or longer than itself.
 func (p *Plan) candidates(l *Listing, parts []piece) []piece {
 	all := slices.Concat(parts, p.restorePoints)
 	if p.chosen < 0 {

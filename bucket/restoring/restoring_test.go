@@ -29,15 +29,15 @@ import (
 // A folder is written as lines, whose numbers are offsets and times:
 //
 //	part FIRST NEXT
-//	cut TIME FIRST FROM NEXT    "reader" has stored NEXT-1
+//	cut TIME FIRST FROM NEXT    a restore point; "reader" has stored NEXT-1
 //	manifest TIME NAME=STREAM…  "!why" after a stream halts it
 //	stream STREAM NAME          for the following lines; at first 1 and orders
-//	created TIME                of the stream; by default that of its first cut
+//	created TIME                of the stream; by default that of its first restore point
 //	aside, main                 where the following objects lie
-//	skips FROM TO               of the following cuts
+//	skips FROM TO               of the following restore points
 //	epoch EPOCH                 of the following objects; at first 1
 //	log FIRST                   a new log begins at that offset, with LSN 1
-//	claim TIME COMPLETE         names the last manifest and the last cuts so far
+//	claim TIME COMPLETE         names the last manifest and the last restore points so far
 //	late MILLIS                 is added to the timestamps of the following messages
 //
 // The message at offset n has the timestamp 10n, and the publishing id n+1 of "writer". Only offset 0
@@ -232,34 +232,34 @@ func TestScan(t *testing.T) {
 		bounds       Bounds
 		want         string
 	}{
-		{"parts and the cut's remainder", named + "part 0 4; part 4 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
+		{"parts and the restore point's remainder", named + "part 0 4; part 4 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
 		{"parts overlap", named + "part 0 4; part 2 7; part 0 6; part 6 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
 		{"the stream begins inside a part", named + "part 0 8; cut 100 3 8 10", everything, "3-10 reader@9 idle=77 writer=10"},
-		{"parts after the last cut raise only sequences", named + "part 0 4; cut 50 0 4 5; part 4 9", everything, "0-9 reader@4 idle=77 writer=9"},
+		{"parts after the last restore point raise only sequences", named + "part 0 4; cut 50 0 4 5; part 4 9", everything, "0-9 reader@4 idle=77 writer=9"},
 		{"an unknown alias raises nothing", named + "part 2 4; cut 50 2 4 5; part 4 9", everything, "2-9 reader@4 idle=77 writer=5"},
 		{"a crash among parallel uploads", named + "cut 20 0 0 2; part 0 4; part 8 12", everything, "0-4 reader@1 idle=77 writer=4 lost offsets 4 to 7"},
 		{"a part has vanished", named + "part 0 4; part 6 8; cut 100 0 8 10", everything, "the bucket lacks offsets 4 to 5"},
 		{"the first part has vanished", named + "part 4 8; cut 100 0 8 10", everything, "the bucket lacks offsets 0 to 3"},
-		{"an old cut has what a part had", named + "part 0 4; cut 60 0 4 6; part 6 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
+		{"an old restore point has what a part had", named + "part 0 4; cut 60 0 4 6; part 6 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
 		{"a recorded hole is no gap", named + "skips 4 6; part 0 4; part 6 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10 holes 2"},
 		{"before a gap", named + "part 0 4; part 6 8; cut 100 0 8 10", Bounds{archive.Forever, 0, 4}, "0-4 reader@3 idle=77 writer=4"},
 		{"after a gap", named + "part 0 4; part 6 8; cut 100 0 8 10", Bounds{archive.Forever, 6, NoEnd}, "6-10 reader@9 idle=77 writer=10"},
-		{"parts without a cut", named + "part 0 4; part 4 8", everything, "0-8 idle=77 writer=8"},
+		{"parts without a restore point", named + "part 0 4; part 4 8", everything, "0-8 idle=77 writer=8"},
 		{"no object", named + "main", everything, "no plan: <nil>"},
 
-		{"messages up to the time come from a later cut", named + "cut 25 0 0 3; cut 100 0 0 10", until(55), "0-6 reader@2 idle=77 writer=6"},
+		{"messages up to the time come from a later restore point", named + "cut 25 0 0 3; cut 100 0 0 10", until(55), "0-6 reader@2 idle=77 writer=6"},
 		{"a later trim does not count", named + "cut 25 0 0 3; part 0 8; cut 100 8 8 10", until(55), "0-6 reader@2 idle=77 writer=6"},
 		{"a later gap does not count", named + "cut 25 0 0 3; part 0 7; cut 100 0 9 10", until(55), "0-6 reader@2 idle=77 writer=6"},
-		{"a gap that a later cut needs", named + "cut 25 0 0 3; cut 100 0 9 10", until(55), "the bucket lacks offsets 3 to 8"},
+		{"a gap that a later restore point needs", named + "cut 25 0 0 3; cut 100 0 9 10", until(55), "the bucket lacks offsets 3 to 8"},
 		{"retention has outrun the uploads", named + "cut 25 0 0 3; cut 100 9 9 10", until(55), "0-3 reader@2 idle=77 writer=3 lost offsets 3 to 8"},
-		{"cuts count in the order of their keys", named + "cut 40 0 0 2; cut 30 0 0 3; cut 100 0 0 3", until(50), "0-3 reader@2 idle=77 writer=3"},
-		{"a cut keeps messages from the future", named + "late 900; cut 25 0 0 3", until(55), "0-3 reader@2 idle=77 writer=3"},
-		{"earlier cuts are swept", named + "part 0 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
+		{"restore points count in the order of their keys", named + "cut 40 0 0 2; cut 30 0 0 3; cut 100 0 0 3", until(50), "0-3 reader@2 idle=77 writer=3"},
+		{"a restore point keeps messages from the future", named + "late 900; cut 25 0 0 3", until(55), "0-3 reader@2 idle=77 writer=3"},
+		{"earlier restore points are swept", named + "part 0 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"a sequence is never ahead", named + "part 2 8; cut 100 2 8 10", until(55), "2-6 reader@5 idle=77 inexact"},
 		{"nor is that of a later log", named + "part 0 8; log 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"an outage has delayed its manifest too", "manifest 0; created 1; cut 100 0 0 10; manifest 101 orders=1", until(55), "0-6 idle=77 writer=6"},
 		{"it has replaced a namesake meanwhile", named + "cut 1 0 0 1; stream 2 orders; created 2; cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
-		{"a new stream had no cut yet", fresh + "cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
+		{"a new stream had no restore point yet", fresh + "cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
 	} {
 		if got := restored(t.Context(), &Source{folder: write(t, row.folder)}, Query{Bounds: row.bounds}); got != row.want {
 			t.Errorf("%s:\n got %s\nwant %s", row.name, got, row.want)
@@ -333,7 +333,7 @@ func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
 		{name: "its uploads fail", folder: "claim 60 58; claim 90 58", want: "definitions 90, stream 58"},
 		{name: "objects are newer than the claim", folder: "claim 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
 		{name: "it was deleted", folder: "stream 2 other; claim 90 88", want: "stream 50 deleted"},
-		{name: "its last cut has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last cut has vanished"},
+		{name: "its last restore point has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last cut has vanished"},
 		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 ."},
 		{name: "the last manifest has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
 		{name: "the claim has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ClaimsPrefix, want: "definitions 40, stream 50 claims/ is empty"},
@@ -380,7 +380,7 @@ func TestScan_aside(t *testing.T) {
 	}
 }
 
-// The folder has an earlier manifest and an earlier cut, which must not stand in.
+// The folder has an earlier manifest and an earlier restore point, which must not stand in.
 func TestScan_namesEveryDamage(t *testing.T) {
 	t.Parallel()
 	const script = "manifest 0 orders=1; cut 5 0 0 0; part 0 4; part 4 8; manifest 90 orders=1; cut 100 0 8 10"
@@ -492,7 +492,7 @@ func TestState(t *testing.T) {
 	}{
 		{"a stream is newer than the manifest", "manifest 0; cut 5 0 0 1", archive.Forever, "orders=1"},
 		{"it is newer than the time too", "manifest 0; cut 5 0 0 1", 4, ""},
-		{"only its cuts are", "manifest 0; created 3; cut 5 0 0 1; manifest 6 orders=1", 4, "orders=1"},
+		{"only its restore points are", "manifest 0; created 3; cut 5 0 0 1; manifest 6 orders=1", 4, "orders=1"},
 		{"a later restore has brought old messages", "manifest 0; part 0 4; cut 90 0 4 4", 50, ""},
 		{"a namesake came during an outage", "manifest 0 orders=1; cut 5 0 0 1; stream 2 orders; created 10; cut 60 0 0 1", 50, "orders=2 deleted orders=1"},
 		{"it replaces its namesake", replaced, archive.Forever, "orders=2 deleted orders=1"},
@@ -534,7 +534,7 @@ func FuzzOrigin(f *testing.F) {
 	})
 }
 
-// A recovery has lost the messages from offset 4 on, and a resume has moved their cut aside.
+// A recovery has lost the messages from offset 4 on, and a resume has moved their restore point aside.
 func TestPlan_doubtsATimeThatWasGivenUp(t *testing.T) {
 	t.Parallel()
 	const lost = "part 0 4; aside; cut 70 0 4 7; main; epoch 2; cut 200 0 4 4"
@@ -554,7 +554,7 @@ func TestPlan_doubtsATimeThatWasGivenUp(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if doubted := strings.Contains(p.Doubt(), "/aside"); doubted != row.doubted && !p.Inexact { // an outline can't tell a new stream from swept cuts
+			if doubted := strings.Contains(p.Doubt(), "/aside"); doubted != row.doubted && !p.Inexact { // an outline can't tell a new stream from swept restore points
 				t.Errorf("%s, until %d: the doubt is %q", row.folder, row.until, p.Doubt())
 			}
 		}

@@ -16,7 +16,8 @@ type pass struct {
 	*Plan
 	visit func(*archive.Chunk) error
 
-	// state has the description, stored offsets and sequences of the cut. With NoRestorePoint it is that of a part.
+	// state has the description, stored offsets and sequences of the restore point. With NoRestorePoint it is that
+	// of a part.
 	state    *archive.Contents
 	digester *archive.Digester // nil before the first chunk
 	marks    archive.Marks
@@ -103,7 +104,7 @@ func (s *pass) add(o *piece, c *archive.Chunk) error {
 		return o.damage("does not continue the earlier messages: " + err.Error())
 	}
 	if s.Basis == EarlierRestorePoint && c.BaseOffset >= s.sure && (s.last == nil || s.last.BaseOffset < s.sure) {
-		clear(s.marks.Sequences) // the cut knows better what came before it
+		clear(s.marks.Sequences) // the restore point knows better what came before it
 	}
 	s.marks.Follow(c)
 	s.last = c
@@ -127,7 +128,7 @@ func (s *pass) contents() *archive.Contents {
 	return c
 }
 
-// sequences gives each publisher its last mark. One without a mark keeps the cut's sequence, unless
+// sequences gives each publisher its last mark. One without a mark keeps the restore point's sequence, unless
 // that may belong to a message that is left out.
 func (s *pass) sequences() (list []archive.Sequence) {
 	all := map[string]uint64{}
@@ -148,13 +149,13 @@ func (s *pass) sequences() (list []archive.Sequence) {
 	return list
 }
 
-// holds reports whether a later cut's sequence is that of a message that the stream has had.
+// holds reports whether a later restore point's sequence is that of a message that the stream has had.
 func (s *pass) holds(q archive.Sequence) bool {
 	switch {
 	case s.digester.Next() >= s.state.Next:
 		return true
 	case s.last == nil:
-		return false // it may belong to a message between the wanted time and the cut's first offset
+		return false // it may belong to a message between the wanted time and the restore point's first offset
 	case s.last.BaseOffset < s.state.LogFirst:
 		return false // its LSN is that of another log
 	case s.dropped != nil:

@@ -85,7 +85,7 @@ func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Sour
 	return sources, nil
 }
 
-// clustersIn makes one request for each folder.
+// clustersIn finds the clusters' folders in a store, with one request for each folder.
 func clustersIn(ctx context.Context, store objects.Store) (names []string, _ error) {
 	for after, more := "", true; more; {
 		more = false
@@ -155,7 +155,7 @@ func (s *Source) String() string {
 	return s.URL
 }
 
-// retry repeats a request until the store has answered, for up to patience after the first failure.
+// retry repeats a request until the store has answered, for up to s.timeout after the first failure.
 func (s *Source) retry(ctx context.Context, request func() error) error {
 	var deadline time.Time
 	for {
@@ -184,7 +184,7 @@ func isLost(err error) bool {
 	return errors.Is(err, objects.ErrNotFound) || errors.Is(err, saving.ErrDamaged)
 }
 
-// list lists the keys with some prefixes. Cuts must come before their parts.
+// list lists the keys with some prefixes. Restore points must come before their parts.
 func (s *Source) list(ctx context.Context, prefixes ...string) (*Listing, error) {
 	l := &Listing{aside: s.Aside}
 	for _, prefix := range prefixes {
@@ -206,7 +206,7 @@ func (s *Source) listInto(ctx context.Context, l *Listing, prefix string) error 
 			from := after
 			for o, err := range s.folder.List(ctx, prefix, from, 0) {
 				if err != nil && after != from {
-					return nil // a list that has advanced gets new patience
+					return nil // the timeout starts again for a list that has advanced
 				}
 				if err != nil {
 					return err
@@ -230,7 +230,7 @@ func (s *Source) Has(ctx context.Context, stream chunk.Incarnation) (bool, error
 	return err == nil && len(l.streams()) > 0, err
 }
 
-// content is a whole part or cut that has been checked.
+// content is a whole part or restore point that has been checked.
 type content struct {
 	*archive.Contents
 	chunks []*archive.Chunk

@@ -193,7 +193,7 @@ func (st *State) loadManifest(ctx context.Context) (layout.Manifest, error) {
 	return layout.Manifest{}, nil
 }
 
-// passOver returns the error unless it is damage that the query accepts. Nobody expects a manifest aside.
+// passOver returns the error unless it is damage that the query accepts. A missing manifest in aside/ is no error.
 func (st *State) passOver(err error) error {
 	d, damaged := errors.AsType[*Damage](err)
 	switch {
@@ -224,8 +224,8 @@ func (st *State) take(key layout.Manifest, m *archive.Manifest) (err error) {
 	return nil
 }
 
-// loadOldest finds the streams whose first cuts may be swept. The sweep deletes a manifest
-// before the cuts of its time, so a stream that the oldest manifest lacks has all its cuts.
+// loadOldest finds the streams whose first restore points may be swept. The sweep deletes a manifest
+// before the restore points of its time, so a stream that the oldest manifest lacks has all its restore points.
 func (st *State) loadOldest(ctx context.Context) error {
 	all := st.listing.manifests()
 	if st.query.Until == archive.Forever || len(all) == 0 || st.source.Aside {
@@ -306,7 +306,7 @@ func (st *State) begun(stream chunk.Incarnation) *Origin {
 	return nil
 }
 
-// ErrRestorePointGone means that the bucket no longer has the cut with which a restore has begun.
+// ErrRestorePointGone means that the bucket no longer has the restore point with which a restore has begun.
 var ErrRestorePointGone = errors.New("the bucket no longer has the state with which the restore began")
 
 // Plan returns nil if the stream has no object. Errors: ErrRestorePointGone, ErrStore.

@@ -25,7 +25,7 @@ type claimer struct {
 	rivals  rivals
 
 	started time.Time
-	drawn   catalog.Claim // the last one that this process has recorded
+	drawn   catalog.Claim // the last claim that this process has recorded
 	// stated is the content of the last claim that this process has held.
 	stated   *Statement
 	statedIn catalog.Claim
@@ -66,7 +66,7 @@ func (c *claimer) run(ctx context.Context) {
 	}
 }
 
-// renew also returns the time from its start to the next call.
+// renew renews the cluster's claim. It returns the time from its start to the next call.
 func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	interval := c.config.Interval
 	b, err := c.record(ctx)

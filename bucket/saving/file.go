@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// file is a stream file in memory that becomes a part or a cut.
+// file is a stream file in memory that becomes a part or a restore point.
 type file struct {
 	buffer bytes.Buffer
 	writer *archive.Writer
@@ -85,13 +85,14 @@ func sealOf(file []byte) layout.Seal {
 	return layout.Seal{Size: int64(len(file)), Checksum: binary.BigEndian.Uint32(file[len(file)-4:])}
 }
 
-// termsOf returns a hash of what a cut says about a stream's name and limits, and of its trim.
+// termsOf returns a hash of what a restore point says about a stream's name and limits, and of its trim.
 func termsOf(c *Config, s *catalog.Stream) uint64 {
 	text, _ := json.Marshal([]any{c.Describe(s), s.Trim, s.Holes}) // a description that fails here fails the upload too
 	return hash(text)
 }
 
-// sumOf returns a hash of all that a cut says, but for its time. It is never 0. Each leader may list references in another order.
+// sumOf returns a hash of all that a restore point says, but for its time. It is never 0. Each leader may list
+// references in another order.
 func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, point.Next, point.Digest, terms))
 	for _, o := range point.Offsets {

@@ -98,7 +98,7 @@ func TestResume_afterHarm(t *testing.T) {
 			_ = c.bucket.Put(c.t.Context(), key, change(slices.Clone(data)))
 		}
 	}
-	point := rewrite(func(b []byte) []byte { return b[:100] })
+	truncate := rewrite(func(b []byte) []byte { return b[:100] })
 	flip := rewrite(func(b []byte) []byte { return slices.Replace(b, 500, 501, b[500]^1) })
 	for _, row := range []struct {
 		name    string
@@ -109,7 +109,7 @@ func TestResume_afterHarm(t *testing.T) {
 		first   chunk.Offset
 	}{
 		{"missing, and in the log", 0, remove, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}}, 0},
-		{"cut, and in the log", 0, point, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
+		{"truncated, and in the log", 0, truncate, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
 		{"damaged, and in the log", 0, flip, "", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
 		{"missing from the history", 4, remove, "lacks offsets 8 to 11", Change{GivesUp: []layout.Range{{First: 0, Next: 12}}, Aside: 3}, 12},
 	} {

@@ -22,7 +22,7 @@ type lease struct {
 	config *Config
 
 	mu       sync.Mutex // guards the five fields below
-	watching bool       // the view has been current, so later changes are news
+	watching bool       // the catalog view has caught up, so later changes of the claim are real renewals
 	began    time.Time  // when the process started, and then when watching did
 	cluster  string
 	held     catalog.Claim
@@ -85,7 +85,7 @@ func (l *lease) look() (*catalog.Bucket, time.Time) {
 	return b, l.renewed
 }
 
-// fresh is the part of the decision that needs no request.
+// fresh checks that the claim was renewed recently. It makes no request to the store.
 func (l *lease) fresh() (*catalog.Bucket, error) {
 	b, renewed := l.look()
 	switch {

@@ -57,9 +57,9 @@ type job struct {
 	restorePointAt time.Time
 	parted         int64     // the value of Progress.Bytes up to which the data is in parts
 	backlog        bool      // the last round has left full parts
-	paid           bool      // a full part has gone since the last cut
+	paid           bool      // a full part was uploaded since the last restore point
 	doomed         time.Time // since when a new limit waits for a round
-	warned         uint64    // the terms under which a loss was logged since the last cut, or 0
+	warned         uint64    // the terms under which a loss was logged since the last restore point, or 0
 	waiters        []chan<- error
 	running        bool
 	failures       int
@@ -67,7 +67,7 @@ type job struct {
 	err            error
 }
 
-// mark changes whenever a new cut might differ from the last one.
+// mark changes whenever a new restore point might differ from the last one.
 type mark struct {
 	changes, terms uint64
 	first          chunk.Offset
@@ -224,7 +224,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 	}
 	if j == nil {
 		j = &job{epochState: &epochState{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
-		j.backlog = s.Restoring() // it gets no cut, whose round would find the parts that the last leader has left
+		j.backlog = s.Restoring() // it gets no restore point, whose round would find the parts that the last leader has left
 		q.jobs[s.Incarnation] = j
 	}
 	if j.stream != s {
@@ -245,7 +245,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 
 func (j *job) mark() mark { return mark{j.progress.Changes, j.terms, j.stream.Stored.First} }
 
-// dirty reports whether the stream may need a cut. An incomplete restore gets none.
+// dirty reports whether the stream may need a restore point. An incomplete restore gets none.
 func (j *job) dirty() bool {
 	return (j.mark() != j.saved || j.stream.Stored.RestorePoint.Sum == 0) && !j.stream.Restoring()
 }
@@ -261,7 +261,7 @@ func (j *job) obstacle(barred error) error {
 }
 
 // expires reports whether Stored.First should rise now. A trim or a new limit may be a mistake, so it
-// first lets a round save what it deletes. Its patience begins when the process is no longer starting.
+// first lets a round save what it deletes. Its timeout begins when the process is no longer starting.
 func (j *job) expires(now time.Time, barred error) bool {
 	stored := &j.stream.Stored
 	unsaved := j.progress.Expired > max(stored.First, stored.RestorePoint.Next) && j.terms != stored.RestorePoint.Terms
@@ -282,7 +282,8 @@ func (j *job) hurry() {
 	j.failures = 0
 }
 
-// warnOfLoss logs that an expiry takes unsaved messages. A limit that outruns the uploads is logged once between two cuts.
+// warnOfLoss logs that an expiry takes unsaved messages. A limit that outruns the uploads is logged once between
+// two restore points.
 func (q *queue) warnOfLoss(j *job, barred error) {
 	stored := &j.stream.Stored
 	lost := layout.Range{First: max(stored.Next, stored.RestorePoint.Next), Next: j.progress.Expired}
@@ -314,8 +315,8 @@ func (q *queue) plan(j *job, now time.Time) plan {
 	}
 	full := int(min((int64(j.progress.Bytes)-j.parted)/int64(q.config.PartBytes), roundPartsMax))
 	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
-	switch point := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
-	case point || urgent:
+	switch pointDue := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
+	case pointDue || urgent:
 		return plan{due: true, budgeted: !urgent && !j.paid && !j.backlog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
 	case j.backlog:
 		return plan{due: true, partsMax: roundPartsMax}
@@ -341,7 +342,7 @@ func (q *queue) flush(f flush) {
 	}
 }
 
-// dispatch starts the rounds for which there is room and budget.
+// dispatch starts due rounds, as far as roundsMax and the upload budget allow.
 func (q *queue) dispatch(ctx context.Context) {
 	now, rate := time.Now(), q.config.UploadsPerSecond
 	q.budget = min(q.budget+now.Sub(q.refilled).Seconds()*rate, 1+rate*q.config.tick().Seconds())

@@ -14,7 +14,7 @@ import (
 
 // The functions of this file only read. folder is a cluster's folder: objects.Within(store, cluster).
 
-// ErrDamaged means that the store has sent a whole object, and that its bytes are wrong.
+// ErrDamaged means that the store has sent a whole object, and that the object is corrupt.
 var ErrDamaged = errors.New("the object is damaged")
 
 func list(ctx context.Context, folder objects.Store, into *layout.Inventory, prefix, after string) error {
@@ -48,7 +48,7 @@ func ReadPart(ctx context.Context, folder objects.Store, p layout.Part, visit fu
 	return readStream(ctx, folder, p.Key(), p.Seal, layout.Range{First: p.First, Next: p.Next}, visit)
 }
 
-// ReadRestorePoint is ReadPart for a cut.
+// ReadRestorePoint is ReadPart for a restore point.
 func ReadRestorePoint(ctx context.Context, folder objects.Store, c layout.RestorePoint, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	return readStream(ctx, folder, c.Key(), c.Seal, layout.Range{First: c.From, Next: c.Next}, visit)
 }
@@ -100,7 +100,7 @@ func (t *tailReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// explain never takes a failed request for damage.
+// explain classifies the error of a read. It never reports a failed request as corruption.
 func (t *tailReader) explain(key string, err error) error {
 	if _, bad := errors.AsType[*archive.FormatError](err); !bad {
 		return err
@@ -111,7 +111,7 @@ func (t *tailReader) explain(key string, err error) error {
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, key, err)
 }
 
-// ReadObject checks the part, cut or manifest that a key names.
+// ReadObject checks the part, restore point or manifest that a key names.
 func ReadObject(ctx context.Context, folder objects.Store, key string) (err error) {
 	if p, is := layout.ParsePart(key); is {
 		if _, err = ReadPart(ctx, folder, p, nil); err != nil {

@@ -37,7 +37,7 @@ type Resume struct {
 // Change says what a resume does to one stream, or with Stream 0 to the manifests.
 type Change struct {
 	Stream chunk.Incarnation `json:"incarnation,omitzero"`
-	// Unknown means that the cluster lacks the stream. Its name is then empty unless a cut tells it.
+	// Unknown means that the cluster lacks the stream. Its name is then empty unless a restore point tells it.
 	Unknown bool           `json:"unknown,omitempty"`
 	VHost   string         `json:"vhost,omitempty"`
 	Name    string         `json:"name,omitempty"`
@@ -240,7 +240,7 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation, acce
 	return s.config.do(ctx, &catalog.ResumeStream{Stream: i, Epoch: stream.Epoch, First: stream.Stored.First, Next: stream.Stored.Next, Stored: plan.Stored})
 }
 
-// planResume takes its cut after the list, so the log has all that its own uploads have.
+// planResume takes its restore point after the list, so the log has all that its own uploads have.
 // Unless dry is set, it may add a part.
 func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects, folder objects.Store, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
 	log := s.config.Log(i)
@@ -375,11 +375,11 @@ func flawedManifests(ctx context.Context, folder objects.Store, v *layout.Invent
 	return keys
 }
 
-// describeStranger takes the name from the last cut, if that can be read.
+// describeStranger takes the name from the last restore point, if that can be read.
 func describeStranger(ctx context.Context, folder objects.Store, o *layout.Objects) Change {
 	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.RestorePoints) + len(o.Parts)}
-	last, point := o.LastRestorePoint()
-	if !point {
+	last, hasPoint := o.LastRestorePoint()
+	if !hasPoint {
 		return change
 	}
 	if last.First < last.Next {

@@ -17,7 +17,8 @@ import (
 const (
 	// roundPartsMax bounds a round, so that other streams get their turn and progress is recorded.
 	roundPartsMax = 16
-	// The messages after the last part travel in each cut. They become a part at this share of a full one, or at this age.
+	// Messages that don't fill a part are uploaded again with every restore point. They get their own part at
+	// 1/remainderShare of a full one, or after a day.
 	remainderShare  = 32
 	remainderAgeMax = chunk.Timestamp(24 * time.Hour / time.Millisecond)
 )
@@ -45,8 +46,8 @@ type epochState struct {
 	log         Log
 
 	compared bool  // the bucket agrees with the log
-	clock    int64 // of the last cut
-	unsure   bool  // the bucket may have a cut that the catalog does not know
+	clock    int64 // of the last restore point
+	unsure   bool  // the bucket may have a restore point that the catalog does not know
 }
 
 // outcome is what a round tells the queue.
@@ -110,7 +111,7 @@ func (r *round) halt(ctx context.Context, why string) error {
 	return errors.New(why)
 }
 
-// begin takes a cut, and checks that the log continues the parts.
+// begin takes a restore point, and checks that the log continues the parts.
 func (r *round) begin(ctx context.Context) error {
 	view, stream, point, err := takeRestorePoint(ctx, r.config, r.incarnation, r.log)
 	if err != nil {
@@ -168,7 +169,7 @@ func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, l
 	return step, nil
 }
 
-// takeRestorePoint returns a cut together with the catalog's stream at that moment.
+// takeRestorePoint returns a restore point together with the catalog's stream at that moment.
 func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log Log) (*catalog.State, *catalog.Stream, *RestorePoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
@@ -297,7 +298,8 @@ func (r *round) put(ctx context.Context, key string, data []byte) error {
 	return r.config.folder(r.bucket).Put(ctx, key, data)
 }
 
-// description has the cut's time. So a part that is uploaded again gets a new key, and a late deletion of the old one can't take it.
+// description has the restore point's time. So a part that is uploaded again gets a new key, and a late deletion
+// of the old one can't take it.
 func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
 	d.Time = time.UnixMilli(int64(r.restorePoint.Time)).UTC()

@@ -100,7 +100,7 @@ func TestBudget(t *testing.T) {
 		}
 		budget := 2 * streams
 		if puts := c.counts()["put cuts/"]; puts > budget+3*(rate+1) || puts < budget*9/10 {
-			t.Errorf("%d cuts in %v, and the budget is %d", puts, 2*turn, budget)
+			t.Errorf("%d restore points in %v, and the budget is %d", puts, 2*turn, budget)
 		}
 		for _, n := range c.nodes {
 			report := n.service.Report()
@@ -203,7 +203,7 @@ func TestOutage_limitsStillApply(t *testing.T) {
 func TestNewLimit_savesFirst(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, m *model) {
 		c.publish(m, 10)
-		c.pass(2 * time.Second) // the next cut is an interval away
+		c.pass(2 * time.Second) // the next restore point is an interval away
 		for range 19 {
 			c.publish(m, 10)
 		}
@@ -212,7 +212,7 @@ func TestNewLimit_savesFirst(t *testing.T) {
 		c.pass(10 * time.Second)
 		v, _ := List(t.Context(), c.folder())
 		if !slices.ContainsFunc(v.Of(1).RestorePoints, func(c layout.RestorePoint) bool { return c.First == 0 && c.Next == 80 }) || c.stored(1).First != 72 {
-			t.Errorf("no cut has what the limit has deleted: %+v\n%s", c.stored(1), strings.Join(c.data(), "\n"))
+			t.Errorf("no restore point has what the limit has deleted: %+v\n%s", c.stored(1), strings.Join(c.data(), "\n"))
 		}
 	})
 }
@@ -250,7 +250,8 @@ func (c *site) lowerLimit(m *model) {
 	c.locked(func() { m.keep = 4 })
 }
 
-// wantLimited checks that lowerLimit has applied, and that a cut has what it deleted or else the log names that once.
+// wantLimited checks that lowerLimit has applied, and that a restore point has what it deleted or else the log
+// names that once.
 func (c *site) wantLimited(saved bool) {
 	c.t.Helper()
 	v, _ := List(c.t.Context(), c.folder())
@@ -353,7 +354,7 @@ func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
 		c.publish(m, 10)
 		c.pass(time.Minute)
 		named := now()
-		want("while cuts fail", idle, named)
+		want("while restore points fail", idle, named)
 
 		c.locked(func() { c.noManifests = true })
 		c.create("unnamed", 2, "n1")

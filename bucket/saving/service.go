@@ -1,4 +1,5 @@
-// Package saving saves a cluster's streams to a bucket, and deletes what has expired there.
+// Package saving saves a cluster's streams to a bucket, and deletes what has expired there. It is the write path
+// of continuous backup and tiered storage.
 //
 // Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
 // round.go does it). On the metadata's leader it also renews the claim (claim.go, statement.go), writes manifests
@@ -9,8 +10,8 @@
 //
 // Invariants:
 //
-//   - The catalog records a part or a cut only after the store has acknowledged it.
-//   - A cut is written only after the parts that it needs.
+//   - The catalog records a part or a restore point only after the store has acknowledged it.
+//   - A restore point is written only after the parts that it needs.
 //   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves.
 //   - Only the sweep deletes data.
 //   - No replica waits for the bucket.
@@ -47,7 +48,7 @@ type Metadata interface {
 type Log interface {
 	// Progress is cheap, and never waits.
 	Progress() Progress
-	// RestorePoint fails unless the replica leads. All of the cut's messages are committed.
+	// RestorePoint fails unless the replica leads. All of the restore point's messages are committed.
 	RestorePoint(ctx context.Context) (*RestorePoint, error)
 	// Read yields the committed chunks of the local log, from the one that holds an offset or follows it.
 	// Each is valid until the next.
@@ -124,7 +125,7 @@ const (
 	PartBytes = 8 << 20
 	// BuffersMax full parts are uploaded at once.
 	BuffersMax = 4
-	// metadataTimeout bounds a call of the metadata, and the wait for a cut.
+	// metadataTimeout bounds a call of the metadata, and the wait for a restore point.
 	metadataTimeout = 15 * time.Second
 	// startTicks is how long the metadata's leader may take to turn saving on.
 	startTicks = 60
@@ -234,9 +235,9 @@ func (s *Service) report(ctx context.Context) {
 	}
 }
 
-// Report says how this node's share goes.
+// Report describes the state of this node's uploads.
 type Report struct {
-	// Unsaved lists the streams that the node leads, and that have changed since their last cut.
+	// Unsaved lists the streams that the node leads, and that have changed since their last restore point.
 	Unsaved []Unsaved
 	// SavedBytes counts the messages that the bucket holds of the streams that the node leads.
 	SavedBytes uint64
@@ -314,7 +315,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// signal wakes the reader of a channel with room for one value.
+// signal wakes the reader of a channel of capacity 1.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -54,7 +54,7 @@ type simulation struct {
 	barred *site
 	// diverged are the streams whose log has lost messages that the bucket may have, with the epoch in which that happened.
 	diverged map[chunk.Incarnation]chunk.Epoch
-	// sent has the time at which each cut was sent. deleted has that of each deletion of a stream.
+	// sent has the time at which each restore point was sent. deleted has that of each deletion of a stream.
 	sent    map[string]time.Time
 	deleted map[chunk.Incarnation]time.Time
 	streams int
@@ -417,7 +417,7 @@ func (s *simulation) checkMessages(stream *catalog.Stream, first, next chunk.Off
 	if point != nil {
 		contents, failed := ReadRestorePoint(ctx, folder, *point, visit)
 		if err = errors.Join(err, failed); err == nil && (contents.Next != m.next() || contents.Offsets[0].Offset != m.offset) {
-			err = fmt.Errorf("the last cut has %+v, and the log ends at %d with offset %d", contents, m.next(), m.offset)
+			err = fmt.Errorf("the last restore point has %+v, and the log ends at %d with offset %d", contents, m.next(), m.offset)
 		}
 	}
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 // Statement is the content of a claim. It says what the folder had at that moment. Keys can't show
-// that: an idle stream looks like one whose saving has stopped, or whose newest cut has vanished.
+// that: an idle stream looks like one whose saving has stopped, or whose newest restore point has vanished.
 type Statement struct {
 	Node string          `json:"node"`
 	Time chunk.Timestamp `json:"time"`
@@ -27,7 +27,7 @@ type Statement struct {
 	Streams map[chunk.Incarnation]UploadStatus `json:"streams"`
 }
 
-// UploadStatus describes the last cut of a stream, or the last manifest.
+// UploadStatus describes the last restore point of a stream, or the last manifest.
 type UploadStatus struct {
 	Epoch       chunk.Epoch     `json:"epoch,omitempty"`
 	ClockMillis int64           `json:"clock,omitempty"`
@@ -37,7 +37,7 @@ type UploadStatus struct {
 	Complete chunk.Timestamp `json:"complete,omitempty"`
 }
 
-// Place returns what orders the cut among those of its stream.
+// Place returns the sort key of the restore point among those of its stream.
 func (s UploadStatus) Place() catalog.SavedRestorePoint {
 	return catalog.SavedRestorePoint{Epoch: s.Epoch, ClockMillis: s.ClockMillis}
 }
@@ -90,7 +90,7 @@ func ReadClaim(ctx context.Context, folder objects.Store, c catalog.Claim) (*Sta
 	return s, nil
 }
 
-// Lag says how long ago the bucket lacked nothing of a stream, as the leader of an epoch knows it.
+// Lag says how long ago the bucket last had all of a stream, according to the leader of an epoch.
 type Lag struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Epoch  chunk.Epoch       `json:"epoch"`
@@ -99,7 +99,7 @@ type Lag struct {
 	at time.Time
 }
 
-// Lags returns those of the streams that this node leads, as far as it knows them. It never waits.
+// Lags returns the upload lags of the streams that this node leads, as far as it knows them. It never waits.
 func (s *Service) Lags() (lags []Lag) {
 	if report := s.queue.report.Load(); report != nil {
 		for _, l := range report.lags {
@@ -117,7 +117,7 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}
 	lags := c.config.Lags(asking)
 	held := c.heldStatement(asking, b)
-	view, err := c.config.current(ctx) // it has the cuts of the lags, and shows whether their leaders still led
+	view, err := c.config.current(ctx) // it has the restore points of the lags, and shows whether their leaders still led
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,8 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	return s, nil
 }
 
-// heldStatement returns an empty one if the held claim can't be read. The next claim then says less.
+// heldStatement returns the held claim's statement, or an empty one if that can't be read. The next claim then
+// says less.
 func (c *claimer) heldStatement(ctx context.Context, b *catalog.Bucket) *Statement {
 	switch {
 	case b.Held.Random == 0:

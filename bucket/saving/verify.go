@@ -27,7 +27,7 @@ type Verification struct {
 type Finding struct {
 	VHost  string `json:"vhost,omitempty"`
 	Stream string `json:"stream,omitempty"`
-	// Damaged is the key of an object whose bytes are wrong.
+	// Damaged is the key of a corrupt object.
 	Damaged string `json:"damaged,omitempty"`
 	// Foreign means that the object is not ours. It endangers nothing.
 	Foreign bool   `json:"foreign,omitempty"`
@@ -106,7 +106,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	return s.addFindings(ctx, after.Bucket(), news)
 }
 
-// addFindings puts those of further streams before the last sweep's. They last until the next sweep or resume.
+// addFindings puts the findings of further streams before the last sweep's. They last until the next sweep or resume.
 func (s *Service) addFindings(ctx context.Context, b *catalog.Bucket, news []catalog.SweepFinding) error {
 	if b == nil {
 		return nil
