@@ -37,11 +37,11 @@ type audit struct {
 func (a *audit) run() findingList {
 	offers, byVHost := map[qualifiedName]*offered{}, map[string][]*catalog.Stream{}
 	for i := range a.there.streams {
-		offers[placeOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
+		offers[qualifiedNameOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
 	}
 	for _, s := range a.promoted {
 		byVHost[s.VHost] = append(byVHost[s.VHost], s)
-		a.limits(s, offers[placeOf(s)])
+		a.limits(s, offers[qualifiedNameOf(s)])
 	}
 	a.demotions(offers)
 	a.publishers(offers)
@@ -137,7 +137,7 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 	streams, others := queuesOf(section)
 	promoted := map[qualifiedName]bool{}
 	for _, s := range a.promoted {
-		promoted[placeOf(s)] = true
+		promoted[qualifiedNameOf(s)] = true
 	}
 	for _, name := range streams {
 		at := qualifiedName{vhost, name}
@@ -187,14 +187,14 @@ func (a *audit) unfollowed(name string, section *definitions.File) {
 
 func (a *audit) limits(s *catalog.Stream, source *offered) {
 	if source == nil {
-		a.add(Noted, KindMessages, placeOf(s), "the source no longer has it")
+		a.add(Noted, KindMessages, qualifiedNameOf(s), "the source no longer has it")
 		return
 	}
-	if point := s.Retention().LoweredLimits(source.Retention()); point != "" {
-		a.add(Refuses, KindRetention, placeOf(s), "it keeps less than its source: %s", point)
+	if lowered := s.Retention().LoweredLimits(source.Retention()); lowered != "" {
+		a.add(Refuses, KindRetention, qualifiedNameOf(s), "it keeps less than its source: %s", lowered)
 	}
-	if point := source.Retention().LoweredLimits(s.Retention()); point != "" {
-		a.add(Noted, KindRetention, placeOf(s), "it keeps more than its source, which has %s", point)
+	if lowered := source.Retention().LoweredLimits(s.Retention()); lowered != "" {
+		a.add(Noted, KindRetention, qualifiedNameOf(s), "it keeps more than its source, which has %s", lowered)
 	}
 }
 
@@ -203,7 +203,7 @@ func (a *audit) demotions(offers map[qualifiedName]*offered) {
 	var open []qualifiedName
 	demoted := 0
 	for _, s := range a.promoted {
-		switch at := placeOf(s); {
+		switch at := qualifiedNameOf(s); {
 		case offers[at] == nil:
 		case !offers[at].mirrored:
 			open = append(open, at)
@@ -236,8 +236,8 @@ func (a *audit) publishers(offers map[qualifiedName]*offered) {
 	}
 	open := map[qualifiedName]bool{} // has the streams and their virtual hosts
 	for _, s := range a.promoted {
-		if source := offers[placeOf(s)]; source != nil && !source.mirrored {
-			open[placeOf(s)] = true
+		if source := offers[qualifiedNameOf(s)]; source != nil && !source.mirrored {
+			open[qualifiedNameOf(s)] = true
 			open[qualifiedName{vhost: s.VHost}] = true
 		}
 	}

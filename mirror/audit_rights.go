@@ -61,7 +61,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 	}
 }
 
-// administrators names those of RabbitMQ that few operators mean to keep: guest, and the feed's own user.
+// administrators names RabbitMQ's administrators that few operators mean to keep: guest, and the feed's own user.
 func (a *audit) administrators(uncopied bool) {
 	if _, exists := a.here.User(a.feed.Source.User); uncopied && !exists {
 		a.add(Noted, KindRights, qualifiedName{}, "the feed's user %q may only read on the source, so it is not copied", a.feed.Source.User)
@@ -98,7 +98,7 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 	}
 }
 
-// limitsIn reads a user's limits. A negative one is none.
+// limitsIn reads a user's limits. A negative value means no limit.
 func limitsIn(text json.RawMessage) (limits map[string]int64) {
 	_ = json.Unmarshal(text, &limits) // RabbitMQ writes no limits as an empty list
 	maps.DeleteFunc(limits, func(_ string, most int64) bool { return most < 0 })

@@ -14,16 +14,16 @@ import (
 const alternateKey = "alternate-exchange"
 
 // differences reports what an import of a part of the source would change here, or would skip.
-func (a *audit) differences(verdict Severity, kind Kind, vhost string, part *definitions.File) {
+func (a *audit) differences(severity Severity, kind Kind, vhost string, part *definitions.File) {
 	plan := definitions.NewPlan(part, a.here, definitions.Options{VHost: vhost, ShortenRetention: true})
 	for _, e := range plan.Report.Entries {
 		switch at := (qualifiedName{vhost: vhost}); e.Outcome {
 		case definitions.Created:
-			a.add(verdict, kind, at, "the %s %q is missing here", e.Kind, e.Name)
+			a.add(severity, kind, at, "the %s %q is missing here", e.Kind, e.Name)
 		case definitions.Updated:
-			a.add(verdict, kind, at, "the %s %q differs from the source's", e.Kind, e.Name)
+			a.add(severity, kind, at, "the %s %q differs from the source's", e.Kind, e.Name)
 		case definitions.Skipped:
-			a.add(verdict, kind, at, "the source's %s %q can't be copied: %s", e.Kind, e.Name, e.Reason)
+			a.add(severity, kind, at, "the source's %s %q can't be copied: %s", e.Kind, e.Name, e.Reason)
 		}
 	}
 }

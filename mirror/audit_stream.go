@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// storedOffsets holds a stream's stored offsets by reference.
+// storedOffsets holds a stream's stored offsets by consumer name (the protocol's reference).
 type storedOffsets map[string]chunk.Offset
 
 // streamAudit compares a mirror's log with its source. It does no I/O.
@@ -53,7 +53,7 @@ func goingOf(units []retention.Unit) (g going) {
 	return g
 }
 
-// run also reports whether the promotion lifts the stream's max-age.
+// run returns the stream's findings, and reports whether the promotion lifts the stream's max-age.
 func (a *streamAudit) run() (_ findingList, lifts bool) {
 	if a.asked {
 		a.ends()
@@ -64,7 +64,7 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 }
 
 func (a *streamAudit) ends() {
-	at := placeOf(a.stream)
+	at := qualifiedNameOf(a.stream)
 	if a.there.first < a.here.first {
 		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
 	}
@@ -88,7 +88,7 @@ func (a *streamAudit) offsets() {
 		}
 	}
 	if len(differing) > 0 {
-		a.add(Refuses, KindOffsets, placeOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
+		a.add(Refuses, KindOffsets, qualifiedNameOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
 	}
 	for _, reference := range slices.Sorted(maps.Keys(a.here.offsets)) {
 		if _, known := a.there.offsets[reference]; a.asked && !known && a.here.offsets[reference] != tracking.AtStart { // the source's answer lacks these
@@ -96,7 +96,7 @@ func (a *streamAudit) offsets() {
 		}
 	}
 	if len(own) > 0 {
-		a.add(Noted, KindOffsets, placeOf(a.stream), "only this cluster has stored offsets for %s", quoted(own))
+		a.add(Noted, KindOffsets, qualifiedNameOf(a.stream), "only this cluster has stored offsets for %s", quoted(own))
 	}
 }
 
@@ -114,7 +114,7 @@ func (o storedOffsets) text(reference string) string {
 // retention names what goes after the promotion. A mirror keeps all that its source has, and RabbitMQ
 // never deletes its newest segment.
 func (a *streamAudit) retention() (lifts bool) {
-	at, g := placeOf(a.stream), a.going
+	at, g := qualifiedNameOf(a.stream), a.going
 	liftable := a.goingLifted.messages < g.messages
 	lifts = liftable && a.liftMaxAge
 	if lifts {

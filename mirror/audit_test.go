@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// wantFindings compares each finding with "verdict kind: part of its text".
+// wantFindings compares each finding with "severity kind: part of its text".
 func wantFindings(t *testing.T, name string, got findingList, want ...string) {
 	t.Helper()
 	same := len(got) == len(want)
@@ -174,10 +174,10 @@ func overlay(file, with *definitions.File) {
 func TestAudit_waitsForTheLeaderOfADemotedSource(t *testing.T) {
 	orders := &catalog.Stream{VHost: "/", Name: "orders"}
 	a := &audit{promoted: []*catalog.Stream{orders}, clients: &clients{}, there: &offer{all: &backup.Catalog{}}}
-	a.demotions(map[qualifiedName]*offered{placeOf(orders): {mirrored: true}})
+	a.demotions(map[qualifiedName]*offered{qualifiedNameOf(orders): {mirrored: true}})
 	wantFindings(t, "without a leader", a.findingList, "refuses changing: has not yet replaced the leader")
 	a.findingList = nil
-	a.demotions(map[qualifiedName]*offered{placeOf(orders): {mirrored: true, home: "a third site"}})
+	a.demotions(map[qualifiedName]*offered{qualifiedNameOf(orders): {mirrored: true, home: "a third site"}})
 	wantFindings(t, "a mirror", a.findingList, "note writable: a mirror too")
 }
 
@@ -214,7 +214,7 @@ func TestAudit_asksRabbitMQForPublishers(t *testing.T) {
 		file, _ := definitions.Parse([]byte(`{"permissions": [{"user": "reader", "vhost": "/", "read": ".*"}]}`))
 		a := &audit{feed: f, promoted: []*catalog.Stream{orders}, there: &offer{all: &backup.Catalog{Definitions: file}}}
 		a.clients = a.clientsOf(t.Context(), from)
-		a.publishers(map[qualifiedName]*offered{placeOf(orders): {}})
+		a.publishers(map[qualifiedName]*offered{qualifiedNameOf(orders): {}})
 		wantFindings(t, name, a.findingList, c.want...)
 	}
 }

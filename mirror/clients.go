@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/admin"
 )
 
-// clients is what a source tells about those who could still write to it. Virtual hosts have the
+// clients is what a source tells about the clients that could still write to it. Virtual hosts have the
 // source's names, except in closed.
 type clients struct {
 	publishers  []publisher
@@ -93,8 +93,9 @@ func (c *clients) askMillrace(ctx context.Context, from *source) error {
 	return nil
 }
 
-// askDemoted reads both facts from one state of the source's catalog. A demotion takes the leader away,
-// and the next one is recorded only after a majority has fenced the old one.
+// askDemoted reads whether streams are demoted, and whether they have a leader, from one state of the source's
+// catalog. A demotion takes the leader away, and the next one is recorded only after a majority has fenced the
+// old one.
 func (c *clients) askDemoted(ctx context.Context, from *source, localVHost func(string) (string, bool)) error {
 	var streams []admin.Stream
 	if err := from.getList(ctx, "/api/v1/streams", &streams); err != nil {

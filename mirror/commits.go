@@ -57,8 +57,8 @@ func (q commits) lastDone() <-chan struct{} {
 	return q[len(q)-1].done
 }
 
-// awaitCapacity waits until the node is less than aheadBytes ahead, or only the newest batch is left.
-// It also takes the answers that have come, so that a failure ends the attempt early.
+// awaitCapacity applies backpressure: it waits until the node has less than aheadBytes uncommitted, or only the
+// newest batch is left. It also takes the answers that have come, so that a failure ends the attempt early.
 func (q *commits) awaitCapacity(ctx context.Context, m *memory) error {
 	return q.awaitWhile(ctx, func() bool { return len(*q) > 1 && ((*q)[0].answered() || m.uncommitted.Load() >= aheadBytes) })
 }

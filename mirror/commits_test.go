@@ -23,11 +23,11 @@ func TestCommits_boundWhatANodeIsAhead(t *testing.T) {
 		own             []int
 		others, answers int
 	}{
-		"small batches do not wait":         {own: []int{quarter, quarter, quarter}},
-		"the limit waits for the oldest":    {own: []int{quarter, 2 * quarter, quarter}, answers: 1},
-		"other streams count":               {own: []int{quarter, quarter, quarter}, others: 2 * quarter, answers: 2},
-		"the newest batch needs no room":    {own: []int{1, 2 * aheadBytes}, answers: 1},
-		"a stream does not wait for others": {own: []int{1, 1, 1}, others: aheadBytes, answers: 2},
+		"small batches do not wait":                 {own: []int{quarter, quarter, quarter}},
+		"the limit waits for the oldest":            {own: []int{quarter, 2 * quarter, quarter}, answers: 1},
+		"other streams count":                       {own: []int{quarter, quarter, quarter}, others: 2 * quarter, answers: 2},
+		"the newest batch never waits for capacity": {own: []int{1, 2 * aheadBytes}, answers: 1},
+		"a stream does not wait for others":         {own: []int{1, 1, 1}, others: aheadBytes, answers: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -20,7 +20,7 @@ const (
 	recordTimeout = 2 * time.Second
 )
 
-// copiedReferences are the references that a mirror has from its source. They go when the source forgets
+// copiedReferences are the consumer names that a mirror has from its source. They are deleted when the source forgets
 // them, and those of the mirror's own consumers stay. The log does not tell the two apart, so the catalog
 // keeps digests for the next leader.
 type copiedReferences struct {

@@ -12,14 +12,14 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// deletionsAtOnce is how many definitions one reading may delete unasked. More suggest that the source
-// has lost its metadata, which is when the standby needs its own.
+// deletionsAtOnce is how many definitions one reading of the source may delete without an operator's consent.
+// More suggest that the source has lost its metadata, which is when the standby needs its own.
 const deletionsAtOnce = 5
 
 // vhostLimits is the component of the parameter that holds the limits of a virtual host.
 const vhostLimits = "vhost-limits"
 
-// Definition is one that a feed of a whole cluster has not copied, or not deleted.
+// Definition names a definition that a feed of a whole cluster has not copied, or not deleted.
 type Definition struct {
 	Kind   string `json:"kind"`
 	VHost  string `json:"vhost,omitempty"`
@@ -133,7 +133,7 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 		there[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
 	}
 	for s := range view.Streams() {
-		if !s.Mirrored() && s.Created <= f.Created && !there[placeOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
+		if !s.Mirrored() && s.Created <= f.Created && !there[qualifiedNameOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
 			list = append(list, Definition{"stream", s.VHost, s.Name, "the source does not have it, so its messages are only here; export or delete it"})
 		}
 	}

@@ -1,5 +1,5 @@
 // Package mirror copies streams of RabbitMQ or of another Millrace cluster into read-only streams,
-// and promotes those.
+// and promotes those for a failover or a migration.
 //
 // The catalog holds the feeds, and marks the streams that are mirrors. The metadata's leader reads
 // each source's definitions and creates the mirrors (feed.go). The leader of each mirror runs its
@@ -7,7 +7,7 @@
 //
 //	RabbitMQ ── subscription ─▶ rabbit.go ───┐
 //	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
-//	Millrace ── cut, chunks ──▶ millrace.go ─┘
+//	Millrace ── backup calls ─▶ millrace.go ─┘
 //
 // A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
 // promotion asks the source for them (inspect.go). Read tail.go first, then worker.go.
@@ -24,5 +24,5 @@
 //  3. A worker first finds the mirror's last chunk in the source. If the source has deleted that
 //     chunk, it must not begin after what the worker has read. Otherwise the mirror halts.
 //  4. A stream takes chunks from its worker or from publishers, never from both.
-//  5. A feed shortens the limits of an existing mirror only after it was level with that source.
+//  5. A feed shortens the limits of an existing mirror only after the mirror was level (caught up) with that source.
 package mirror

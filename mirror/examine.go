@@ -109,7 +109,8 @@ func (p *promotion) askLeaders(path string) {
 	askLeaders(p.r.Context(), p.r.User, p.peers, path, p.streams, p.mirrorStates)
 }
 
-// awaitStillness leaves an error in each standing that is not level twice, with no change in between.
+// awaitStillness records an error for each mirror that is not level with its source in two comparisons, with no
+// change in between.
 func (p *promotion) awaitStillness() error {
 	if p.q.Force {
 		return nil
@@ -125,13 +126,13 @@ func (p *promotion) awaitStillness() error {
 		p.askLeaders(comparePath)
 		for i, m := range p.mirrorStates {
 			if err := m.since(first[i]); err != nil && !m.failed() {
-				p.add(Refuses, KindChanging, placeOf(p.streams[i]), "%v", err)
+				p.add(Refuses, KindChanging, qualifiedNameOf(p.streams[i]), "%v", err)
 			}
 		}
 	}
 	for i, m := range p.mirrorStates {
 		if m.failed() {
-			p.add(Refuses, KindMessages, placeOf(p.streams[i]), "%s", m.Error)
+			p.add(Refuses, KindMessages, qualifiedNameOf(p.streams[i]), "%s", m.Error)
 		}
 	}
 	return nil
@@ -150,11 +151,11 @@ func (p *promotion) inspect(sourceAnswers bool) {
 	}
 	for i, stream := range p.streams {
 		p.mirrorStates[i].Error = ""
-		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[placeOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
+		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
-		m, at := &p.mirrorStates[i], placeOf(stream)
+		m, at := &p.mirrorStates[i], qualifiedNameOf(stream)
 		switch {
 		case m.failed() && !unsettled[at]:
 			p.add(Refuses, KindMessages, at, "%s", m.Error)

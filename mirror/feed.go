@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// keptSuffix ends the name of a stream that has made room for a mirror.
+// keptSuffix is appended to the name of a stream that is renamed so that a mirror can take its name.
 const keptSuffix = ".before-failback"
 
 // stepsAtOnce bounds the streams that one call works on together.
@@ -37,7 +37,7 @@ func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) 
 	return change
 }
 
-// takeOver makes the catalog follow an offer. Every step may be repeated, and none deletes a stream.
+// takeOver makes the catalog follow an offer. Every step is idempotent, and none deletes a stream.
 func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *offer, accepted []catalog.Item) (findings, error) {
 	adopt := func(ctx context.Context) []Mirror {
 		rows := make([]Mirror, len(o.streams))
@@ -137,8 +137,8 @@ func (a adoption) run(ctx context.Context) Mirror {
 
 // noteFor returns what users should know about a mirror of the stream.
 func (o *offered) noteFor(mirror *catalog.Stream) string {
-	if point := mirror.Retention().LoweredLimits(o.Retention()); point != "" {
-		return "it keeps less than its source: " + point
+	if lowered := mirror.Retention().LoweredLimits(o.Retention()); lowered != "" {
+		return "it keeps less than its source: " + lowered
 	}
 	return o.note
 }
@@ -198,7 +198,7 @@ func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.S
 	return mirror, true, err
 }
 
-// create sets aside a stream that has the name.
+// create creates the mirror. A stream that already has its name is kept under another one.
 func (a adoption) create(ctx context.Context, view *catalog.State) (*catalog.Stream, error) {
 	first, err := a.source.firstOffset(ctx, a.stream.Name)
 	if err != nil {
@@ -226,7 +226,7 @@ func (a adoption) current() (*catalog.Stream, error) {
 	return nil, fmt.Errorf("%w: it has changed meanwhile", catalog.ErrNoMirror)
 }
 
-// keptName returns a free name for a stream that makes room for a mirror. The source may have kept
+// keptName returns a free name for a stream that gives up its name to a mirror. The source may have kept
 // streams too, whose mirrors need their names.
 func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
 	name := s.Name + keptSuffix
@@ -241,14 +241,14 @@ func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
 
 func (o *offer) has(at qualifiedName) bool {
 	for i := range o.streams {
-		if placeOf(&o.streams[i].Stream) == at {
+		if qualifiedNameOf(&o.streams[i].Stream) == at {
 			return true
 		}
 	}
 	return false
 }
 
-// noteKept tells in each row under which name the stream that had its place is kept.
+// noteKept adds to each mirror's row the new name of the stream that the mirror has replaced.
 func noteKept(rows []Mirror, before, now *catalog.State) {
 	for i, m := range rows {
 		old, existed := before.Stream(m.VHost, m.Stream)

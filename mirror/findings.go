@@ -53,23 +53,23 @@ const (
 // Acceptable are the kinds that Request.Accept may name.
 var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable}
 
-// Severity says what a Finding does to a promotion.
+// Severity says what a Finding does to a promotion. Its JSON key is "verdict".
 type Severity string
 
-// The verdicts. A finding refuses if messages would be lost or applications locked out.
+// The severities. A finding refuses if messages would be lost or applications locked out.
 const (
 	Refuses  Severity = "refuses"
 	Accepted Severity = "accepted" // it would refuse, but a flag has accepted it
 	Noted    Severity = "note"
 )
 
-// findingList collects those of an audit.
+// findingList collects the findings of an audit.
 type findingList []Finding
 
-func placeOf(s *catalog.Stream) qualifiedName { return qualifiedName{s.VHost, s.Name} }
+func qualifiedNameOf(s *catalog.Stream) qualifiedName { return qualifiedName{s.VHost, s.Name} }
 
-func (l *findingList) add(verdict Severity, kind Kind, at qualifiedName, format string, args ...any) {
-	*l = append(*l, Finding{Kind: kind, Severity: verdict, VHost: at.vhost, Stream: at.name, Text: fmt.Sprintf(format, args...)})
+func (l *findingList) add(severity Severity, kind Kind, at qualifiedName, format string, args ...any) {
+	*l = append(*l, Finding{Kind: kind, Severity: severity, VHost: at.vhost, Stream: at.name, Text: fmt.Sprintf(format, args...)})
 }
 
 func refusesIf(harmful bool) Severity {
@@ -112,7 +112,7 @@ func (l findingList) judged(q *Request) []Finding {
 	return list
 }
 
-// findingsMax bounds the findings of one kind and verdict about definitions, so that they fit one
+// findingsMax bounds the findings of one kind and severity about definitions, so that they fit one
 // answer between nodes.
 const findingsMax = 1000
 

@@ -12,7 +12,8 @@ const hedgeAfter = 2 * time.Second
 
 // race makes attempts that may overlap.
 type race[T any] struct {
-	// tries may follow a failure or a silence, and spares only a silence.
+	// tries counts the attempts that may start after a failure or a silence. spares counts further ones that only a
+	// silence starts.
 	tries, spares int
 	timeout       time.Duration
 	// try calls alive whenever it makes progress.

@@ -9,7 +9,7 @@ import (
 )
 
 // A lost source has given out offsets that its mirror lacks. Running consumers come back at those
-// offsets, and would skip new messages that got them again. So a forced promotion leaves a hole.
+// offsets, and would skip new messages that got them again. So a forced promotion leaves a hole (an offset gap).
 
 // holeRequest describes the promotion of one mirror.
 type holeRequest struct {

@@ -44,7 +44,7 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 	})(r)
 }
 
-// inspect fills in a standing's Inspection and Lift. It asks the source until asking ends.
+// inspect fills in a mirrorState's Inspection and Lift. It asks the source until asking ends.
 func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error) {
 	in := m.Inspection
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
@@ -67,7 +67,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 			a.there = there
 		case m.Force:
 			a.asked = false
-			a.add(Noted, KindUnknown, placeOf(w.stream), "its start and its stored offsets were not compared: %v", err)
+			a.add(Noted, KindUnknown, qualifiedNameOf(w.stream), "its start and its stored offsets were not compared: %v", err)
 		default:
 			return err
 		}
@@ -79,7 +79,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 
 // lacks says what the last comparison has left uncopied.
 func (w *worker) lacks(a *streamAudit) {
-	switch m, at := w.status(), placeOf(w.stream); {
+	switch m, at := w.status(), qualifiedNameOf(w.stream); {
 	case w.stream.Mirror.Switched:
 		a.add(Noted, KindUnknown, at, "a switch has handed it to another site, so it lacks the messages which that site has taken")
 	case w.stream.Mirror.Demoted:

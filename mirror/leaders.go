@@ -19,7 +19,7 @@ import (
 // Behind a load balancer all nodes of RabbitMQ may advertise one address. The stream protocol then does not
 // tell a leader from a replica, and only the management API names the nodes of streams and connections.
 const (
-	// exploreDials lead to each of a few nodes, even if the balancer picks at random.
+	// exploreDials connections are enough to reach each node of a small cluster, even if the balancer picks at random.
 	exploreDials = 12
 	// namedWithin covers two rounds of RabbitMQ's statistics, which list a new connection.
 	namedWithin = 11 * time.Second

@@ -15,14 +15,14 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A worker takes a cut every pollMin while the source changes. That grows to pollMax while it doesn't.
+// A worker takes a restore point every pollMin while the source changes. That grows to pollMax while it doesn't.
 const (
 	pollMin = 250 * time.Millisecond
 	pollMax = 5 * time.Second
 )
 
-// fromMillrace follows a Millrace stream with the calls of a backup. Each round takes a cut, copies
-// the chunks up to it, and then makes the sequences and stored offsets equal to the cut's.
+// fromMillrace follows a Millrace stream with the calls of a backup. Each round takes a restore point, copies
+// the chunks up to it, and then makes the sequences and stored offsets equal to the restore point's.
 type fromMillrace struct {
 	*worker
 	tail *tail
@@ -128,7 +128,7 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 }
 
 // sequencesOf returns the sequences that a chunk carries. Its marks may be lost, or use an alias that
-// was defined before the worker began. So the cut adds those whose last message is in this chunk.
+// was defined before the worker began. So the restore point adds those whose last message is in this chunk.
 func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (list []tracking.SequenceUpdate) {
 	if c.MarksLost || c.Start() > f.tail.next {
 		clear(f.aliases) // marks that were not seen may have redefined them
@@ -155,7 +155,7 @@ func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (
 	return list
 }
 
-// correctSequences returns the changes after which the mirror has the cut's sequences.
+// correctSequences returns the changes after which the mirror has the restore point's sequences.
 func (f *fromMillrace) correctSequences(point *archive.Batch) (changes []tracking.SequenceUpdate) {
 	wanted := make(map[string]uint64, len(point.Sequences))
 	for _, s := range point.Sequences {
@@ -209,7 +209,8 @@ func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error)
 	return batch, nil
 }
 
-// restorePoint asks the source for a cut. With starts, its offsets include those that are tracking.AtStart.
+// restorePoint asks the source for a restore point. With starts set, its offsets include those that are
+// tracking.AtStart.
 func (s *source) restorePoint(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
 	point, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
 	if err == nil && (point.Description == nil || point.Description.Next > chunk.CopiedOffsetMax || point.Description.First > point.Description.Next ||

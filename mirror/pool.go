@@ -68,13 +68,13 @@ type pool struct {
 // pooled is what the pool knows about a connection.
 type pooled struct {
 	name      string // unique, so that the management API can tell its node
-	node      string // RabbitMQ's name of that, or ""
+	node      string // RabbitMQ's name for the connection's node, or ""
 	lane      lane
 	users     int
 	idleSince time.Time
 }
 
-// A lane keeps users apart that could break each other's connections. RabbitMQ closes the whole
+// A lane separates streams that could break each other's connections. RabbitMQ closes the whole
 // connection if it can't read one stream.
 type lane int
 
@@ -84,7 +84,7 @@ const (
 	alone        // for a stream that has lost a connection without any progress
 )
 
-// wish describes a connection. An empty address or node is any.
+// wish describes the connection that a caller needs. An empty address or node matches any.
 type wish struct {
 	addr, node string
 	lane       lane
@@ -222,7 +222,7 @@ func (p *pool) dial(ctx context.Context, addr string) (*client.Conn, error) {
 	return conn, nil
 }
 
-// share returns an open connection with room, or nil. It prefers one that has users.
+// share returns an open connection with spare capacity, or nil. It prefers one that has users.
 func (p *pool) share(w wish) (found *client.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -31,12 +31,12 @@ type mirrorState struct {
 	Inspection *inspection `json:",omitempty"`
 }
 
-// mirrorStatesBytesMax bounds a request with standings for all streams that a cluster may have.
+// mirrorStatesBytesMax bounds a request with the states of all streams that a cluster may have.
 const mirrorStatesBytesMax = 16 << 20
 
 var errMoving = errors.New("its source still changes; stop the publishers and consumers there")
 
-// since returns an error if the mirror has changed since an earlier standing.
+// since returns an error if the mirror has changed since an earlier state.
 func (m mirrorState) since(earlier mirrorState) error {
 	switch {
 	case m.Epoch != earlier.Epoch || m.Began != earlier.Began:
@@ -127,7 +127,7 @@ func (p *promotion) endFeed() (late []Outcome, _ error) {
 	return late, nil
 }
 
-// askLeaders replaces each standing by the answer of its stream's leader.
+// askLeaders replaces each mirror's state by the answer of its stream's leader.
 func askLeaders(ctx context.Context, user string, peers *admin.Peers, path string, streams []*catalog.Stream, mirrorStates []mirrorState) {
 	indexes := map[string][]int{} // by node
 	for i, stream := range streams {
@@ -234,7 +234,7 @@ func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, er
 	return m, err
 }
 
-// planHole notes in a settled standing where the stream continues, and returns the holes for that.
+// planHole records in m, which must be settled, where the stream continues. It returns the offset gaps that this needs.
 func (w *worker) planHole(m *mirrorState) *chunk.Holes {
 	s := *w.stream
 	s.Holes = w.holes()

@@ -378,7 +378,7 @@ func (f *fromRabbit) isEmpty(ctx context.Context) (bool, error) {
 	return first < 0, err
 }
 
-// endFrom returns the end of the chunks from a place on. It is exact if it includes all chunks that
+// endFrom returns the end of the chunks from a start position on. It is exact if it includes all chunks that
 // the source had before the call.
 func (f *fromRabbit) endFrom(ctx context.Context, from wire.OffsetSpec) (end chunk.Offset, exact, shared bool, _ error) {
 	seen, err := f.source.rabbit.peek(ctx, f.conn, client.ConsumerConfig{Stream: f.stream.Name, Offset: from, Properties: allChunks, Credit: peekChunks})

@@ -67,7 +67,7 @@ func New(server *admin.Server, parts admin.Parts) *Service {
 	return s
 }
 
-// Run keeps the workers equal to the mirrors that this node leads, until ctx ends.
+// Run runs one worker for each mirror that this node leads, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	defer s.tasks.Wait()
 	defer s.reconcile(ctx, catalog.New()) // closes the sources
@@ -100,7 +100,7 @@ func concernsMirror(c catalog.Change) bool {
 	return c.Stream != nil && c.Stream.Mirrored() || c.Before != nil && c.Before.Mirrored()
 }
 
-// feed must be called under the lock.
+// feed returns this node's state for a feed. The caller holds the lock.
 func (s *Service) feed(f *catalog.Feed) *feedState {
 	state := s.feeds[idOf(f)]
 	if state == nil {

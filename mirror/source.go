@@ -40,7 +40,8 @@ const (
 	requestsAtOnce = 16
 )
 
-// source holds one node's connections to the source of a feed. Streams are read through in.
+// source holds one node's connections to the source of a feed. The method in returns the source for one virtual
+// host's streams.
 type source struct {
 	catalog.FeedSource
 	memory *memory
@@ -87,7 +88,7 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 	return common.add(f.VHost, memory)
 }
 
-// add must be called under the lock, once others know c.
+// add creates the source for a virtual host. The caller holds the lock if other goroutines can reach c.
 func (c *shared) add(vhost string, memory *memory) (_ *source, err error) {
 	s := &source{FeedSource: c.feed.Source, memory: memory, shared: c}
 	s.VHost = c.feed.SourceVHost(vhost)

@@ -93,7 +93,7 @@ func (s *subscription) put(c received, err error) {
 
 func (s *subscription) end(err error) { s.put(received{}, err) }
 
-// count must be called under the lock.
+// count adds to the bytes that the subscription holds. The caller holds the lock.
 func (s *subscription) count(bytes int64) {
 	before := s.held
 	s.held += bytes
@@ -133,7 +133,7 @@ func windowMax(chunkBytes, holders int) int {
 	chunks := flowingBytes / chunkBytes
 	share := chunks / max(holders, sharesMin)
 	// With a window of 1, the connection rests while each credit travels. So a second chunk may take
-	// the room of subscriptions that are not busy.
+	// the memory share of subscriptions that are not busy.
 	floor := 1
 	if chunks >= 2*max(holders, 1) {
 		floor = 2

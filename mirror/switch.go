@@ -26,7 +26,7 @@ const (
 //
 // Both sides never take messages for one stream. The mirrors are promoted only after the audit has seen
 // every source demoted, and after the catalog has gone from SwitchDemoting to SwitchPromoting. The sources
-// are opened again only after it has gone to SwitchUndoing instead. Every step may be repeated.
+// are opened again only after it has gone to SwitchUndoing instead. Every step is idempotent.
 type switcher struct {
 	*Service
 	r      *admin.Request
@@ -233,10 +233,10 @@ func (w *switcher) demoted() ([]*catalog.Stream, error) {
 	}
 	readOnly := map[qualifiedName]bool{}
 	for i := range o.streams {
-		readOnly[placeOf(&o.streams[i].Stream)] = o.streams[i].mirrored
+		readOnly[qualifiedNameOf(&o.streams[i].Stream)] = o.streams[i].mirrored
 	}
 	streams, err := w.mirrors()
-	return slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !readOnly[placeOf(s)] }), err
+	return slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !readOnly[qualifiedNameOf(s)] }), err
 }
 
 // undo opens the sources that the switch has demoted, and returns them.
@@ -295,7 +295,7 @@ func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (
 	return done, failure
 }
 
-// postJSON makes a call that may be repeated, on one node of the source after the other.
+// postJSON makes an idempotent call, on one node of the source after the other.
 func (s *source) postJSON(ctx context.Context, path string, body, into any) (err error) {
 	text, _ := json.Marshal(body) // strings and numbers always encode
 	first := int(s.current.Load())

@@ -141,7 +141,7 @@ func (t *tail) take() *replication.MirrorBatch {
 // delete the source's first segment between the creation of the mirror and its first chunk.
 const youngFor = time.Minute
 
-// readTail also returns the mirror's stored offsets and sequences.
+// readTail returns the mirror's tail, with its stored offsets and sequences.
 func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*tail, *replication.MirrorEnd, error) {
 	end, err := readEnd(ctx, replica)
 	if err != nil {

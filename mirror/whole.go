@@ -18,7 +18,7 @@ const (
 	listedMax = 1000
 )
 
-// findings are what a reading tells users.
+// findings are what one reading of the source's definitions reports to users.
 type findings struct {
 	notes   []Mirror // about single streams, and those that have no mirror
 	leftOut []Definition
@@ -26,7 +26,7 @@ type findings struct {
 	whyWait string
 }
 
-// wholeReading makes this cluster follow a whole source once. Every step may be repeated.
+// wholeReading makes this cluster follow a whole source once. Every step is idempotent.
 type wholeReading struct {
 	parts *admin.Parts
 	feed  *catalog.Feed

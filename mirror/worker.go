@@ -63,7 +63,7 @@ type progress struct {
 	next     chunk.Offset
 	readTo   chunk.Offset // how far the source was read
 	end      chunk.Offset // of the source at the last comparison
-	holes    chunk.Holes  // likewise
+	holes    chunk.Holes  // of the source at the last comparison
 	changes  uint64       // counts copied chunks and offsets
 	raised   int
 }
@@ -127,7 +127,7 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// isNews reports whether an error of this side belongs in the log. Elections and load cause the others.
+// isNews reports whether a local error is worth logging. Errors that elections and load cause are not.
 func isNews(err, before error) bool {
 	usual := errors.Is(err, admin.ErrNotLed) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrBacklog)
 	return !usual && admin.ErrorText(err) != admin.ErrorText(before)
