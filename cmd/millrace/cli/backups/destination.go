@@ -43,7 +43,7 @@ func withPathOrURL(cmd *cobra.Command, args []string) error {
 	return withPath(1, 0)(cmd, args)
 }
 
-// checkDestination refuses a folder that can't be written, or has no room for so many bytes.
+// checkDestination refuses a folder that can't be written, or lacks the free space for so many bytes.
 // The files that an interrupted run has left count as written.
 func (s *session) checkDestination(folder string, bytes uint64, left ...string) error {
 	const writeAndSearch = 0o3

@@ -33,7 +33,7 @@ const (
 // need is what one stream asks of the cluster.
 type need struct {
 	bytes  uint64   // on each replica's disk
-	copies int      // the wanted number of replicas
+	copies int      // the replication factor
 	nodes  []string // of the replicas; nil until the stream exists
 
 	offsets, sequences int
@@ -60,7 +60,7 @@ func (n *need) complete(c *archive.Contents) {
 }
 
 // spread returns the bytes that each node would get. It gives a stream that has no replicas yet
-// to the nodes with the most room, so the cluster's own choice may fit less well.
+// to the nodes with the most free space, so the cluster's own choice may fit less well.
 func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
 	load := map[string]uint64{}
 	left := func(r backup.FreeSpace) int64 {

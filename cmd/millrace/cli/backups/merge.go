@@ -27,7 +27,7 @@ func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
 		if old, ok := users[u.Name]; ok {
 			limits, differ := mergeLimits(u.Limits, old.Limits)
 			keep(differ || u.Hash != old.Hash || !bytes.Equal(u.Tags, old.Tags), "user", "", u.Name)
-			f.Users[i] = definitions.User{Name: u.Name, Tags: old.Tags, Limits: limits} // no hash keeps the password
+			f.Users[i] = definitions.User{Name: u.Name, Tags: old.Tags, Limits: limits} // without a hash, the import keeps the existing password
 		}
 	}
 	permissions := indexBy(existing.Permissions, func(p admin.Permission) key { return key{p.VHost, p.User} })

@@ -79,7 +79,7 @@ func (c *candidate) replaces(older *candidate) bool {
 // A choice is an older backup that has what the newest one lacks.
 type choice struct{ path, why string }
 
-// choicesBeside returns the rivals of the first backup in a list, which has the newest first.
+// choicesBeside returns the older backups that the operator may mean instead of the newest, which is first in the list.
 func choicesBeside(list []candidate, chosen selection) (choices []choice) {
 	newest := list[0]
 	missed := slices.DeleteFunc(slices.Clone(newest.skipped), func(s archive.Skipped) bool {

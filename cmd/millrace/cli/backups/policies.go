@@ -124,7 +124,7 @@ func (g *retentionGuard) send(ctx context.Context, s *session, f *definitions.Fi
 
 // check compares the limits that each stream had with those that it will get.
 func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
-	var points []string
+	var loweredLimits []string
 	for _, job := range jobs {
 		if job.report.Outcome != wouldImport {
 			continue
@@ -134,14 +134,14 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 			return about(job.vhost, job.name, err)
 		}
 		g.policies[job.vhost].Govern(stream)
-		if point := stream.Retention().LoweredLimits(had); point != "" {
-			points = append(points, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, point))
-			s.note("%s", points[len(points)-1])
+		if lowered := stream.Retention().LoweredLimits(had); lowered != "" {
+			loweredLimits = append(loweredLimits, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, lowered))
+			s.note("%s", loweredLimits[len(loweredLimits)-1])
 		}
 	}
-	if len(points) == 0 || g.shorten {
+	if len(loweredLimits) == 0 || g.shorten {
 		return nil
 	}
-	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(points), "stream")).
+	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(loweredLimits), "stream")).
 		Suggest("millrace policy set --help    a policy of higher priority can keep the limits", "--shorten-retention    accepts the lower limits")
 }

@@ -44,7 +44,7 @@ func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue
 	return append(filled, r.emptyQueues()...)
 }
 
-// emptyQueues returns those of them that get no messages.
+// emptyQueues returns the definitions of the new streams that get no messages.
 func (r *restore) emptyQueues() []definitions.Queue {
 	unsaved := indexBy(r.unsaved, (*streamReport).key)
 	return slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {

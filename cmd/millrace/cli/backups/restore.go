@@ -173,7 +173,7 @@ func (r *restore) wasBegun(existing map[key]*backup.Stream) bool {
 	return false
 }
 
-// check finds damaged files, taken names, refused definitions and a lack of room.
+// check finds damaged files, taken names, refused definitions and a lack of free space.
 func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing map[key]*backup.Stream) error {
 	err := r.each(ctx, len(r.jobs), func(ctx context.Context, s *session, i int) error {
 		return r.checkStream(ctx, s, i, existing[r.jobs[i].key()])

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// settleTimeout is how long a stream gets whose voters all answer, and seem too few. Some
-	// of these still elect a leader, such as a sole replica that has lost only its journal.
+	// settleTimeout is how long an export waits for a stream whose voters all answer, but seem to form no quorum.
+	// Some of these streams still elect a leader, such as one with a sole replica that has lost only its journal.
 	settleTimeout = 3 * time.Second
 	// sourceAttempts bounds how often an export turns to another source.
 	sourceAttempts = 3
@@ -80,7 +80,7 @@ func (s *session) betterSource(ctx context.Context, stream *backup.Stream, tried
 		}
 		return next, next == nil || next.Best.Node != tried.Best.Node || next.Best.Epoch != tried.Best.Epoch, err
 	}
-	// No other replica can repair the damage of a sole one.
+	// A stream with one replica has no other copy from which to repair corruption.
 	if !temporary(failure) && (!hasCode(failure, terminal.Failed) || len(stream.Nodes) > 1) {
 		return nil, false, nil
 	}
@@ -161,7 +161,7 @@ func (w *waits) since(node string) (_ time.Duration, first bool) {
 	return time.Since(began.(time.Time)), !known
 }
 
-// end gives nodes that have returned the whole time again.
+// end resets the timeout of the nodes that have returned.
 func (w *waits) end(nodes []string) {
 	for _, node := range nodes {
 		w.began.Delete(node)

@@ -134,7 +134,7 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 		Suggest("raise the stream's limits for a while with millrace stream retention")
 }
 
-// exportAfter keeps the prefix if it can. It always takes a new cut, so an export that is
+// exportAfter keeps the prefix if it can. It always takes a new restore point, so an export that is
 // continued days later is not stale.
 func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
 	point, err := s.restorePoint(ctx, stream)
@@ -170,7 +170,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	return report, err
 }
 
-// bufferAt cuts a file to a length, and returns a writer for what follows.
+// bufferAt truncates a file to a length, and returns a writer for what follows.
 func bufferAt(file *os.File, length int64) (*bufio.Writer, error) {
 	return bufio.NewWriterSize(io.NewOffsetWriter(file, length), 256<<10), file.Truncate(length)
 }

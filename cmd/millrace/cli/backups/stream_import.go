@@ -160,7 +160,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	contents.VHost, contents.Name = j.vhost, j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
-	j.begin.Created = 0  // and this one
+	j.begin.Created = 0  // earlier releases refuse this field too
 	j.end.Skips = contents.Skips.Reached(contents.Next)
 	if !contents.EndsBeforeHole() {
 		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
@@ -376,7 +376,7 @@ func (j *importJob) verifyEarlier(ctx context.Context, s *session, stream *backu
 	return nil
 }
 
-// referencesAtOnce keeps a batch of the longest references below 5 MB.
+// referencesAtOnce keeps a batch of the longest consumer and publisher names below 5 MB.
 const referencesAtOnce = 16 << 10
 
 func (s *session) sendTracking(ctx context.Context, stream *backup.Stream, contents *archive.Contents) error {

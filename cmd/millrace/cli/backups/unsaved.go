@@ -18,7 +18,7 @@ import (
 const (
 	// unsavedBytesMin exceeds the largest chunk and a part that is not full, which no upload takes.
 	unsavedBytesMin = 32 << 20
-	// unsavedBytesMax keeps the uploads busy between two looks of their queue.
+	// unsavedBytesMax keeps the uploads busy between two scans of the upload queue.
 	unsavedBytesMax = 256 << 20
 	// stepBytes is the precision with which sizes are remembered.
 	stepBytes = 1 << 20
