@@ -50,7 +50,7 @@ func (a *access) mayOwn(name string, partitions []string) bool {
 		a.may(catalog.Configure, partitions...) && a.may(catalog.Write, partitions...)
 }
 
-// slot is the place of a publisher or a subscription in its user's quota and in the node's count.
+// slot counts one publisher or subscription in its user's quota and in the node's total.
 type slot struct {
 	quota *admission.QuotaUse
 	count *atomic.Int64

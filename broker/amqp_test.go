@@ -266,7 +266,7 @@ func TestAMQP_operatorsSeeAndCloseIt(t *testing.T) {
 			t.Errorf("operators see %+v", c)
 		}
 		if s := h.broker.Stats(); s.Published != 3 || s.Confirmed != 3 || s.Delivered != 1 || s.Publishers != 1 || s.Consumers != 1 {
-			t.Errorf("the figures are %+v", s)
+			t.Errorf("the stats are %+v", s)
 		}
 		if !h.broker.CloseConnection(c.Name, "closed by admin") || len(h.broker.Connections()) != 0 {
 			t.Error("the connection is still listed")
@@ -363,8 +363,8 @@ func TestAMQP_hostileClients(t *testing.T) {
 			p.consume("full", "c", 1000, "x-stream-offset", "first")
 			check()
 			time.Sleep(2 * broker.Defaults().BlockedSocketTimeout)
-			if cut := h.broker.Stats().DisconnectedConsumers; cut != 1 {
-				t.Errorf("%d connections are cut", cut)
+			if disconnected := h.broker.Stats().DisconnectedConsumers; disconnected != 1 {
+				t.Errorf("%d connections were disconnected", disconnected)
 			}
 		},
 		"a publisher that does not read its returns": func(t *testing.T, h *server, check func()) {

@@ -210,7 +210,7 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) 
 }
 
 // Close closes the listeners and ends all sessions. Each session first gets a moment to confirm
-// what was published. Close returns when all have ended; it cuts them off when ctx ends.
+// what was published. Close returns when all have ended; it disconnects the rest when ctx ends.
 func (b *Broker) Close(ctx context.Context) error {
 	b.cancel()
 	b.mu.Lock()
@@ -253,7 +253,7 @@ func (b *Broker) SetAlarm(reason string, on bool) {
 }
 
 // SetDiskAlarm is SetAlarm for the streams that this node leads. Publishers of other streams go on,
-// because their messages need no room here.
+// because their messages need no disk space on this node.
 func (b *Broker) SetDiskAlarm(on bool) {
 	b.flow.diskAlarm.Store(on)
 	b.alarmChanged(on)

@@ -14,9 +14,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Client is what a connection has on a node, whatever its protocol: a socket, a login, a place in the
-// limits, and a way to the streams. The stream protocol's session embeds it. Another protocol uses
-// its exported methods, from the goroutine of Session.Run unless they say otherwise.
+// Client is the protocol-independent state of a connection: its socket, its login, its share of the
+// limits, and its access to streams. The stream protocol's session embeds it. Another protocol uses its
+// exported methods, from the goroutine of Session.Run unless they say otherwise.
 type Client struct {
 	// Protocol is ProtocolStream, unless the maker of another session has changed it.
 	Protocol string
@@ -33,7 +33,7 @@ type Client struct {
 	log     connectionLog
 	access  access      // what the user may do
 	streams locator     // where streams are
-	flow    flow        // back pressure on publishers
+	flow    flow        // backpressure on publishers
 	opened  atomic.Bool // from entering a virtual host until the connection ends
 
 	waiter             wait.Waiter
@@ -134,10 +134,10 @@ func (c *Client) NewWriter(wake chan struct{}) socket.Writer {
 // Account returns the connection's share of the node's memory.
 func (c *Client) Account() *admission.Account { return c.account }
 
-// Ticket returns the connection's place among those that are logging in.
+// Ticket returns the connection's admission ticket, which holds its login slot.
 func (c *Client) Ticket() *admission.Ticket { return c.ticket }
 
-// Waiter returns what ends the waits of Run's goroutine.
+// Waiter returns the Waiter that interrupts Run's goroutine when the connection ends.
 func (c *Client) Waiter() *wait.Waiter { return &c.waiter }
 
 // WriteFailed ends a connection whose output has failed. Any goroutine may call it.

@@ -65,13 +65,13 @@ func (c *Client) CatchUp() error {
 type catchUps struct {
 	turn      chan struct{} // holds a token during an attempt
 	begun     atomic.Uint64
-	succeeded uint64 // the last attempt that did; guarded by turn
+	succeeded uint64 // the number of the last successful attempt; guarded by turn
 }
 
 // AwaitElection waits a moment for the leader of a new stream.
 func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([]string{stream})) }
 
-// Messages counts the messages of a stream. It counts the holes of a copy from RabbitMQ too, unless
+// Messages counts the messages of a stream. It counts the offset gaps of a copy from RabbitMQ too, unless
 // this node's replica has them.
 func (c *Client) Messages(stream string) (uint64, error) {
 	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
@@ -108,7 +108,8 @@ func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error
 	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
 }
 
-// StoredOffset asks a stream's leader for the offset of a reference. The value may be tracking.AtStart.
+// StoredOffset asks a stream's leader for the offset stored under a consumer name (reference). The
+// value may be tracking.AtStart.
 func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
 	known, err = awaitLeader(&c.streams, func() (known bool, err error) {
 		leader, err := c.streams.leader(stream)
@@ -120,7 +121,7 @@ func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, kn
 	return offset, known, err
 }
 
-// StoreOffset stores the offset of a reference, unless the stream is gone.
+// StoreOffset stores an offset under a consumer name (reference), unless the stream is gone.
 func (c *Client) StoreOffset(stream *catalog.Stream, reference string, offset chunk.Offset) {
 	if leader, err := c.streams.storer(stream.Name); err == nil && leader.Stream.Incarnation == stream.Incarnation {
 		_ = leader.StoreOffset(reference, offset) // no protocol answers a store
@@ -165,7 +166,7 @@ type Deliveries struct {
 	Overtaken                 uint64
 }
 
-// CountDeliveries adds to the node's figures. Any goroutine may call it.
+// CountDeliveries adds to the node's stats. Any goroutine may call it.
 func (c *Client) CountDeliveries(stream chunk.Incarnation, d Deliveries) {
 	stats := &c.broker.stats
 	stats.delivered.Add(d.Messages)

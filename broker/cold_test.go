@@ -82,7 +82,7 @@ func TestReplay_delaysNoConfirm(t *testing.T) {
 	})
 }
 
-// A consumer's place must be searched on a disk that stalls. Its connection still gets its confirms.
+// A consumer's position must be searched on a disk that stalls. Its connection still gets its confirms.
 func TestSearch_delaysNoConfirm(t *testing.T) {
 	t.Parallel()
 	const old = 30 // three times the store's cache

@@ -75,9 +75,9 @@ type Config struct {
 	// active consumer may take to answer a ConsumerUpdate. After that its
 	// connection is closed, and the next member becomes active. Default 60 s.
 	ConsumerUpdateTimeout time.Duration
-	// GroupPatience [stream.group_patience] is how long a node may be out of contact before
-	// its single active consumers are replaced. It stops delivering to them after half of
-	// that time. It must be the same on all nodes. Default 10 s.
+	// GroupPatience [stream.group_patience] is the failover timeout: how long a node may be out of contact
+	// before its single active consumers are replaced. It stops delivering to them after half of that time.
+	// It must be the same on all nodes. Default 10 s. "Patience" is the public name of this timeout.
 	GroupPatience time.Duration
 
 	// Connections [stream.connections] limits the connections of the node.
@@ -93,7 +93,7 @@ type Config struct {
 	NewConnectionsPerAddress int
 	// Unopened [stream.unopened_connections] is how many connections may be logging
 	// in at once, at most half of Connections. Further ones wait in the system's
-	// queue. A connection that stays silent for 3 s is dropped to make room for them.
+	// queue. A connection that stays silent for 3 s is dropped to free a slot for them.
 	// Default 2,000.
 	Unopened int
 	// UnopenedPerAddress [stream.unopened_connections_per_address] shortens that time
@@ -129,9 +129,9 @@ type Config struct {
 	// connections together. Default 256 MiB; a quarter of the memory limit is
 	// a good value.
 	UnconfirmedBytesNode int64
-	// Memory is what all connections of the node may hold: half received, not
-	// answered and not confirmed. Messages that are not confirmed get half of it at
-	// most. Default: twice UnconfirmedBytesNode, and 64 MiB at least.
+	// Memory bounds what all connections of the node may hold: partial requests, unread answers and
+	// unconfirmed messages. Messages that are not confirmed get half of it at most. Default: twice
+	// UnconfirmedBytesNode, and 64 MiB at least.
 	Memory *admission.Budget
 	// AnswerBytes [stream.answer_bytes] is how much may wait to be written to a
 	// connection, not counting deliveries, before the broker stops reading from it.
@@ -167,9 +167,9 @@ const (
 	initialFrameMaxCeiling = 64 << 10
 	idsMax                 = 256
 	creditMax              = 65535
-	// memoryMin has room for the buffers of some dozen busy connections.
+	// memoryMin is enough for the buffers of some dozen busy connections.
 	memoryMin = 64 << 20
-	// relayPart says which part of Memory the chunks from other nodes may take.
+	// Chunks relayed from other nodes may take 1/relayPart of Memory.
 	relayPart = 4
 )
 
@@ -225,7 +225,7 @@ func (config *Config) proposedFrameMax() uint32 {
 	return cmp.Or(config.FrameMax, wire.FrameMaxDefault)
 }
 
-// framePart says which part of Memory one frame may be if no setting limits it. The read buffer
+// One frame may take 1/framePart of Memory if no setting limits it. The read buffer
 // takes up to three times a frame's size, and unconfirmed messages may hold half of Memory.
 const framePart = 8
 

@@ -392,7 +392,7 @@ func TestDeliver_oneBusySubscriptionStarvesNobody(t *testing.T) {
 	}
 }
 
-func TestDeliver_aConsumerThatDoesNotReadIsCut(t *testing.T) {
+func TestDeliver_aConsumerThatDoesNotReadIsDisconnected(t *testing.T) {
 	h := serve(t, func(c *broker.Config) { c.BlockedSocketTimeout = 100 * time.Millisecond })
 	p := h.open(t)
 	p.create("s")
@@ -417,7 +417,7 @@ func TestDeliver_aConsumerThatDoesNotReadIsCut(t *testing.T) {
 	for id := range 256 {
 		lazy.send(&wire.Subscribe{Correlation: 1, SubscriptionID: uint8(id), Stream: "s", Offset: first, Credit: 65535})
 	}
-	eventually(t, "the lazy consumer is cut", func() bool { return h.broker.Stats().DisconnectedConsumers == 1 })
+	eventually(t, "the lazy consumer is disconnected", func() bool { return h.broker.Stats().DisconnectedConsumers == 1 })
 	eventually(t, "its connection is gone", func() bool { return h.broker.Stats().Connections == 1 })
 	p.ask(&wire.Metadata{Correlation: p.next()}) // others go on
 }

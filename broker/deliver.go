@@ -21,10 +21,10 @@ const (
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
 	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
 	readersKept = 8
-	// sharedPart says which part of the memory for connections the node's readers may keep for clients that
+	// Readers may keep 1/sharedPart of the node's connection memory for clients that
 	// get chunks in parts. Beyond it a reader fetches its chunk again for each turn.
 	sharedPart = 4
-	// overtakenEvery limits how often the log reports that one subscription was overtaken.
+	// overtakenEvery limits how often the log reports that retention deleted a subscription's unread messages.
 	overtakenEvery = time.Minute
 )
 
@@ -161,9 +161,9 @@ func (d *deliverer) prepare(sub *subscription) error {
 	return err
 }
 
-// awaitsLastChunk reports whether a subscription must wait until the disk tells the last committed
-// chunk. Applications read up to the one that their first delivery names. So it must not be older
-// than the subscription.
+// awaitsLastChunk reports whether a subscription must wait until the last committed chunk has been
+// looked up on disk. Applications read up to the committed chunk that their first delivery names. So it
+// must not be older than the subscription.
 func (d *deliverer) awaitsLastChunk(sub *subscription) bool {
 	last := &sub.use.last
 	if !d.handshake.deliverV2.Load() || max(last.Next, sub.reader.Offset()) >= sub.firstEnd {

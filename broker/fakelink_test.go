@@ -19,7 +19,7 @@ type fakeLink struct {
 	open    bool
 	holding bool          // answers, until the link is cut
 	expires bool          // requests time out at their deadlines
-	busy    int           // how many requests are refused for want of room
+	busy    int           // how many requests are refused because the link is full
 	late    int           // how many requests time out before they are served
 	count   int           // of requests
 	heard   int           // of answers

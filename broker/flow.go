@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// nodeFlow is the back pressure on all publishers of a node.
+// nodeFlow is the backpressure on all publishers of a node.
 type nodeFlow struct {
 	unconfirmed atomic.Int64   // bytes of all connections
 	alarm       atomic.Bool    // reasons is not empty
@@ -44,7 +44,7 @@ func (n *nodeFlow) reason() string {
 // stopsLeaders reports whether an alarm blocks the publishers of streams that this node leads.
 func (n *nodeFlow) stopsLeaders() bool { return n.alarm.Load() || n.diskAlarm.Load() }
 
-// flow is the back pressure on one connection. The broker
+// flow is the backpressure on one connection. The broker
 // stops reading, and TCP slows the client down.
 type flow struct {
 	node        *nodeFlow
@@ -55,7 +55,7 @@ type flow struct {
 	waitsSince  atomic.Int64  // the uptime at which await has blocked, or 0
 }
 
-// batchBytes is the memory that an unconfirmed batch counts as.
+// batchBytes is the memory charged for an unconfirmed batch.
 func batchBytes(b *replication.Batch) int64 {
 	const (
 		perBatch  = 512   // the batch, its sink and its places in queues
@@ -132,11 +132,11 @@ func (c *Client) CountUnconfirmed(bytes int64) (release func()) {
 	}
 }
 
-// sparePart says by which part the node's limit may be exceeded for connections without unconfirmed bytes.
-// Busy connections fill the limit again at once, so a quiet one would seldom find room.
+// Connections without unconfirmed bytes may exceed the node's limit by 1/sparePart. Busy connections
+// fill the limit again at once, so a quiet one would otherwise seldom get to publish.
 const sparePart = 8
 
-// belowLimits reports whether the connection may add about so many bytes.
+// belowLimits reports whether the connection may add about this many unconfirmed bytes.
 func (f *flow) belowLimits(bytes int) bool {
 	own, all, most := f.unconfirmed.Load(), f.node.unconfirmed.Load(), f.config.UnconfirmedBytesNode
 	return own < f.config.UnconfirmedBytes && all < most || own == 0 && all+int64(bytes) <= most+most/sparePart
@@ -179,7 +179,7 @@ func (f *flow) await(hasCapacity func() bool) error {
 
 // awaitConfirms waits a moment for the outstanding batches, so that the client need not resend them.
 func (f *flow) awaitConfirms(limit time.Duration) {
-	f.waiter.Blocked.Store(true) // so that release signals room
+	f.waiter.Blocked.Store(true) // so that release signals f.capacity
 	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	for f.unconfirmed.Load() > 0 {
@@ -193,7 +193,7 @@ func (f *flow) awaitConfirms(limit time.Duration) {
 	}
 }
 
-// Held returns, in order, the streams that have a publisher on a connection which back pressure has
+// Held returns, in order, the streams that have a publisher on a connection which backpressure has
 // blocked for some time. The cause may be another stream. Held waits for no disk.
 func (b *Broker) Held(atLeast time.Duration) (streams []chunk.Incarnation) {
 	if b.stats.blocked.Load() == 0 {

@@ -134,7 +134,7 @@ func TestForward_offsets(t *testing.T) {
 }
 
 // TestForward_offsetsThroughAFullLink: a query does not overtake a store of the same
-// connection that the link had no room for.
+// connection that did not fit on the full link.
 func TestForward_offsetsThroughAFullLink(t *testing.T) {
 	n := serveTwo(t, nil)
 	n.created(t, "s")
@@ -344,13 +344,13 @@ func TestForward_placesWaitForANode(t *testing.T) {
 		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "s"}), wire.CodeStreamNotAvailable)
 		p.wantCode(p.ask(&wire.ResolveOffsetSpec{Correlation: 1, Stream: "s", Offset: first}), wire.CodeStreamNotAvailable)
 		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "none"}), wire.CodeStreamDoesNotExist)
-		patient := serveTwo(t, func(c *broker.Config) { c.MetadataWait = waitTimeout })
-		patient.created(t, "s")
-		p = patient.open(t)
-		patient.wire.cut()
+		waiting := serveTwo(t, func(c *broker.Config) { c.MetadataWait = waitTimeout })
+		waiting.created(t, "s")
+		p = waiting.open(t)
+		waiting.wire.cut()
 		p.send(&wire.StreamStats{Correlation: 1, Stream: "s"})
 		p.wantSilence()
-		patient.wire.mend()
+		waiting.wire.mend()
 		p.wantCode(p.read(), wire.CodeOK)
 	})
 }
@@ -523,7 +523,7 @@ func TestServePeer_badRequests(t *testing.T) {
 		{"no method", 0, "", malformed},
 		{"unknown method", 99, "00", malformed},
 		{"declare without a body", 1, "", malformed},
-		{"declare cut in the text", 1, stream + epoch + number + "0561", malformed},
+		{"declare truncated in the text", 1, stream + epoch + number + "0561", malformed},
 		{"declare with bytes behind", 1, stream + epoch + number + "016100", malformed},
 		{"declare on no stream", 1, empty + epoch + number + "00", notLeader},
 		{"declare in another epoch", 1, stream + "00000000000000ff" + number + "00", notLeader},
@@ -531,36 +531,36 @@ func TestServePeer_badRequests(t *testing.T) {
 		{"declare the same number", 1, stream + epoch + number + "0161", malformed},
 		{"publish without a body", 2, "", malformed},
 		{"publish no entries", 2, number + "00000000" + "0002000101 00000000", malformed},
-		{"publish a cut frame", 2, number + "00000001" + "0002000101 00000001 0000000000000001 00000005 61", malformed},
+		{"publish a truncated frame", 2, number + "00000001" + "0002000101 00000001 0000000000000001 00000005 61", malformed},
 		{"publish another count", 2, number + "00000002" + "0002000101 00000001 0000000000000001 00000001 61", malformed},
 		{"publish as nobody", 2, empty + "00000001" + "0002000101 00000001 0000000000000001 00000001 61", noPublisher},
 		{"publish", 2, number + "00000001" + "0002000101 00000001 0000000000000001 00000001 61", done},
 		{"close half a number", 3, "00000000", malformed},
 		{"close nobody", 3, empty, done},
-		{"sequence cut", 4, stream + epoch, malformed},
+		{"sequence truncated", 4, stream + epoch, malformed},
 		{"sequence of no stream", 4, empty + epoch + "0161", notLeader},
 		{"sequence", 4, stream + epoch + "0161", done},
-		{"in use cut", 10, stream + epoch + "0261", malformed},
+		{"in use truncated", 10, stream + epoch + "0261", malformed},
 		{"in use on no stream", 10, empty + epoch + "0161", notLeader},
 		{"in use", 10, stream + epoch + "0161", done},
-		{"offset cut", 5, stream + epoch + "0261", malformed},
+		{"offset truncated", 5, stream + epoch + "0261", malformed},
 		{"offset", 5, stream + epoch + "0161", done},
-		{"extent cut", 7, "00000000", malformed},
+		{"extent truncated", 7, "00000000", malformed},
 		{"extent with bytes behind", 7, stream + "00", malformed},
 		{"extent of no stream", 7, empty, notLeader},
 		{"extent", 7, stream, done},
-		{"place cut", 8, stream + "04", malformed},
-		{"place of no kind", 8, stream + "06" + empty, malformed},
-		{"place of kind 0", 8, stream + "00" + empty, malformed},
-		{"first place with an offset", 8, stream + "01" + number, malformed},
-		{"place on no stream", 8, empty + "01" + empty, notLeader},
-		{"place", 8, stream + "04" + number, done},
+		{"resolve truncated", 8, stream + "04", malformed},
+		{"resolve of no kind", 8, stream + "06" + empty, malformed},
+		{"resolve of kind 0", 8, stream + "00" + empty, malformed},
+		{"resolve first with an offset", 8, stream + "01" + number, malformed},
+		{"resolve on no stream", 8, empty + "01" + empty, notLeader},
+		{"resolve", 8, stream + "04" + number, done},
 		{"count without a virtual host", 9, "03616e6e", malformed},
 		{"count with bytes behind", 9, "03616e6e012f00", malformed},
 		{"count", 9, "03616e6e012f", done},
-		{"store cut", 6, stream + number, malformed},
+		{"store truncated", 6, stream + number, malformed},
 		{"store on no stream", 6, empty + epoch + empty + number + "0161", notLeader},
-		{"store without a place", 6, stream + epoch + number + "0161", malformed},
+		{"store without a position", 6, stream + epoch + number + "0161", malformed},
 		{"store", 6, stream + epoch + empty + number + "0161", done},
 	} {
 		if got := ask(c.method, c.body); got != c.want {

@@ -43,7 +43,7 @@ func TestFrames_limit(t *testing.T) {
 				synctest.Wait()
 				p.write(size[:1]) // the broker takes a buffer for it
 				if synctest.Wait(); memory.Disconnects() > 0 || memory.Held() > 4<<20 {
-					t.Errorf("%d connections were cut, and %d bytes are still held", memory.Disconnects(), memory.Held())
+					t.Errorf("%d connections were disconnected, and %d bytes are still held", memory.Disconnects(), memory.Held())
 				}
 				p.write(size[1:])
 				p.wantClose(wire.CodeFrameTooLarge)

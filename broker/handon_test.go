@@ -209,7 +209,7 @@ func TestHandOn_stopWaits(t *testing.T) {
 	})
 }
 
-// No node gets a late parcel while one of them may not know it.
+// No node gets a late batch while one of them may not know it.
 func TestHandOn_besideAnOldNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := serveTwo(t, nil)
@@ -221,7 +221,7 @@ func TestHandOn_besideAnOldNode(t *testing.T) {
 		s.store(6)
 		wantSettled(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
 		if n := s.wire.asked(methodStoreLate); n != 0 {
-			t.Errorf("%d late parcels were sent", n)
+			t.Errorf("%d late batches were sent", n)
 		}
 	})
 }
@@ -248,7 +248,7 @@ func TestHandOn_resentBesideAnOldNode(t *testing.T) {
 			s.wire.mend()
 			eventually(t, "the store is taken or dropped", settled)
 			if got := s.stored(); got != want || n.wire.asked(methodStoreLate) != 0 {
-				t.Errorf("stored is %d, want %d; %d late parcels were sent", got, want, n.wire.asked(methodStoreLate))
+				t.Errorf("stored is %d, want %d; %d late batches were sent", got, want, n.wire.asked(methodStoreLate))
 			}
 		}
 	})

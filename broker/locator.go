@@ -25,7 +25,7 @@ type locator struct {
 	context context.Context // ends when the broker closes
 }
 
-// inBackground returns a locator whose waits don't show as back pressure on the connection.
+// inBackground returns a locator whose waits don't show as backpressure on the connection.
 func (l *locator) inBackground() *locator {
 	background := *l
 	background.waiter = &wait.Waiter{Stopping: l.waiter.Stopping, Closed: l.waiter.Closed, Gauge: new(atomic.Int64)}

@@ -40,7 +40,7 @@ func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, 
 	return id, err
 }
 
-// noGuess reports whether a login failed whatever its password is.
+// noGuess reports whether a login failed for a reason other than its password.
 func noGuess(err error) bool {
 	return errors.Is(err, logins.ErrMechanism) || errors.Is(err, logins.ErrMalformed) || errors.Is(err, logins.ErrLoopbackOnly)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/wire/convert"
 )
 
-// The tests of this file have room for three large messages, and bring many more.
+// The tests of this file have memory for three large messages, and bring many more.
 const (
 	smallBudget = 8 << 20
 	largeBytes  = 1<<20 - 1000
@@ -132,7 +132,7 @@ func TestMemory_streamConsumersOfLargeChunks(t *testing.T) {
 			h, memory := serveSmall(t)
 			body := largeBody
 			if chunks == 1 {
-				body = body[:250_000] // the cache must have room for it
+				body = body[:250_000] // it must fit in the cache
 			}
 			h.storeLarge(t, chunks, body)
 			var consumers []*peer
@@ -175,11 +175,11 @@ func TestMemory_largeFramesTakeTurns(t *testing.T) {
 			confirms.Go(func() { q.wantAcks(1) })
 		}
 		synctest.Wait()
-		cuts, held := memory.Disconnects(), memory.Held()
+		disconnects, held := memory.Disconnects(), memory.Held()
 		close(goOn)
 		confirms.Wait()
-		if cuts > 0 || held > smallBudget {
-			t.Fatalf("%d connections were closed, and the others hold %d bytes", cuts, held)
+		if disconnects > 0 || held > smallBudget {
+			t.Fatalf("%d connections were closed, and the others hold %d bytes", disconnects, held)
 		}
 		wantWithin(t, memory)
 	})
@@ -290,7 +290,7 @@ func TestAMQP_fanoutKeepsBatchesWhole(t *testing.T) {
 		h := serve(t, nil)
 		h.fanOut(t, streams)
 		p := h.openAMQP(t).confirming()
-		p.write(outgoing{exchange: "amq.fanout"}.on(1)) // the first one opens the outlets
+		p.write(outgoing{exchange: "amq.fanout"}.on(1)) // the first one opens the forwarders
 		p.wantAcks(1)
 		before, _ := h.replica(t, "s7").Committed()
 		var frames []byte

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// referenceMax is the length of the longest reference, of a publisher or a consumer.
+// referenceMax is the maximum length of a reference: a publisher's deduplication name or a consumer name.
 const referenceMax = 255
 
 // publisher is one declared publisher. An id that is declared again gets a new publisher, so late

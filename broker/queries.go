@@ -13,7 +13,7 @@ import (
 // They run under query (dispatch.go), which retries them and turns errors into response codes.
 
 // queryPublisherSequence answers the last publishing id of a reference, or 0. The leader checks
-// with its majority first, and the connection's other commands wait meanwhile.
+// with a quorum first, and the connection's other commands wait meanwhile.
 func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.Command, error) {
 	leader, err := s.streams.leaderToRead(q.Stream)
 	if err != nil {

@@ -204,7 +204,7 @@ func (n *meshNode) Ask(to string, method broker.Method, body []byte, deadline ti
 }
 
 // AskInto implements broker.Peers.
-func (n *meshNode) AskInto(to string, method broker.Method, body, capacity []byte, deadline time.Time, done func(broker.Status, []byte, error)) error {
+func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte, deadline time.Time, done func(broker.Status, []byte, error)) error {
 	m, other, q := n.mesh, n.mesh.nodes[to], &meshRequest{n.name, to, done}
 	m.mu.Lock()
 	if m.cuts[[2]string{n.name, to}] {
@@ -225,7 +225,7 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, capacity []byt
 		other.broker.ServePeer(n.name, 99, body, answer)
 	case method == broker.MethodRead:
 		other.broker.ServeRead(n.name, body, func(status broker.Status, block *segstore.Chunk) {
-			got := append(capacity[:0], block.Data...)
+			got := append(buffer[:0], block.Data...)
 			m.mu.Lock()
 			other.sent += len(got)
 			if other.garbles && len(got) > 0 {

@@ -30,8 +30,8 @@ func (h *heard) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestTLS_renegotiationIsRefused: who begins another handshake inside of TLS 1.2,
-// which costs a node more than it costs him, is cut off. No client of this language
+// TestTLS_renegotiationIsRefused: a client that begins another handshake inside of TLS 1.2,
+// which costs a node more than the client, is disconnected. No Go client
 // does that, so the record is sealed by hand.
 func TestTLS_renegotiationIsRefused(t *testing.T) {
 	hello := append([]byte{1, 0, 0, 43, 3, 3}, make([]byte, 32)...) // ClientHello: random

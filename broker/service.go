@@ -9,7 +9,7 @@ import (
 )
 
 // Obstacles lists what keeps a node from serving streams. Each has lasted for some seconds, so an
-// election or a brief cut does not count. The zero value means that all is well.
+// election or a brief network partition does not count. The zero value means that all is well.
 type Obstacles struct {
 	Unreached []string            // the nodes that this one has no link to
 	Stale     bool                // this node does not hear from the metadata's leader
@@ -57,7 +57,7 @@ func (o *Obstacles) Service(node string, s *catalog.Stream) Service {
 	return service
 }
 
-// ReachesMajority reports whether the node has links to a majority of a stream's voters.
+// ReachesMajority reports whether the node has links to a quorum (a majority) of a stream's voters.
 func (o *Obstacles) ReachesMajority(s *catalog.Stream) bool {
 	return isMajority(s, func(node string) bool { return !slices.Contains(o.Unreached, node) })
 }

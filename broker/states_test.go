@@ -170,7 +170,7 @@ func TestStates_whatClientsMayNotSend(t *testing.T) {
 		{"a server's answer", wire.Append(nil, &wire.Response{To: wire.KeyCreate, Code: 1})},
 		{"Close response unasked", wire.Append(nil, &wire.Response{To: wire.KeyClose, Code: 1})},
 		{"bytes left over", wireFrame(0x0017, 1, 0)},
-		{"fields cut", wireFrame(0x000e, 1, 0, 0, 0, 1, 0, 9)},
+		{"fields truncated", wireFrame(0x000e, 1, 0, 0, 0, 1, 0, 9)},
 		{"null string", wireFrame(0x000e, 1, 0, 0, 0, 1, 0xff, 0xff)},
 		{"string length -2", wireFrame(0x000e, 1, 0, 0, 0, 1, 0xff, 0xfe)},
 		{"array count 2^31-1", wireFrame(0x000f, 1, 0, 0, 0, 1, 0x7f, 0xff, 0xff, 0xff)},

@@ -46,7 +46,7 @@ func (c *counters) finished(b *replication.Batch, confirmed bool) {
 	c.confirmTimes.observe(uptime()-b.Received, len(b.IDs))
 }
 
-// Stats are figures of the stream port. Counts are since the start.
+// Stats are the counters and gauges of the stream port. Counts are since the start.
 type Stats struct {
 	Connections int // now, including those not open yet
 	Unopened    int // now
@@ -101,7 +101,7 @@ func (b *Broker) CountUnroutable(returned bool) {
 // CountUnroutable is Broker.CountUnroutable.
 func (c *Client) CountUnroutable(returned bool) { c.broker.CountUnroutable(returned) }
 
-// Stats returns the current figures.
+// Stats returns the current stats.
 func (b *Broker) Stats() Stats {
 	c := &b.stats
 	s := Stats{

@@ -23,7 +23,7 @@ type subscription struct {
 	properties map[string]string
 	matcher    chunk.Matcher
 	filtered   bool
-	bytes      int     // the memory that it counts as
+	bytes      int     // the memory charged for it
 	member     *member // nil unless it is a single active consumer
 	slot       slot
 	log        *connectionLog
@@ -44,7 +44,7 @@ type subscription struct {
 	reader   *segstore.Reader // nil for an inactive member; an unused placeholder while start.Ahead
 	start    route.Start
 	firstEnd chunk.Offset // the stream's committed end at the reader's first turn
-	jumps    uint64       // of the reader, as far as they are counted
+	jumps    uint64       // how many of the reader's skips over deleted messages are already counted
 	loggedAt time.Time    // when a jump was last logged
 
 	readTo atomic.Int64 // the reader's offset after its last turn

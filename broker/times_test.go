@@ -315,7 +315,7 @@ func TestMetadata_isHeldForALeader(t *testing.T) {
 }
 
 // The broker ends a connection whose client has read nothing for a minute.
-func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
+func TestDeliver_aBlockedSocketIsDisconnectedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
 		p := h.dialWithoutDeadline(t)
@@ -327,12 +327,12 @@ func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
 			pass(t, time.Second)
 		}
 		if at := time.Since(start); at < 60*time.Second || at > 62*time.Second {
-			t.Errorf("cut after %s, want 60 s", at)
+			t.Errorf("disconnected after %s, want 60 s", at)
 		}
 	})
 }
 
-func TestDeliver_aSlowConsumerIsNotCut(t *testing.T) {
+func TestDeliver_aSlowConsumerIsNotDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
 		conn, err := h.connect()

@@ -281,8 +281,8 @@ func TestTLS_aConsumerThatDoesNotReadIsDisconnected(t *testing.T) {
 		p.wantConfirms(0, uint64(i), 1)
 	}
 	p.subscribe(0, "s", first, 65_000)
-	eventually(t, "the connection is cut", func() bool { return len(h.broker.Connections()) == 0 })
-	if cut := h.broker.Stats().DisconnectedConsumers; cut != 1 {
-		t.Errorf("%d consumers were cut", cut)
+	eventually(t, "the connection is disconnected", func() bool { return len(h.broker.Connections()) == 0 })
+	if disconnected := h.broker.Stats().DisconnectedConsumers; disconnected != 1 {
+		t.Errorf("%d consumers were disconnected", disconnected)
 	}
 }

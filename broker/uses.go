@@ -100,7 +100,7 @@ func (us *streamUses) allSubscriptions() []*subscription {
 	return slices.Collect(maps.Values(us.subscriptions))
 }
 
-// readTo returns wire.StatReadTo.
+// readTo returns how far the connection has read a stream, for the statistic wire.StatReadTo.
 func (us *streamUses) readTo(stream chunk.Incarnation) int64 {
 	lowest := int64(-1)
 	for _, sub := range us.allSubscriptions() {

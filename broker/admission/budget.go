@@ -15,7 +15,7 @@ import (
 // that holds most, first those that have held the most for the longest. Prompt clients hold little,
 // briefly, and so are spared. Large amounts are reserved first, and counted apart; see pool.go.
 //
-// Patience is the write timeout for a client that stops reading.
+// SendTimeout is the write timeout for a client that stops reading.
 //
 // A Budget knows no protocol. Each Account has a callback that closes its connection. Read
 // Budget first, then Account.
@@ -103,7 +103,7 @@ func (b *Budget) relieve() {
 	}
 	for _, victim := range victims {
 		b.disconnects.Add(1)
-		go victim.disconnect() // the caller may hold a lock that cut needs
+		go victim.disconnect() // the caller may hold a lock that disconnect needs
 	}
 }
 

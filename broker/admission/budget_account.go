@@ -39,7 +39,7 @@ const (
 	TightBytes = 16 << 10
 )
 
-// Open returns the account of a new connection. cut closes the connection; it may be
+// Open returns the account of a new connection. disconnect closes the connection; it may be
 // called after Close.
 func (b *Budget) Open(disconnect func()) *Account {
 	a := &Account{budget: b, disconnect: disconnect}
@@ -49,7 +49,8 @@ func (b *Budget) Open(disconnect func()) *Account {
 	return a
 }
 
-// SetTenant says whose the connection is. A user of the HTTP ports has no virtual host.
+// SetTenant sets the user and virtual host that the connection's memory counts against. A user of the
+// HTTP ports has no virtual host.
 func (a *Account) SetTenant(user, vhost string) { a.tenant.Store(new(user + "\x00" + vhost)) }
 
 func (a *Account) tenantName() string {
@@ -65,7 +66,7 @@ func (a *Account) Tight() bool {
 	return a != nil && (a.budget.held.Load() > a.budget.max/100*tightPercent || a.budget.requests.waiters.Load() > 0)
 }
 
-// Large reports whether so many bytes need a Claim.
+// Large reports whether an allocation of this size must first be reserved with a Claim.
 func (a *Account) Large(bytes int) bool {
 	return a != nil && (bytes > LargeBytes || bytes > TightBytes && a.Tight())
 }

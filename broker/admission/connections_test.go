@@ -71,7 +71,7 @@ func TestAdmission_loopbackIsExemptFromAddressLimits(t *testing.T) {
 	mustAdmit(t, a, mapped, never(t))
 }
 
-// A crowd of clients that log in waits for places, however many share an address,
+// A crowd of clients that log in waits for slots, however many share an address,
 // and none of them is dropped for another.
 func TestAdmission_aCrowdWaitsForPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestAdmission_aCrowdWaitsForPlaces(t *testing.T) {
 	})
 }
 
-// Only a client that keeps the node waiting loses its place, and sooner where many of
+// Only a client that keeps the node waiting loses its slot, and sooner where many of
 // its address do.
 func TestAdmission_silenceFreesASlot(t *testing.T) {
 	for _, row := range []struct {
@@ -122,7 +122,7 @@ func TestAdmission_silenceFreesASlot(t *testing.T) {
 	}
 }
 
-// While places become free, even slow clients keep theirs: the machine is busy.
+// While slots become free, even slow clients keep theirs: the machine is busy.
 func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 50, 1 })
@@ -130,7 +130,7 @@ func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			time.AfterFunc(2*silentMax-time.Millisecond, func() { a.Opened(admitted) })
 			if i < 50 {
-				time.Sleep(2 * silentMax / 50) // so that a place becomes free each 120 ms
+				time.Sleep(2 * silentMax / 50) // so that a slot becomes free each 120 ms
 			}
 		}
 	})
@@ -164,7 +164,7 @@ func TestAdmission_theEndEndsTheWait(t *testing.T) {
 
 func TestAdmission_strangersLeaveHalfOfAllConnections(t *testing.T) {
 	if a := newControl(func(c *ConnectionLimits) { c.Connections = 700 }); a.slots != 350 {
-		t.Fatalf("%d places of 700 connections", a.slots)
+		t.Fatalf("%d slots of 700 connections", a.slots)
 	}
 }
 

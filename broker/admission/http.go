@@ -106,7 +106,7 @@ func (g *HTTPGuard) admit(conn net.Conn) *httpConnection {
 }
 
 // victimLocked returns the connection to close for a new one from an address, or nil if
-// there is room.
+// no limit is reached.
 func (g *HTTPGuard) victimLocked(address netip.Addr) *httpConnection {
 	switch {
 	case g.addresses[address] >= max(g.most/addressPart, 1):

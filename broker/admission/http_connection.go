@@ -22,7 +22,7 @@ type httpConnection struct {
 	received int        // bytes of the present request
 	closed   bool
 
-	writing sync.Mutex // guards patience
+	writing sync.Mutex // guards the send timeout
 	timeout *SendTimeout
 	ended   sync.Once
 }

@@ -17,8 +17,7 @@ import (
 
 const serverAddress = "127.0.0.1:7090"
 
-// serve starts a server that lets so many connections in and has a patience. It listens in
-// memory.
+// serve starts a server that has a connection limit and a client timeout. It listens in memory.
 func serve(t *testing.T, connections int, timeout time.Duration, handler http.HandlerFunc) (network *nettest.Network) {
 	t.Helper()
 	network = new(nettest.Network)
@@ -81,7 +80,7 @@ func TestHTTPGuard_letsNewConnectionsIn(t *testing.T) {
 			}
 			_, _ = fmt.Fprintln(w, "ok")
 		})
-		patient := dial(t, network, strings.Replace(get, "/", "/long", 1))
+		waiting := dial(t, network, strings.Replace(get, "/", "/long", 1))
 		<-begun
 		for range 50 {
 			dial(t, network, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n.")
@@ -90,14 +89,14 @@ func TestHTTPGuard_letsNewConnectionsIn(t *testing.T) {
 			}
 		}
 		close(long)
-		if err := answered(patient); err != nil {
+		if err := answered(waiting); err != nil {
 			t.Errorf("the long answer: %v", err)
 		}
 	})
 }
 
-// A client that does not send its body, or does not read, is cut; an answer that takes
-// longer than its patience is not.
+// A client that does not send its body, or does not read, is disconnected; an answer that takes
+// longer than the timeout is not.
 func TestHTTPGuard_timeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const waitTimeout = 300 * time.Millisecond

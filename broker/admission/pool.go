@@ -10,32 +10,32 @@ import (
 
 // This file lets connections reserve large amounts of memory before they use them.
 //
-// Closing connections afterwards is too late for those: 400 consumers can each copy a message of
-// 10 MB before the first one is closed. So a connection makes a Claim on a room, and waits if that
-// is full. Requests, deliveries and the lists of the HTTP ports have a room each. So neither publishers that
-// an alarm holds nor a busy dashboard can stop consumers.
+// Closing connections afterwards is too late for those: 400 consumers can each copy a message of 10 MB
+// before the first one is closed. So a connection makes a Claim on a memory pool, and waits if the pool
+// is full. Requests, deliveries and the lists of the HTTP ports have a pool each. So neither publishers
+// that an alarm holds nor a busy dashboard can stop consumers.
 //
-// The tenant with the least memory goes first, and a quarter of the
-// room is kept for tenants with little. If a claim waits all the same, the room closes connections
-// of a tenant that has more, or ones that have stalled. A tenant's small, medium and large
-// claims wait in lanes of their own, and each lane may use the kept quarter.
+// The tenant with the least memory goes first, and a quarter of the pool is kept for tenants that hold
+// little. If a claim waits all the same, the pool closes connections of a tenant that has more, or ones
+// that have stalled. A tenant's small, medium and large claims wait in lanes of their own, and each
+// lane may use the kept quarter.
 
 const (
-	// A room has 1/poolPart of the budget's size.
+	// Each memory pool has 1/poolPart of the budget's size.
 	poolPart = 2
-	// lightPart says which part of a room is kept for tenants that use no more than that.
+	// A pool keeps 1/lightPart of its memory for tenants that use no more than that amount.
 	lightPart = 4
-	// waitMax is how long a claim waits before the room closes connections for it.
+	// waitMax is how long a claim waits before the pool closes connections for it.
 	waitMax = time.Second
 	// keptMin is how long a connection may keep its memory before it is closed for another tenant.
 	keptMin = 2 * time.Second
 	// stalledAfter is how long its client may make no progress before it is closed for any tenant.
 	stalledAfter = 10 * time.Second
-	// evictEvery is how often a room checks these times while claims wait.
+	// evictEvery is how often a pool looks for connections to close while claims wait.
 	evictEvery = 250 * time.Millisecond
 )
 
-// memoryPool is the memory for one kind of large things.
+// memoryPool is the memory for one kind of large allocation: requests, deliveries or HTTP lists.
 type memoryPool struct {
 	budget  *Budget
 	size    int64
@@ -58,12 +58,13 @@ type lane struct {
 	size   int // 0 is small, 1 medium and 2 large
 }
 
-// laneStep is the factor between the room and its largest medium claim, and between that and its largest small one.
+// laneStep sets the size classes. A medium claim is at most 1/laneStep of the pool, and a small claim
+// at most 1/laneStep of the largest medium one.
 const laneStep = 16
 
-func (r *memoryPool) laneOf(a *Account, bytes int64) lane {
+func (p *memoryPool) laneOf(a *Account, bytes int64) lane {
 	l := lane{tenant: a.tenantName()}
-	for most := r.size / laneStep / laneStep; l.size < 2 && bytes > most; most *= laneStep {
+	for most := p.size / laneStep / laneStep; l.size < 2 && bytes > most; most *= laneStep {
 		l.size++
 	}
 	return l
@@ -84,20 +85,20 @@ func newMemoryPool(b *Budget) *memoryPool {
 }
 
 // fits reports whether a lane may have more bytes now.
-func (r *memoryPool) fits(l lane, bytes int64) bool {
-	free, has := r.size-r.used.Load()-bytes, r.lanes[l]
-	return free >= r.size/lightPart || free >= 0 && (has == 0 || has+bytes <= r.size/lightPart)
+func (p *memoryPool) fits(l lane, bytes int64) bool {
+	free, has := p.size-p.used.Load()-bytes, p.lanes[l]
+	return free >= p.size/lightPart || free >= 0 && (has == 0 || has+bytes <= p.size/lightPart)
 }
 
 // total returns what a tenant holds in its three lanes.
-func (r *memoryPool) total(tenant string) int64 {
-	return r.lanes[lane{tenant, 0}] + r.lanes[lane{tenant, 1}] + r.lanes[lane{tenant, 2}]
+func (p *memoryPool) total(tenant string) int64 {
+	return p.lanes[lane{tenant, 0}] + p.lanes[lane{tenant, 1}] + p.lanes[lane{tenant, 2}]
 }
 
-// next returns the waiting claim whose tenant would have least, or nil.
-func (r *memoryPool) next() (first *Claim) {
-	after := func(c *Claim) int64 { return r.total(c.lane.tenant) + c.bytes }
-	for _, queue := range r.waiting {
+// next returns the waiting claim whose tenant would hold the least memory, or nil.
+func (p *memoryPool) next() (first *Claim) {
+	after := func(c *Claim) int64 { return p.total(c.lane.tenant) + c.bytes }
+	for _, queue := range p.waiting {
 		if c := queue[0]; first == nil || cmp.Or(cmp.Compare(after(c), after(first)), cmp.Compare(c.ticket, first.ticket)) < 0 {
 			first = c
 		}
@@ -105,115 +106,115 @@ func (r *memoryPool) next() (first *Claim) {
 	return first
 }
 
-func (r *memoryPool) enqueue(c *Claim) {
-	r.tickets++
+func (p *memoryPool) enqueue(c *Claim) {
+	p.tickets++
 	c.state = waiting
-	c.ticket = r.tickets
-	c.since = r.budget.now()
-	r.waiting[c.lane] = append(r.waiting[c.lane], c)
-	r.waiters.Add(1)
+	c.ticket = p.tickets
+	c.since = p.budget.now()
+	p.waiting[c.lane] = append(p.waiting[c.lane], c)
+	p.waiters.Add(1)
 }
 
 // grant serves waiting claims for as long as the next one fits.
-func (r *memoryPool) grant() {
-	for c := r.next(); c != nil; c = r.next() {
-		if !r.fits(c.lane, c.bytes) {
-			r.watch()
+func (p *memoryPool) grant() {
+	for c := p.next(); c != nil; c = p.next() {
+		if !p.fits(c.lane, c.bytes) {
+			p.watch()
 			return
 		}
-		r.remove(c)
-		r.hold(c, nil, c.bytes)
+		p.remove(c)
+		p.hold(c, nil, c.bytes)
 		c.wake()
 	}
 }
 
 // hold gives memory to a claim that has none. shared may be nil.
-func (r *memoryPool) hold(c *Claim, shared any, bytes int64) {
+func (p *memoryPool) hold(c *Claim, shared any, bytes int64) {
 	c.state = holding
 	c.shared = shared
 	c.bytes = bytes
-	c.since = r.budget.now()
+	c.since = p.budget.now()
 	c.moved.Store(c.since)
 	c.excused.Store(false)
-	r.holders[c] = struct{}{}
-	r.holding.Add(1)
-	s, known := r.shares[shared]
+	p.holders[c] = struct{}{}
+	p.holding.Add(1)
+	s, known := p.shares[shared]
 	if !known {
 		s = share{bytes: bytes, lane: c.lane}
-		r.count(s.lane, s.bytes)
+		p.count(s.lane, s.bytes)
 	}
 	if shared != nil {
 		s.holders++
-		r.shares[shared] = s
+		p.shares[shared] = s
 	}
 }
 
 // remove takes a claim's memory, or its place in the queue.
-func (r *memoryPool) remove(c *Claim) {
+func (p *memoryPool) remove(c *Claim) {
 	switch c.state {
 	case waiting:
-		queue := r.waiting[c.lane]
+		queue := p.waiting[c.lane]
 		at := slices.Index(queue, c)
-		r.waiting[c.lane] = slices.Delete(queue, at, at+1)
+		p.waiting[c.lane] = slices.Delete(queue, at, at+1)
 		if len(queue) == 1 {
-			delete(r.waiting, c.lane)
+			delete(p.waiting, c.lane)
 		}
-		r.waiters.Add(-1)
+		p.waiters.Add(-1)
 	case holding:
-		delete(r.holders, c)
-		r.holding.Add(-1)
-		s := r.shareOf(c)
+		delete(p.holders, c)
+		p.holding.Add(-1)
+		s := p.shareOf(c)
 		if s.holders > 1 {
 			s.holders--
-			r.shares[c.shared] = s
+			p.shares[c.shared] = s
 		} else {
-			delete(r.shares, c.shared)
-			r.count(s.lane, -s.bytes)
+			delete(p.shares, c.shared)
+			p.count(s.lane, -s.bytes)
 		}
 	}
 	c.state = unused
 	c.shared = nil
 }
 
-func (r *memoryPool) shareOf(c *Claim) share {
+func (p *memoryPool) shareOf(c *Claim) share {
 	if c.shared == nil {
 		return share{c.bytes, c.lane, 1}
 	}
-	return r.shares[c.shared]
+	return p.shares[c.shared]
 }
 
-func (r *memoryPool) count(l lane, bytes int64) {
-	r.used.Add(bytes)
-	r.lanes[l] += bytes
-	if r.lanes[l] == 0 {
-		delete(r.lanes, l)
+func (p *memoryPool) count(l lane, bytes int64) {
+	p.used.Add(bytes)
+	p.lanes[l] += bytes
+	if p.lanes[l] == 0 {
+		delete(p.lanes, l)
 	}
 }
 
-func (r *memoryPool) watch() {
-	if !r.watching {
-		r.watching = true
-		time.AfterFunc(evictEvery, r.evict)
+func (p *memoryPool) watch() {
+	if !p.watching {
+		p.watching = true
+		time.AfterFunc(evictEvery, p.evict)
 	}
 }
 
 // evict closes connections for the next claim, if that has waited long enough.
-func (r *memoryPool) evict() {
+func (p *memoryPool) evict() {
 	var victims []*Account
-	r.mu.Lock()
-	r.watching = false
-	if c := r.next(); c != nil {
-		victims = r.victims(c, r.budget.now())
-		r.watch()
+	p.mu.Lock()
+	p.watching = false
+	if c := p.next(); c != nil {
+		victims = p.victims(c, p.budget.now())
+		p.watch()
 	}
-	r.mu.Unlock()
-	r.budget.close(victims)
+	p.mu.Unlock()
+	p.budget.close(victims)
 }
 
 // victims returns the connections to close for a waiting claim. Those of the tenant with the most memory
 // go first, and among them the ones that have made no progress for longest. A tenant's only claim goes
 // only if it has stalled. Otherwise many slow tenants would close each other, and none would finish.
-func (r *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
+func (p *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
 	if now-waiter.since < int64(waitMax) {
 		return nil
 	}
@@ -222,9 +223,9 @@ func (r *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
 		tenantHas, stalled int64
 	}
 	var all []candidate
-	has := r.total(waiter.lane.tenant)
-	for c := range r.holders {
-		one := candidate{c, r.total(c.lane.tenant), now - c.moved.Load()}
+	has := p.total(waiter.lane.tenant)
+	for c := range p.holders {
+		one := candidate{c, p.total(c.lane.tenant), now - c.moved.Load()}
 		hasMore := c.lane.tenant != waiter.lane.tenant && one.tenantHas > max(has+waiter.bytes, c.bytes)
 		excused := c.excused.Load() && !c.account.unread(now)
 		if !excused && (hasMore && now-c.since >= int64(keptMin) || one.stalled >= int64(stalledAfter)) {
@@ -239,7 +240,7 @@ func (r *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
 		if freed >= waiter.bytes {
 			break
 		}
-		s := r.shareOf(c.Claim)
+		s := p.shareOf(c.Claim)
 		freed += s.bytes/int64(s.holders) + 1
 		accounts = append(accounts, c.account)
 	}

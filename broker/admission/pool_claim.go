@@ -17,13 +17,13 @@ type Claim struct {
 	moved   atomic.Int64 // when the client last made progress, in nanoseconds since Budget.began
 	excused atomic.Bool
 
-	// Guarded by room.mu.
+	// Guarded by pool.mu.
 	state  claimState
 	lane   lane
 	bytes  int64
 	shared any
 	since  int64  // when the state began
-	ticket uint64 // its place among those that wait
+	ticket uint64 // its position in the queue of waiting claims
 }
 
 type claimState uint8
@@ -48,11 +48,11 @@ func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
 	return &Claim{pool: a.budget.answers, account: a, granted: granted}
 }
 
-// Reserve replaces what the claim holds by so many bytes. If it returns false, the claim holds nothing
-// and waits for its turn, until the next Reserve succeeds or Release is called.
+// Reserve replaces what the claim holds by the given number of bytes. If it returns false, the claim
+// holds nothing and waits for its turn, until the next Reserve succeeds or Release is called.
 //
-// Claims that name the same shared object use the same memory. shared may be nil. An amount above half of the
-// room counts as half, so that every amount can be served.
+// Claims that name the same shared object use the same memory. shared may be nil. An amount above half
+// of the pool counts as half, so that every amount can be served.
 func (c *Claim) Reserve(shared any, bytes int) bool {
 	r := c.pool
 	wanted := min(int64(bytes), r.size/2)
@@ -103,7 +103,7 @@ func (c *Claim) Release() {
 	r.grant()
 }
 
-// crowdedFrom is the number of holders from which a room is crowded.
+// crowdedFrom is the number of claims that must hold memory for a pool to count as crowded.
 const crowdedFrom = 64
 
 // Crowded reports whether many claims hold memory of the same kind.
@@ -118,7 +118,7 @@ func (c *Claim) Progress() {
 	c.excused.Store(false)
 }
 
-// Excuse records that the memory waits for the node, and not for the client. The room does not close
+// Excuse records that the memory waits for the node, and not for the client. The pool does not close
 // the connection for it until the next Progress, unless the client does not read.
 func (c *Claim) Excuse() {
 	if c != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A tenancy has rooms of 8 MiB.
+// A tenancy has memory pools of 8 MiB.
 type tenancy struct {
 	*Budget
 	gone closed
@@ -95,7 +95,7 @@ func TestPool_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
 
 func TestPool_sharedMemoryCountsOnce(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the room
+		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the pool
 		b.claim(t, "a2", nil, 4, false).Release()
 		second := b.claim(t, "a3", "chunk", 100, true)
 		if first.Release(); b.Held() != 4<<20 {

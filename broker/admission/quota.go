@@ -18,7 +18,7 @@ import (
 // ErrQuota says that a limit of a user or a virtual host is reached.
 var ErrQuota = errors.New("limit reached")
 
-// ErrStreamsFull says that the cluster has no room for more streams.
+// ErrStreamsFull says that the cluster has reached its limit on streams.
 var ErrStreamsFull = errors.New("the cluster has as many streams as stream.streams_per_node allows")
 
 // QuotaCounts are the connections and channels of a user, and the connections to a virtual host.
@@ -71,7 +71,7 @@ func NewQuotas(node string, connectionsMax int) *Quotas {
 
 // CountsFor returns this node's counts for another node. If clients arrive at two nodes at once,
 // the node with the lower name wins: it is told only of clients that are open already. Without
-// this rule both nodes could refuse although there is room for one client.
+// this rule both nodes could refuse although the limit allows one more client.
 func (t *Quotas) CountsFor(node, user, vhost string) (c QuotaCounts) {
 	number := func(n *counter) int64 {
 		if t.node < node {

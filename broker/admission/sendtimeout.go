@@ -14,10 +14,10 @@ import (
 //
 // Write until Deadline. If the write times out, Left says whether the client gets more time:
 //
-//	for p.Begin(); len(b) > 0; b = b[n:] {
-//		conn.SetWriteDeadline(p.Deadline())
+//	for t.Begin(); len(b) > 0; b = b[n:] {
+//		conn.SetWriteDeadline(t.Deadline())
 //		n, err = conn.Write(b)
-//		if err != nil && !p.Left(n, err) { … }
+//		if err != nil && !t.Left(n, err) { … }
 //	}
 type SendTimeout struct {
 	limit   time.Duration
@@ -37,27 +37,27 @@ const checksPerLimit = 12
 
 // NewSendTimeout returns a SendTimeout that allows limit without progress on conn.
 func NewSendTimeout(conn net.Conn, limit time.Duration, account *Account) *SendTimeout {
-	p := &SendTimeout{limit: limit, conn: conn, account: account}
+	t := &SendTimeout{limit: limit, conn: conn, account: account}
 	if socket, ok := conn.(syscall.Conn); ok {
-		p.raw, _ = socket.SyscallConn() // without it, written bytes count as progress
+		t.raw, _ = socket.SyscallConn() // without it, written bytes count as progress
 	}
-	return p
+	return t
 }
 
 // Begin restarts the timeout. Call it before writing new data.
-func (p *SendTimeout) Begin() {
-	p.since = time.Now()
-	p.measured, p.written, p.taken = false, 0, 0
-	p.account.progress(Answered, p.since)
+func (t *SendTimeout) Begin() {
+	t.since = time.Now()
+	t.measured, t.written, t.taken = false, 0, 0
+	t.account.progress(Answered, t.since)
 }
 
 // Deadline returns the write deadline, which is the time of the next progress check.
-func (p *SendTimeout) Deadline() time.Time {
-	now := p.since // right after Begin
-	if p.measured {
+func (t *SendTimeout) Deadline() time.Time {
+	now := t.since // right after Begin
+	if t.measured {
 		now = time.Now()
 	}
-	next, last := now.Add(p.limit/checksPerLimit), p.since.Add(p.limit)
+	next, last := now.Add(t.limit/checksPerLimit), t.since.Add(t.limit)
 	if last.Before(next) {
 		return last
 	}
@@ -65,19 +65,19 @@ func (p *SendTimeout) Deadline() time.Time {
 }
 
 // Left reports whether to retry a write that failed after n bytes.
-func (p *SendTimeout) Left(n int, err error) bool {
+func (t *SendTimeout) Left(n int, err error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	p.written += int64(n)
-	taken := p.written
-	if unread, ok := unacknowledged(p.raw); ok {
+	t.written += int64(n)
+	taken := t.written
+	if unread, ok := unacknowledged(t.raw); ok {
 		taken -= int64(unread)
 	}
-	if p.measured && taken > p.taken {
-		p.since = time.Now()
-		p.account.progress(Answered, p.since)
+	if t.measured && taken > t.taken {
+		t.since = time.Now()
+		t.account.progress(Answered, t.since)
 	}
-	p.measured, p.taken = true, taken
-	return time.Since(p.since) < p.limit
+	t.measured, t.taken = true, taken
+	return time.Since(t.since) < t.limit
 }

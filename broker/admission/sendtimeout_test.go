@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// write sends bytes with the patience, and returns how long that took.
+// write sends bytes under the send timeout, and returns how long that took.
 func write(conn net.Conn, limit time.Duration, bytes int) (time.Duration, error) {
 	p, begin, b := NewSendTimeout(conn, limit, nil), time.Now(), make([]byte, bytes)
 	for p.Begin(); len(b) > 0; {

@@ -10,8 +10,8 @@ import (
 // bytes does not count those that are committed, and wait only for an earlier message.
 const unconfirmedMax = 1 << 17
 
-// verdictBytes is the memory that such a message counts as.
-const verdictBytes = 8
+// confirmStateBytes is the memory charged for each unconfirmed message.
+const confirmStateBytes = 8
 
 // confirms are the published messages of a channel that the client has no answer for. They are
 // answered in order, so that one frame with the flag multiple covers many.
@@ -21,9 +21,9 @@ type confirms struct {
 	due     bool                     // the channel is in outbox.confirmable
 }
 
-// confirmState is how far one message has come.
+// confirmState tracks the streams' answers for one published message.
 type confirmState struct {
-	streams int32 // that have not answered
+	streams int32 // how many of its streams have not answered
 	failed  bool
 }
 
@@ -47,7 +47,7 @@ func (r receipt) appendTo(receipts []receipt) []receipt {
 	return append(receipts, r)
 }
 
-// expect numbers a message that goes to so many streams.
+// expect assigns the next confirm number to a message that is routed to the given number of streams.
 func (o *outbox) expect(ch *channel, streams int, failed bool) receipt {
 	o.mu.Lock()
 	defer o.mu.Unlock()

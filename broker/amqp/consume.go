@@ -45,11 +45,11 @@ type consumer struct {
 	stream    *catalog.Stream // as it was at the start
 	relay     *route.Relay
 	prefetch  int
-	reference string // under which its acks are stored, or ""
+	reference string // the consumer name under which its offset is stored, or ""
 	shown     map[string]string
-	bytes     int // the memory that it counts as
+	bytes     int // the memory charged for it
 	unfollow  func()
-	// staysUntil is from Client.StaysUntil.
+	// staysUntil is the earliest time at which the node may send the consumer to another node.
 	staysUntil time.Time
 
 	// Guarded by outbox.mu; see schedule.go.
@@ -182,8 +182,9 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	return err
 }
 
-// storeStart stores a start that would name a later message next time. Otherwise a consumer that
-// ends before its first ack would never get its first messages again.
+// storeStart stores the start offset for a relative start such as "next", which would resolve to a
+// later message next time. Otherwise a consumer that ends before its first ack would never get its
+// first messages again.
 func (s *session) storeStart(c *consumer) error {
 	switch start := c.cursor.start; {
 	case start.Spec.Kind == segstore.AtOffset:
@@ -204,7 +205,7 @@ func (s *session) storeStart(c *consumer) error {
 	return s.client.StoreStart(c.stream, c.reference, c.resumeAt)
 }
 
-// referenceOf reads under which name a consumer's acks are stored. It returns "" if they are not.
+// referenceOf returns the consumer name under which offsets are stored, or "" if none are stored.
 func referenceOf(arguments amqp091.Table, tag string) (string, error) {
 	automatic, err := flagOf(arguments, argumentTracking)
 	_, decided := arguments.Get(argumentTracking)
@@ -288,7 +289,8 @@ func flagOf(arguments amqp091.Table, name string) (bool, error) {
 	return on || text == "true", nil
 }
 
-// settle returns credit. The next flush wakes the writer, and stores the offsets.
+// settle handles an ack, nack or reject, which returns prefetch credit. The next flush wakes the
+// writer, and stores the offsets.
 func (s *session) settle(ch *channel, q settlement) error {
 	s.credited = true
 	known := s.out.settle(ch, q, func(c *consumer, resumeAt chunk.Offset) {

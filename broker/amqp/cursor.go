@@ -30,14 +30,14 @@ type cursor struct {
 	reader  *segstore.Reader // nil while start is not reached
 	start   route.Start      // where the reader begins
 	dropped bool             // the reader's next chunk was dropped
-	jumps   uint64           // of the reader, as far as they are counted
+	jumps   uint64           // how many of the reader's skips over deleted messages are already counted
 	needs   int              // the memory to reserve for the chunk that was dropped, if that is more than its size
 
 	inChunk bool
 	view    segstore.View
 	entries chunk.Entries
 	batch   []byte       // the unread messages of a sub-batch, as simple entries
-	batchAt chunk.Offset // of the first of them
+	batchAt chunk.Offset // the offset of the first message in batch
 	packed  bool         // batch is in the memory of the turn's unpacker
 	owned   int          // the size of batch's memory, if the cursor has copied it
 }
@@ -53,17 +53,18 @@ func newReaderMemory() *readerMemory {
 }
 
 const (
-	// keptPart says which part of the node's memory for connections the cursors may keep.
+	// Cursors may keep 1/keptPart of the node's connection memory between turns.
 	keptPart = 4
 	// readAheadBytes is the size of the block that a reader, or a small chunk from a file, holds on to.
 	readAheadBytes = 128 << 10
 	// pooledBytes is the unpacked size up to which an unpacker returns to the pool.
 	pooledBytes = 1 << 20
-	// skippedBytes is what a chunk counts as in a turn, beside its messages.
+	// skippedBytes is the fixed cost of reading a chunk. It counts towards a turn's bytes, in addition to
+	// the messages.
 	skippedBytes = 1 << 10
 )
 
-// turn is what a cursor uses and reports during one turn.
+// turn holds a cursor's resources and results for one turn: one consumer's share of a round of deliveries.
 type turn struct {
 	memory *readerMemory
 	client *broker.Client
@@ -219,7 +220,7 @@ func (c *cursor) nextChunk(t *turn) error {
 	return nil
 }
 
-// unpack makes a sub-batch the cursor's batch, unless it is damaged.
+// unpack decompresses a sub-batch into the cursor's batch, unless it is corrupt.
 func (c *cursor) unpack(t *turn, entry *chunk.Entry) (err error) {
 	plain, packed := entry.Body, entry.Compression != chunk.CompressionNone
 	if packed {
@@ -239,8 +240,8 @@ func (c *cursor) unpack(t *turn, entry *chunk.Entry) (err error) {
 	return nil
 }
 
-// unpackedPart says which part of its size a sub-batch adds to a turn's work. So a turn ends even if
-// all its sub-batches are damaged.
+// A sub-batch adds 1/unpackedPart of its size to a turn's work, so a turn ends even if all its
+// sub-batches are corrupt.
 const unpackedPart = 1 << 10
 
 func (c *cursor) leaveChunk() {

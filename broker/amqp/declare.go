@@ -23,8 +23,8 @@ func (s *session) rules() declare.Rules {
 	}
 }
 
-// find runs a question about something that should exist. Clients take "not found" as final, and
-// another node may just have created the thing. So find catches up before it gives that answer.
+// find looks up a queue or exchange that should exist. Clients take "not found" as final, and
+// another node may just have created it. So find catches up with the metadata before it gives that answer.
 func (s *session) find(ask func(declare.Rules) error) error {
 	if err := ask(s.rules()); !isMissing(err) {
 		return err
@@ -35,8 +35,8 @@ func (s *session) find(ask func(declare.Rules) error) error {
 	return ask(s.rules())
 }
 
-// decide runs a decision that depends on what exists, so it catches up first. If the metadata is
-// out of reach, a client can still declare what this node knows.
+// decide runs a decision that depends on what exists, so it catches up with the metadata first. If the
+// metadata is out of reach, a client can still declare what this node knows.
 func (s *session) decide(decision func(declare.Rules) error) error {
 	if err := decision(s.rules()); errors.Is(err, declare.ErrRefused) {
 		return err // without the cost of catching up

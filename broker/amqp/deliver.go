@@ -31,7 +31,7 @@ type deliverer struct {
 	kept  map[*cursor]keeping
 	sweep <-chan time.Time // fires when dropKept is due; nil while nothing is kept
 
-	// Reused.
+	// Scratch values that each delivery reuses.
 	encoder amqp091.Encoder
 	method  amqp091.BasicDeliver
 	message convert.Delivery
@@ -145,7 +145,7 @@ func (d *deliverer) sendBody(channel uint16, body []byte) error {
 	return d.socket.Flush()
 }
 
-// pause lets a cursor keep its place in memory until its next turn, if the node has room for that.
+// pause lets a cursor keep its chunk until its next turn, if the node has enough free memory.
 func (d *deliverer) pause(c *cursor, t *turn) {
 	before, size := d.kept[c].bytes, c.size(t)
 	budget := d.client.Config().Memory

@@ -2,8 +2,8 @@
 //
 // A session is built on a broker.Client, so it shares logins, limits and alarms with the stream port.
 //
-//	         ┌ reader goroutine: frame → dispatch → outlet → leader ─┐ confirms
-//	socket ──┤                                                       ↓
+//	         ┌ reader goroutine: frame → dispatch → forwarder → leader ─┐ confirms
+//	socket ──┤                                                          ↓
 //	         └ writer goroutine: outbox → answers, confirms; cursor → deliveries
 //
 // Read first: session.go, and the switch in dispatch.go. Messages come in through publish.go and

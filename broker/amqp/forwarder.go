@@ -20,10 +20,10 @@ import (
 const (
 	// holdMax is how long a batch waits for a leader before it fails. It covers several elections.
 	holdMax = 30 * time.Second
-	// answersWait is how long an outlet waits for the answers of a former leader. One that is alive
+	// answersWait is how long a forwarder waits for the answers of a former leader. One that is alive
 	// has usually answered before its successor is known.
 	answersWait = time.Second
-	// probeEvery is how often an outlet checks a leader that answers nothing for an alarm. Two such
+	// probeEvery is how often a forwarder checks a leader that answers nothing for an alarm. Two such
 	// periods are shorter than the time for which the leader's node keeps a batch during an alarm.
 	probeEvery = 20 * time.Second
 	// holdBytes is the stack of the goroutine that holds batches. It counts as unconfirmed, which bounds
@@ -36,20 +36,20 @@ const (
 // forwarder takes one connection's messages to the leader of one stream.
 //
 // An AMQP client knows nothing of leaders, and can't be asked to declare a publisher again. So the
-// outlet does that itself, and holds the batches meanwhile. It also holds them while the link to the
+// forwarder does that itself, and holds the batches meanwhile. It also holds them while the link to the
 // leader is full, or the leader has an alarm. It does so on a goroutine of its own: the connection's
 // other streams and its consumers go on. Held batches count as unconfirmed, which bounds them.
 //
-// The outlet never resends a batch that may be in a log. That fails, and the client decides. But a leader
-// that hands over or stops returns the batches that it has not written, and those go to the next
-// leader. They are older than the held ones, so the outlet waits for the old leader's answers first.
+// The forwarder never resends a batch that may be in a log. That fails, and the client decides. But a
+// leader that hands over or stops returns the batches that it has not written, and those go to the next
+// leader. They are older than the held ones, so the forwarder waits for the old leader's answers first.
 type forwarder struct {
 	id       int
 	stream   chunk.Incarnation
 	client   *broker.Client
 	out      *outbox
 	holdRuns *sync.WaitGroup
-	atRisk   *atomic.Int64 // of the connection
+	atRisk   *atomic.Int64 // the connection's counter; see forwarders.atRisk
 	made     time.Time
 
 	// Owned by the reader.
@@ -82,49 +82,50 @@ type lease struct {
 
 func (l *lease) close() { l.closing.Do(l.Close) }
 
-// pendingBatch is a batch on its way, and its Sink.
+// pendingBatch is a batch on its way to the leader. As the batch's replication.Sink, it gets the
+// leader's answer.
 type pendingBatch struct {
 	forwarder *forwarder
 	number    uint64
 	name      string // of the stream
 	batch     *replication.Batch
 	receipts  []receipt
-	untold    int64 // messages without a receipt
+	untold    int64 // messages for which the client expects no confirm
 	lease     *lease
 	until     time.Time // when it stops waiting for a leader; zero until it is first held
 }
 
 // send passes a batch on, or holds it.
-func (o *forwarder) send(p *pendingBatch) {
-	o.sent++
-	p.number = o.sent
-	stream, _ := o.client.Directory().View().Incarnation(o.stream)
-	if o.sent == 1 && stream != nil && string(stream.Leader.Node) == o.client.Config().NodeName {
-		_ = o.renew() // a local leader answers at once, which saves the goroutine; hold repeats a failure
+func (f *forwarder) send(p *pendingBatch) {
+	f.sent++
+	p.number = f.sent
+	stream, _ := f.client.Directory().View().Incarnation(f.stream)
+	if f.sent == 1 && stream != nil && string(stream.Leader.Node) == f.client.Config().NodeName {
+		_ = f.renew() // a local leader answers at once, which saves the goroutine; hold repeats a failure
 	}
-	o.mu.Lock()
-	direct := !o.holding && o.assignLocked(p, stream)
+	f.mu.Lock()
+	direct := !f.holding && f.assignLocked(p, stream)
 	if !direct {
-		o.holdLocked(p)
+		f.holdLocked(p)
 	}
-	o.mu.Unlock()
+	f.mu.Unlock()
 	if direct && !p.lease.TryPublish(p.batch) {
-		o.mu.Lock()
+		f.mu.Lock()
 		p.lease.leaveLocked()
-		o.holdLocked(p)
-		o.mu.Unlock()
+		f.holdLocked(p)
+		f.mu.Unlock()
 	}
 }
 
 // assignLocked gives a batch the lease, if that is with the stream's present leader. The caller then publishes it.
-func (o *forwarder) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
-	l := o.lease
+func (f *forwarder) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
+	l := f.lease
 	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
 		return false
 	}
 	l.inFlight++
 	p.lease, p.batch.Unstored = l, false
-	o.setProbeLocked(l)
+	f.setProbeLocked(l)
 	return true
 }
 
@@ -135,31 +136,31 @@ func (l *lease) leaveLocked() {
 	}
 }
 
-func (o *forwarder) setProbeLocked(l *lease) {
-	if l.probe == nil && l.inFlight > 0 && !l.ended && !o.closed {
+func (f *forwarder) setProbeLocked(l *lease) {
+	if l.probe == nil && l.inFlight > 0 && !l.ended && !f.closed {
 		l.heard = false
-		l.probe = time.AfterFunc(probeEvery, func() { o.probe(l) })
+		l.probe = time.AfterFunc(probeEvery, func() { f.probe(l) })
 	}
 }
 
 // probe ends a lease whose batches wait on another node for an alarm. That node then returns them,
-// and the outlet holds them. They would otherwise time out there, with an unknown outcome.
-func (o *forwarder) probe(l *lease) {
-	o.mu.Lock()
-	silent := !l.heard && l.inFlight > 0 && !l.ended && !o.closed
+// and the forwarder holds them. They would otherwise time out there, with an unknown outcome.
+func (f *forwarder) probe(l *lease) {
+	f.mu.Lock()
+	silent := !l.heard && l.inFlight > 0 && !l.ended && !f.closed
 	l.probe = nil
-	o.setProbeLocked(l)
-	o.mu.Unlock()
+	f.setProbeLocked(l)
+	f.mu.Unlock()
 	if !silent {
 		return
 	}
-	switch publisher, _, err := o.client.Declare(o.stream); {
+	switch publisher, _, err := f.client.Declare(f.stream); {
 	case err == nil:
 		publisher.Close()
 	case errors.Is(err, route.ErrAlarm):
-		o.mu.Lock()
+		f.mu.Lock()
 		l.ended = true
-		o.mu.Unlock()
+		f.mu.Unlock()
 		l.close()
 	}
 }
@@ -170,131 +171,131 @@ func (p *pendingBatch) pass() {
 	}
 }
 
-func (o *forwarder) holdLocked(p *pendingBatch) {
+func (f *forwarder) holdLocked(p *pendingBatch) {
 	if p.until.IsZero() {
 		p.until = time.Now().Add(holdMax)
 	}
-	at := sort.Search(len(o.held), func(i int) bool { return o.held[i].number > p.number })
-	o.held = slices.Insert(o.held, at, p)
-	if !o.holding {
-		o.holding = true
-		release := o.client.CountUnconfirmed(holdBytes)
-		o.holdRuns.Go(func() {
+	at := sort.Search(len(f.held), func(i int) bool { return f.held[i].number > p.number })
+	f.held = slices.Insert(f.held, at, p)
+	if !f.holding {
+		f.holding = true
+		release := f.client.CountUnconfirmed(holdBytes)
+		f.holdRuns.Go(func() {
 			defer release()
-			o.hold()
+			f.hold()
 		})
 	}
 }
 
 // hold sends the held batches as soon as there is a leader.
-func (o *forwarder) hold() {
-	defer o.releaseIfClosed()
-	for pause := retryFirst; o.passHeld(); pause = min(2*pause, retryLast) {
-		err := o.renew()
-		if err == nil && !o.passHeld() {
+func (f *forwarder) hold() {
+	defer f.releaseIfClosed()
+	for pause := retryFirst; f.passHeld(); pause = min(2*pause, retryLast) {
+		err := f.renew()
+		if err == nil && !f.passHeld() {
 			return
 		}
 		deadline := time.Now()
 		if errors.Is(err, route.ErrAlarm) || errors.Is(err, replication.ErrStarved) {
-			o.postpone(deadline.Add(holdMax))
+			f.postpone(deadline.Add(holdMax))
 		}
-		if errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || !o.sleep(pause, nil) {
+		if errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || !f.sleep(pause, nil) {
 			deadline = deadline.Add(holdMax)
 		}
-		o.expire(deadline, cmp.Or(err, route.ErrUnavailable))
+		f.expire(deadline, cmp.Or(err, route.ErrUnavailable))
 	}
 }
 
 // sleep returns false if the connection has ended.
-func (o *forwarder) sleep(limit time.Duration, wake <-chan struct{}) bool {
+func (f *forwarder) sleep(limit time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(limit):
 	case <-wake:
-	case <-o.client.Waiter().Closed:
+	case <-f.client.Waiter().Closed:
 		return false
 	}
 	return true
 }
 
 // passHeld passes batches on while the lease lasts. If none is left it returns false, and hold must end.
-func (o *forwarder) passHeld() (more bool) {
+func (f *forwarder) passHeld() (more bool) {
 	for {
-		stream, _ := o.client.Directory().View().Incarnation(o.stream)
-		o.mu.Lock()
-		more = len(o.held) > 0
-		o.holding = more
-		if !more || !o.assignLocked(o.held[0], stream) {
-			o.mu.Unlock()
+		stream, _ := f.client.Directory().View().Incarnation(f.stream)
+		f.mu.Lock()
+		more = len(f.held) > 0
+		f.holding = more
+		if !more || !f.assignLocked(f.held[0], stream) {
+			f.mu.Unlock()
 			return more
 		}
-		p := o.held[0]
-		o.held[0], o.held = nil, o.held[1:]
-		o.mu.Unlock()
+		p := f.held[0]
+		f.held[0], f.held = nil, f.held[1:]
+		f.mu.Unlock()
 		p.pass()
 	}
 }
 
 // postpone lets the held batches wait longer. An alarm blocks publishers for as long as it lasts.
-func (o *forwarder) postpone(until time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, p := range o.held {
+func (f *forwarder) postpone(until time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.held {
 		p.until = until
 	}
 }
 
 // expire fails the held batches whose time is up at the deadline.
-func (o *forwarder) expire(deadline time.Time, cause error) {
+func (f *forwarder) expire(deadline time.Time, cause error) {
 	var late []*pendingBatch
-	o.mu.Lock()
-	o.held = slices.DeleteFunc(o.held, func(p *pendingBatch) bool {
+	f.mu.Lock()
+	f.held = slices.DeleteFunc(f.held, func(p *pendingBatch) bool {
 		if deadline.Before(p.until) {
 			return false
 		}
 		late = append(late, p)
 		return true
 	})
-	o.mu.Unlock()
+	f.mu.Unlock()
 	for _, p := range late {
 		p.finish(cause)
 	}
 }
 
 // renew ends the lease, and gets one with the present leader. While hold runs, nothing else changes the lease.
-func (o *forwarder) renew() error {
-	if old := o.lease; old != nil && !old.retired {
+func (f *forwarder) renew() error {
+	if old := f.lease; old != nil && !old.retired {
 		old.retired = true
 		old.close() // first, because the leader's node then returns what an alarm holds there
-		for until := time.Now().Add(answersWait); !o.retire(old) && time.Now().Before(until); {
-			if !o.sleep(time.Until(until), old.drained) {
+		for until := time.Now().Add(answersWait); !f.retire(old) && time.Now().Before(until); {
+			if !f.sleep(time.Until(until), old.drained) {
 				until = time.Now()
 			}
 		}
 	}
-	publisher, epoch, err := o.client.Declare(o.stream)
+	publisher, epoch, err := f.client.Declare(f.stream)
 	if err == nil {
-		o.mu.Lock()
-		o.lease = &lease{Publisher: publisher, epoch: epoch, drained: make(chan struct{}, 1)}
-		o.mu.Unlock()
+		f.mu.Lock()
+		f.lease = &lease{Publisher: publisher, epoch: epoch, drained: make(chan struct{}, 1)}
+		f.mu.Unlock()
 	}
 	return err
 }
 
 // retire ends a lease, and reports whether all its batches are answered. Those that come back later
 // are still held, until there is a new lease.
-func (o *forwarder) retire(old *lease) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (f *forwarder) retire(old *lease) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	old.ended = true
 	return old.inFlight == 0
 }
 
 // isUnanswered reports whether a leader that refuses messages has kept batches for answersWait. It
 // returns them at once, unless its disk hangs. Call it repeatedly while the leader refuses.
-func (o *forwarder) isUnanswered() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	l := o.lease
+func (f *forwarder) isUnanswered() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := f.lease
 	if l == nil || l.inFlight == 0 {
 		return false
 	}
@@ -305,24 +306,24 @@ func (o *forwarder) isUnanswered() bool {
 }
 
 // close lets no batch be held again, and ends the lease once nothing is held.
-func (o *forwarder) close() {
-	o.mu.Lock()
-	o.closed = true
-	if l := o.lease; l != nil && l.probe != nil {
-		l.probe.Stop() // it would keep the outlet in memory
+func (f *forwarder) close() {
+	f.mu.Lock()
+	f.closed = true
+	if l := f.lease; l != nil && l.probe != nil {
+		l.probe.Stop() // it would keep the forwarder in memory
 	}
-	o.mu.Unlock()
-	o.releaseIfClosed()
+	f.mu.Unlock()
+	f.releaseIfClosed()
 }
 
-func (o *forwarder) releaseIfClosed() {
-	o.mu.Lock()
-	l := o.lease
-	release := o.closed && !o.holding && l != nil
+func (f *forwarder) releaseIfClosed() {
+	f.mu.Lock()
+	l := f.lease
+	release := f.closed && !f.holding && l != nil
 	if release {
-		o.lease = nil
+		f.lease = nil
 	}
-	o.mu.Unlock()
+	f.mu.Unlock()
 	if release {
 		l.close()
 	}
@@ -334,7 +335,7 @@ func (p *pendingBatch) Confirmed(*replication.Batch) {
 	p.finish(nil)
 }
 
-// Failed implements replication.Sink. ErrDisplaced says that the outlet has just closed the lease.
+// Failed implements replication.Sink. ErrDisplaced says that the forwarder has just closed the lease.
 func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 	if held := p.answered(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
 		p.finish(err)
@@ -343,29 +344,29 @@ func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 
 // answered takes a leader's answer. It holds the batch again if that keeps the order, and stores nothing twice.
 func (p *pendingBatch) answered(leaderGone bool) (held bool) {
-	o, l := p.forwarder, p.lease
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	f, l := p.forwarder, p.lease
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	l.ended, l.heard = l.ended || leaderGone, true
 	l.refusing = time.Time{}
 	l.leaveLocked()
-	if held = leaderGone && p.batch.Unstored && o.lease == l && !o.closed; held {
-		o.holdLocked(p)
+	if held = leaderGone && p.batch.Unstored && f.lease == l && !f.closed; held {
+		f.holdLocked(p)
 	}
 	return held
 }
 
 // finish confirms a batch, or fails it with an error.
 func (p *pendingBatch) finish(err error) {
-	o, confirmed := p.forwarder, err == nil
-	count := &o.errored
+	f, confirmed := p.forwarder, err == nil
+	count := &f.errored
 	if confirmed {
-		count = &o.confirmed
-		o.atRisk.Add(-p.untold)
+		count = &f.confirmed
+		f.atRisk.Add(-p.untold)
 	} else if p.untold > 0 {
-		o.client.Lost("messages without confirms may be lost", "stream", p.name, "messages", p.untold, "error", err)
+		f.client.Lost("messages without confirms may be lost", "stream", p.name, "messages", p.untold, "error", err)
 	}
 	count.Add(uint64(len(p.batch.IDs)))
-	o.out.finished(p.receipts, confirmed) // first, so that the confirms are queued when the last batch is gone
-	o.client.FinishBatch(p.batch, confirmed)
+	f.out.finished(p.receipts, confirmed) // first, so that the confirms are queued when the last batch is gone
+	f.client.FinishBatch(p.batch, confirmed)
 }

@@ -19,24 +19,25 @@ import (
 // openBytesMax bounds what a connection gathers before it flushes.
 const openBytesMax = 256 << 10
 
-// forwarderBytes is the memory that an outlet counts as. That includes its publisher at the leader.
+// forwarderBytes is the memory charged for a forwarder, including its publisher at the leader.
 const forwarderBytes = 1 << 10
 
-// pruneEvery is how often a connection looks for outlets of deleted streams.
+// pruneEvery is how often a connection looks for forwarders of deleted streams.
 const pruneEvery = time.Second
 
-// forwarders are the streams that a connection has published to. Only the reader changes them.
+// forwarders holds one forwarder for each stream that a connection has published to. Only the reader
+// changes them.
 type forwarders struct {
 	client *broker.Client
 	out    *outbox
 
 	stage    stage
 	filling  []*forwarder // those with messages in the stage
-	spans    int          // of all of them
-	made     int          // numbers the outlets
+	spans    int          // the total number of their spans
+	made     int          // numbers the forwarders
 	prunedIn *catalog.State
 	prunedAt time.Time
-	holdRuns sync.WaitGroup // the goroutines of outlet.hold
+	holdRuns sync.WaitGroup // the goroutines of forwarder.hold
 	atRisk   atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
 
 	mu       sync.Mutex // guards changes of byStream, and other goroutines' reads
@@ -60,7 +61,7 @@ func (set *forwarders) of(stream *catalog.Stream) *forwarder {
 	return o
 }
 
-// bytesFor returns the memory of the outlets that a message to these streams would add.
+// bytesFor returns the memory of the forwarders that a message to these streams would add.
 func (set *forwarders) bytesFor(streams []*catalog.Stream) (bytes int) {
 	for _, stream := range streams {
 		if set.byStream[stream.Incarnation] == nil {
@@ -94,7 +95,7 @@ func (set *forwarders) add(streams []*catalog.Stream, to receipt, m *incoming, b
 // full reports whether a flush is due.
 func (set *forwarders) full() bool { return set.stage.bytes()+set.spans*spanBytes >= openBytesMax }
 
-// flush sends a batch to each stream that has new messages. It blocks under back pressure, and can tell the
+// flush sends a batch to each stream that has new messages. It blocks under backpressure, and can tell the
 // client of an alarm. After an error all batches have failed or are sent.
 func (set *forwarders) flush(tellBlocked bool) (failure error) {
 	// A larger message has reserved memory.
@@ -133,12 +134,12 @@ func (set *forwarders) flush(tellBlocked bool) (failure error) {
 	return failure
 }
 
-// charge counts the outlets, and so many further bytes.
+// charge records the forwarders' memory plus the given bytes in the connection's account.
 func (set *forwarders) charge(bytes int) {
 	set.client.Account().Hold(admission.Declared, bytes+len(set.byStream)*forwarderBytes)
 }
 
-// prune closes the outlets of deleted streams.
+// prune closes the forwarders of deleted streams.
 func (set *forwarders) prune() {
 	if len(set.byStream) == 0 {
 		return
@@ -163,7 +164,7 @@ func (set *forwarders) remove(o *forwarder) {
 	delete(set.byStream, o.stream)
 }
 
-// close closes all outlets of a killed connection.
+// close closes all forwarders of a killed connection.
 func (set *forwarders) close() {
 	for _, o := range set.byStream {
 		set.remove(o)
@@ -171,14 +172,14 @@ func (set *forwarders) close() {
 	set.holdRuns.Wait()
 }
 
-// all returns the outlets. Any goroutine may call it.
+// all returns the forwarders. Any goroutine may call it.
 func (set *forwarders) all() []*forwarder {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	return slices.Collect(maps.Values(set.byStream))
 }
 
-// describe shows each outlet as a publisher. Any goroutine may call it.
+// describe shows each forwarder as a publisher. Any goroutine may call it.
 func (set *forwarders) describe() (all []broker.Publisher) {
 	view := set.client.Directory().View()
 	for _, o := range set.all() {

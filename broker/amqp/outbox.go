@@ -68,10 +68,10 @@ func (o *outbox) appendLocked(channel uint16, m amqp091.Method) {
 }
 
 func (o *outbox) chargeLocked() {
-	o.account.Hold(admission.Queued, len(o.answers)+o.held+o.unsettled*deliveryBytes+o.unconfirmed*verdictBytes)
+	o.account.Hold(admission.Queued, len(o.answers)+o.held+o.unsettled*deliveryBytes+o.unconfirmed*confirmStateBytes)
 }
 
-// channelBytes is the memory that a channel counts as.
+// channelBytes is the memory charged for a channel.
 const channelBytes = 256
 
 // countChannels changes the number of channels that the connection is charged for.

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// The consumers of a connection share one bound on unacknowledged deliveries. Each ack makes room
+// The consumers of a connection share one bound on unacknowledged deliveries. Each ack frees capacity
 // for one more.
 func TestOutbox_boundsUnsettledDeliveries(t *testing.T) {
 	var o outbox

@@ -27,12 +27,12 @@ type incoming struct {
 	size          uint64             // of the whole body
 	body          []byte             // stays empty if the body is one frame
 	charged       int                // its part of Reader.Assembled
-	claim         *admission.Claim   // covers the body or new outlets; may be nil
+	claim         *admission.Claim   // covers the body or new forwarders; may be nil
 }
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
 
-// incomingBytes is the memory that a message counts as beside its header and body.
+// incomingBytes is the memory charged for a message beside its header and body.
 const incomingBytes = 1 << 10
 
 func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
@@ -83,7 +83,8 @@ func (s *session) reserve(m *incoming, bytes int) (err error) {
 	return err
 }
 
-// reserveForwarders waits for the memory of a whole message's new outlets. It returns the body's new place.
+// reserveForwarders waits for memory for the new forwarders that a complete message needs. It returns
+// the body, which may have been copied.
 func (s *session) reserveForwarders(m *incoming, body []byte, streams []*catalog.Stream) ([]byte, error) {
 	if len(streams)*forwarderBytes <= admission.TightBytes || m.claim != nil {
 		return body, nil
@@ -196,12 +197,12 @@ type routes struct {
 	router        catalog.Router
 	exchange, key string
 	topic         bool // the exchange is a topic exchange
-	// The user may write to the exchange while the catalog and the identity are these.
+	// The cached write permission on the exchange is valid for this catalog view and identity.
 	view *catalog.State
 	id   logins.Identity
 
 	caughtUp time.Time // when a message without a route last made the node catch up
-	behind   bool      // that has failed
+	behind   bool      // that attempt to catch up has failed
 }
 
 // catchUpEvery limits how often a connection's messages without a route make the node catch up with

@@ -42,7 +42,7 @@ type session struct {
 	routes     routes
 	forwarders forwarders
 	acked      []*consumer                // whose offsets the next flush stores
-	stored     map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way
+	stored     map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way to the leader
 	credited   bool                       // the next flush wakes the writer
 
 	// Any goroutine may use these.
@@ -106,7 +106,7 @@ func (s *session) next(frameMax uint32) (amqp091.Frame, error) {
 	return frame, nil
 }
 
-// flush passes on what the frames since the last flush have caused.
+// flush passes on the messages, credit and offsets that have gathered since the last flush.
 func (s *session) flush() error {
 	if s.credited {
 		s.credited = false

@@ -22,7 +22,7 @@ type stage struct {
 type span struct{ first, end int32 }
 
 const (
-	// A span and a staged message count as so much memory, beside the message's bytes.
+	// The memory charged for a span and for a staged message, in addition to the message's bytes.
 	spanBytes, stagedBytes = 8, 40
 	// itemsKept is the capacity of the largest list of spans or receipts that is kept after a flush.
 	itemsKept = 32

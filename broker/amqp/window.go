@@ -15,7 +15,7 @@ type delivery struct {
 }
 
 const (
-	// deliveryBytes is the memory that an unsettled delivery counts as.
+	// deliveryBytes is the memory charged for an unsettled delivery.
 	deliveryBytes = 24
 	// windowKept is the largest queue that a consumer keeps while it is empty.
 	windowKept = 64

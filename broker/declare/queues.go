@@ -16,7 +16,7 @@ type Queue struct {
 	Name                           string
 	Durable, Exclusive, AutoDelete bool
 	Arguments                      Arguments
-	// Type counts if the arguments name no type.
+	// Type is the queue type to use if the arguments name none.
 	Type string
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Words returns the text of an error for an AMQP client. Frameworks decide by RabbitMQ's words whether
-// to go on, so a refusal has them where they are true, and nowhere else.
+// Words returns the text of an error for an AMQP client. Frameworks match RabbitMQ's error texts to
+// decide whether to go on, so a refusal uses RabbitMQ's wording exactly where it applies.
 func Words(err error) string {
 	text := err.Error()
 	for _, differs := range []error{catalog.ErrStreamDiffers, catalog.ErrExchangeDiffers} {

@@ -19,7 +19,7 @@ var (
 	ErrAlarm            = errors.New("publishers are held up by an alarm")
 	ErrPublisherUnknown = errors.New("the leader's node does not know the publisher any more")
 	ErrPeerFailed       = errors.New("the leader's node failed")
-	// ErrPeerBusy says that the link to a node is full. It will have room again soon.
+	// ErrPeerBusy says that the link to a node is full. The caller may retry soon.
 	ErrPeerBusy = errors.New("broker: too many requests wait for the node")
 
 	errPeerTimeout      = errors.New("the leader's node did not answer in time")

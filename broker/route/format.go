@@ -42,7 +42,7 @@ const (
 	// reference, and the value is 0. A node without this method answers statusMalformed.
 	methodInUse
 	// methodStoreLate: stream u64, epoch u64, and for each offset: since u64, age u64, cleared epoch
-	// u64, value u64, reference text. Answer: verdict u8, clock u64, and the index of each overtaken
+	// u64, value u64, reference text. Answer: outcome u8, clock u64, and the index of each overtaken
 	// offset, u32 and ascending. See tracking.Batch and tracking.Receipt.
 	methodStoreLate
 	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
@@ -80,7 +80,7 @@ func decodeDeclaration(body []byte) (d declaration, err error) {
 	return d, endOf(&r)
 }
 
-// question asks a leader about a reference.
+// question is the body of a request that asks a leader about a publisher or consumer name.
 type question struct {
 	stream    chunk.Incarnation
 	epoch     chunk.Epoch

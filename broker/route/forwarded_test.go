@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/replication"
 )
 
-// TestAlarmQueue_givesUpInTime: what the other node has given up makes room, as
-// its credit has; an alarm that lasts does not fill the memory.
+// TestAlarmQueue_givesUpInTime: the queue drops batches that the other node has given up, because
+// that node has regained their credit. So a long alarm does not fill the memory.
 func TestAlarmQueue_givesUpInTime(t *testing.T) {
 	held := func() bool { return true }
 	start := time.Now()

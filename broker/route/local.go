@@ -26,7 +26,7 @@ type Replica interface {
 	StoreOffset(reference string, offset chunk.Offset) error
 	// StoreOffsetFrom does the same for another node, and returns the store's position.
 	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
-	// StoreLate judges stores that a node has held, and takes those that nothing has overtaken.
+	// StoreLate takes offset stores that a node has delayed, except those that a newer store has superseded.
 	StoreLate(node string, epoch chunk.Epoch, held []tracking.Held) tracking.Receipt
 	// BeginChangeTracking calls done once, from any goroutine, when the changes are committed.
 	BeginChangeTracking(changes []replication.TrackingChange, done func(changed []string, err error))

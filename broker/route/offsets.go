@@ -25,13 +25,13 @@ type offsetSender struct {
 	mu      sync.Mutex // guards the fields below; never held during a request
 	outbox  tracking.Outbox
 	started time.Time
-	jumped  time.Duration // how far the wall clock is ahead of the steady one
+	jumped  time.Duration // how far the wall clock is ahead of the monotonic one
 	running bool          // run has been started, and will look at the outbox again
 	closed  bool
 }
 
 const (
-	// offsetSenderEvery is how often the courier looks for new leaders while it holds stores.
+	// offsetSenderEvery is how often the offsetSender looks for new leaders while it holds offsets.
 	offsetSenderEvery = 5 * time.Millisecond
 	// requestBytes is the approximate size of a full request.
 	requestBytes = 64 << 10
@@ -43,16 +43,17 @@ func newOffsetSender(config Config) *offsetSender {
 	return &offsetSender{config: config, wake: make(chan struct{}, 1), started: time.Now()}
 }
 
-// nowLocked reads the steady clock. It first drops the stores whose age that clock has missed.
-func (c *offsetSender) nowLocked() tracking.Nanos {
+// nowLocked reads the monotonic clock. If the machine was suspended, it first drops the held offsets,
+// because that clock no longer shows their age.
+func (sender *offsetSender) nowLocked() tracking.Nanos {
 	now := time.Now()
-	steady := now.Sub(c.started)
-	jumped := now.Round(0).Sub(c.started) - steady
-	if jumped-c.jumped > jumpMax {
-		c.outbox.DropAll()
+	monotonic := now.Sub(sender.started)
+	jumped := now.Round(0).Sub(sender.started) - monotonic
+	if jumped-sender.jumped > jumpMax {
+		sender.outbox.DropAll()
 	}
-	c.jumped = jumped
-	return tracking.Nanos(steady)
+	sender.jumped = jumped
+	return tracking.Nanos(monotonic)
 }
 
 func leaderOf(stream *catalog.Stream) tracking.Leader {
@@ -62,74 +63,75 @@ func leaderOf(stream *catalog.Stream) tracking.Leader {
 	return tracking.Leader{Node: string(stream.Leader.Node), Epoch: stream.Epoch}
 }
 
-// has reports whether a store of the reference is on its way.
-func (c *offsetSender) has(stream chunk.Incarnation, reference string) bool {
-	if c.held.Load() == 0 {
+// has reports whether an offset for the consumer name still waits for a leader.
+func (sender *offsetSender) has(stream chunk.Incarnation, reference string) bool {
+	if sender.held.Load() == 0 {
 		return false
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.outbox.Has(stream, reference)
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
+	return sender.outbox.Has(stream, reference)
 }
 
-// put takes a store. It blocks the connection while the outbox is full and a leader is making room.
-func (c *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
-	c.mu.Lock()
-	for c.outbox.Crowded() {
-		capacity := c.progress.Next()
-		c.mu.Unlock()
+// put queues an offset store. It blocks the connection while the outbox is full and a leader's answer
+// is about to free space.
+func (sender *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
+	sender.mu.Lock()
+	for sender.outbox.Crowded() {
+		capacity := sender.progress.Next()
+		sender.mu.Unlock()
 		if err := w.Pause(capacity, nil); err != nil {
 			return err
 		}
-		c.mu.Lock()
+		sender.mu.Lock()
 	}
-	defer c.mu.Unlock()
-	c.outbox.Put(stream.Incarnation, leaderOf(stream), reference, offset, c.nowLocked())
-	c.held.Store(int64(c.outbox.Len()))
-	if !c.running {
-		c.running = true
-		go c.run()
+	defer sender.mu.Unlock()
+	sender.outbox.Put(stream.Incarnation, leaderOf(stream), reference, offset, sender.nowLocked())
+	sender.held.Store(int64(sender.outbox.Len()))
+	if !sender.running {
+		sender.running = true
+		go sender.run()
 	}
-	wait.Signal(c.wake)
+	wait.Signal(sender.wake)
 	return nil
 }
 
-// run sends parcels until the outbox is empty.
-func (c *offsetSender) run() {
+// run sends batches until the outbox is empty.
+func (sender *offsetSender) run() {
 	tick := time.NewTicker(offsetSenderEvery)
 	defer tick.Stop()
 	for {
-		batches, more := c.next()
-		c.progress.Announce()
+		batches, more := sender.next()
+		sender.progress.Announce()
 		if !more {
 			return
 		}
-		c.send(batches)
+		sender.send(batches)
 		select {
-		case <-c.wake:
+		case <-sender.wake:
 		case <-tick.C:
 		}
 	}
 }
 
-func (c *offsetSender) next() (due []tracking.Batch, more bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	view := c.config.Catalog.View() // under the lock, so that it knows the streams of all stores
-	due = c.outbox.Next(c.nowLocked(), view.Agreed() >= catalog.Release03, func(i chunk.Incarnation) (tracking.Leader, bool) {
+func (sender *offsetSender) next() (due []tracking.Batch, more bool) {
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
+	view := sender.config.Catalog.View() // under the lock, so that it knows the streams of all stores
+	due = sender.outbox.Next(sender.nowLocked(), view.Agreed() >= catalog.Release03, func(i chunk.Incarnation) (tracking.Leader, bool) {
 		stream, exists := view.Incarnation(i)
-		if !exists || c.closed {
+		if !exists || sender.closed {
 			return tracking.Leader{}, false
 		}
 		return leaderOf(stream), true
 	})
-	c.held.Store(int64(c.outbox.Len()))
-	c.running = c.outbox.Len() > 0
-	return due, c.running
+	sender.held.Store(int64(sender.outbox.Len()))
+	sender.running = sender.outbox.Len() > 0
+	return due, sender.running
 }
 
-// send sends parcels. The fresh ones for one node share requests.
-func (c *offsetSender) send(batches []tracking.Batch) {
+// send sends batches. The fresh ones for one node share requests.
+func (sender *offsetSender) send(batches []tracking.Batch) {
 	type request struct {
 		body    []byte
 		batches []tracking.Batch
@@ -137,10 +139,10 @@ func (c *offsetSender) send(batches []tracking.Batch) {
 	fresh := map[string]request{}
 	for _, p := range batches {
 		switch node := p.To.Node; {
-		case node == c.config.Node:
-			c.answered(c.storeHere(&p), p)
+		case node == sender.config.Node:
+			sender.answered(sender.storeHere(&p), p)
 		case p.Late:
-			c.ask(node, methodStoreLate, appendLate(nil, &p), p)
+			sender.ask(node, methodStoreLate, appendLate(nil, &p), p)
 		default:
 			r := fresh[node]
 			for _, h := range p.Stores {
@@ -149,21 +151,21 @@ func (c *offsetSender) send(batches []tracking.Batch) {
 			}
 			r.batches = append(r.batches, p)
 			if fresh[node] = r; len(r.body) >= requestBytes {
-				c.ask(node, methodStore, r.body, r.batches...)
+				sender.ask(node, methodStore, r.body, r.batches...)
 				delete(fresh, node)
 			}
 		}
 	}
 	for node, r := range fresh {
-		c.ask(node, methodStore, r.body, r.batches...)
+		sender.ask(node, methodStore, r.body, r.batches...)
 	}
 }
 
 var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 
-// storeHere hands a parcel to the replica on this node.
-func (c *offsetSender) storeHere(p *tracking.Batch) tracking.Receipt {
-	replica, ok := c.config.Replicas.Replica(p.Stream)
+// storeHere hands a batch to the replica on this node.
+func (sender *offsetSender) storeHere(p *tracking.Batch) tracking.Receipt {
+	replica, ok := sender.config.Replicas.Replica(p.Stream)
 	if !ok {
 		return unanswered
 	}
@@ -179,66 +181,66 @@ func (c *offsetSender) storeHere(p *tracking.Batch) tracking.Receipt {
 }
 
 // ask sends one request to another node.
-func (c *offsetSender) ask(node string, method Method, body []byte, batches ...tracking.Batch) {
-	if c.config.Peers == nil {
-		c.answered(unanswered, batches...)
+func (sender *offsetSender) ask(node string, method Method, body []byte, batches ...tracking.Batch) {
+	if sender.config.Peers == nil {
+		sender.answered(unanswered, batches...)
 		return
 	}
-	err := c.config.Peers.Ask(node, method, body, time.Now().Add(c.config.RequestTimeout), func(status Status, answer []byte, err error) {
+	err := sender.config.Peers.Ask(node, method, body, time.Now().Add(sender.config.RequestTimeout), func(status Status, answer []byte, err error) {
 		switch {
 		case err != nil:
-			c.answered(unanswered, batches...)
+			sender.answered(unanswered, batches...)
 		case method == methodStoreLate:
 			receipt, err := decodeLateReceipt(answer)
 			if err != nil || status != statusDone {
 				receipt = unanswered
 			}
-			c.answered(receipt, batches...)
+			sender.answered(receipt, batches...)
 		case status != statusDone:
-			c.answered(tracking.Receipt{Verdict: tracking.Refused}, batches...)
+			sender.answered(tracking.Receipt{Verdict: tracking.Refused}, batches...)
 		default:
 			positions := decodePositions(answer)
 			for _, p := range batches {
-				c.answered(tracking.Receipt{Verdict: tracking.Taken, Clock: positions[p.Stream]}, p)
+				sender.answered(tracking.Receipt{Verdict: tracking.Taken, Clock: positions[p.Stream]}, p)
 			}
 		}
 	})
 	if errors.Is(err, ErrPeerBusy) {
-		c.answered(tracking.Receipt{Verdict: tracking.Unsent}, batches...)
+		sender.answered(tracking.Receipt{Verdict: tracking.Unsent}, batches...)
 	} else if err != nil {
-		c.answered(unanswered, batches...)
+		sender.answered(unanswered, batches...)
 	}
 }
 
-func (c *offsetSender) answered(receipt tracking.Receipt, batches ...tracking.Batch) {
-	c.mu.Lock()
-	now := c.nowLocked()
+func (sender *offsetSender) answered(receipt tracking.Receipt, batches ...tracking.Batch) {
+	sender.mu.Lock()
+	now := sender.nowLocked()
 	for i := range batches {
-		c.outbox.Answered(&batches[i], receipt, now)
+		sender.outbox.Answered(&batches[i], receipt, now)
 	}
-	c.held.Store(int64(c.outbox.Len()))
-	c.mu.Unlock()
-	c.progress.Announce()
-	wait.Signal(c.wake)
+	sender.held.Store(int64(sender.outbox.Len()))
+	sender.mu.Unlock()
+	sender.progress.Announce()
+	wait.Signal(sender.wake)
 }
 
 // await waits until the stores that were made before the call are taken or dropped. stream and
-// reference select them as in tracking.Outbox.Waiting. Unless patient is set, it gives up as soon as
+// reference select them as in tracking.Outbox.Waiting. Unless waitIfStuck is set, it gives up as soon as
 // their leader does not answer. It reports whether none is left.
-func (c *offsetSender) await(stream chunk.Incarnation, reference string, patient bool, limit time.Duration, cancel <-chan struct{}) bool {
-	if c.held.Load() == 0 {
+func (sender *offsetSender) await(stream chunk.Incarnation, reference string, waitIfStuck bool, limit time.Duration, cancel <-chan struct{}) bool {
+	if sender.held.Load() == 0 {
 		return true
 	}
 	timeout := time.After(limit)
-	c.mu.Lock()
-	serial := c.outbox.Serial()
-	c.mu.Unlock()
+	sender.mu.Lock()
+	serial := sender.outbox.Serial()
+	sender.mu.Unlock()
 	for {
-		progress := c.progress.Next()
-		c.mu.Lock()
-		waiting, stuck := c.outbox.Waiting(stream, reference, serial)
-		c.mu.Unlock()
-		if !waiting || stuck && !patient {
+		progress := sender.progress.Next()
+		sender.mu.Lock()
+		waiting, stuck := sender.outbox.Waiting(stream, reference, serial)
+		sender.mu.Unlock()
+		if !waiting || stuck && !waitIfStuck {
 			return !waiting
 		}
 		select {
@@ -280,13 +282,13 @@ func (r *Router) StreamChanged(before, after *catalog.Stream) {
 		return
 	}
 	r.relays.review(before.Incarnation)
-	c := r.offsets
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	sender := r.offsets
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
 	if after == nil || after.Led() {
-		c.outbox.Deposed(before.Incarnation, tracking.Leader{})
+		sender.outbox.Deposed(before.Incarnation, tracking.Leader{})
 	} else if before.Led() && r.config.Catalog.Up(string(before.Leader.Node)) {
-		c.outbox.Deposed(before.Incarnation, leaderOf(before))
+		sender.outbox.Deposed(before.Incarnation, leaderOf(before))
 	}
 }
 
@@ -298,17 +300,17 @@ func (r *Router) AwaitStores(stream chunk.Incarnation, limit time.Duration) {
 
 // HeldOffsets returns how many stored offsets wait for a leader, and how many were given up.
 func (r *Router) HeldOffsets() (held int, dropped uint64) {
-	c := r.offsets
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.outbox.Len(), c.outbox.Dropped()
+	sender := r.offsets
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
+	return sender.outbox.Len(), sender.outbox.Dropped()
 }
 
 // Close delivers the stored offsets that are left, for at most limit, and then drops them.
 func (r *Router) Close(ctx context.Context, limit time.Duration) {
-	c := r.offsets
-	c.await(0, "", true, limit, ctx.Done())
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
+	sender := r.offsets
+	sender.await(0, "", true, limit, ctx.Done())
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
+	sender.closed = true
 }

@@ -15,9 +15,9 @@ type Peers interface {
 	// If Ask fails, nothing was sent and done is not called. The body must not change afterwards.
 	// Both report a full link as ErrPeerBusy. Any other error means that the node was not reached.
 	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
-	// AskInto is Ask for a large answer, which it reads into room if that fits. After an error it may
+	// AskInto is Ask for a large answer, which it reads into the buffer if it fits. After an error it may
 	// still write there.
-	AskInto(node string, method Method, body, capacity []byte, deadline time.Time, done func(Status, []byte, error)) error
+	AskInto(node string, method Method, body, buffer []byte, deadline time.Time, done func(Status, []byte, error)) error
 }
 
 // busyPause is the time between two attempts while the link is full.
@@ -34,7 +34,7 @@ type peer struct {
 type caller struct {
 	peers   Peers
 	node    string
-	timeout time.Duration // of call
+	timeout time.Duration // bounds each call
 }
 
 func (r *Router) peer(node string) *peer {

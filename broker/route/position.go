@@ -81,7 +81,7 @@ type Start struct {
 	Spec  segstore.Spec
 	Ahead bool // the Relay's source has not reached Spec yet
 
-	// For Attach.
+	// State that Start.Attach keeps between calls.
 	search diskSearch[*segstore.Reader]
 	tried  sourceEnd // where the last search began
 }
@@ -127,7 +127,7 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	return here, err // "next" is refused, since no new message can reach this node now
 }
 
-// reached reports whether a subscription can stop waiting for its position. Damage on the way
+// reached reports whether a subscription can stop waiting for its position. A corrupt chunk on the way
 // there ends the wait too, so that Attach reports it. So does a time that another node can't find.
 func reached(relay *Relay, spec segstore.Spec) bool {
 	ok, err := holds(relay, spec)

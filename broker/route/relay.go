@@ -24,8 +24,8 @@ type Log interface {
 // this node, or one on another node. Its Readers go on at their offsets when the source changes.
 //
 //	Reader → cursor ┬ the local replica's Reader
-//	                └ block ← supplier ═ methodRead ═════▶ Server.Read → Replica
-//	         Relay ←───────────────────═ methodAdvanced ═ audience ←───┘
+//	                └ block ← upstream ═ MethodRead ═════▶ Server.Read → Replica
+//	         Relay ←───────────────────═ methodAdvanced ═ subscriber ←─┘
 //
 // relay_source.go chooses the source, relay_fetch.go fetches blocks of chunks, relay_memory.go bounds
 // them, and relay_serve.go is the other node's end. Any goroutine may use a Relay. None of its
@@ -61,7 +61,7 @@ func (s *source) isLocal() bool { return s != nil && s.replica != nil }
 // errRecovered ends the Readers of a stream that an operator has continued from an older state.
 var errRecovered = fmt.Errorf("%w: it was recovered, and may have lost messages", ErrUnavailable)
 
-// OpenRelay returns the Relay of a stream, once that has a source. It waits at most for patience. The
+// OpenRelay returns the Relay of a stream, once that has a source. It waits at most for the timeout. The
 // caller must release it.
 //
 // Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica if no node with a replica can relay.
@@ -135,7 +135,7 @@ func (r *Relay) Committed() (chunk.LSN, chunk.Offset) {
 }
 
 // Count returns the number of records between two offsets. It may read from the disk. Without a
-// local source it knows only the holes that the catalog lists.
+// local source it knows only the offset gaps that the catalog lists.
 func (r *Relay) Count(from, to chunk.Offset) uint64 {
 	if s := r.source.Load(); s.isLocal() {
 		return s.replica.Count(from, to)

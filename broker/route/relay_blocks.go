@@ -18,13 +18,14 @@ type block struct {
 	from  chunk.Offset
 	state blockState
 
-	// Until it has arrived.
+	// These fields apply until the block has arrived.
 	bytes   int  // what it asks for, or with inParts the length of its one chunk
 	inParts bool // that chunk is larger than any answer
 	node    string
 	tried   []string  // the nodes that have failed since the last pause
-	failing time.Time // since when, or zero
-	// historic means that a node has waited for the bucket. fetching is since when the present one does, or zero.
+	failing time.Time // when the reads began to fail, or zero
+	// historic means that a node has had to wait for tiered storage (the bucket) to read this block.
+	// fetching is when the current node began to wait, or zero.
 	historic bool
 	fetching time.Time
 	ahead    int  // how many blocks after it are wanted
@@ -33,7 +34,7 @@ type block struct {
 	blocked  []func() // wakes the Readers that wait in Next, and so watch nothing
 	err      error    // why it was given up
 
-	// From then on.
+	// These fields apply once the block has arrived.
 	contents
 	data   *segstore.Chunk // nil once it is dropped
 	chunks []byte          // inside data
@@ -63,7 +64,8 @@ const (
 	readBytesMax = chunk.DataLengthTarget + 64<<10
 )
 
-// readBytes returns the size of a read that follows the block. It has room for a chunk like the block's largest.
+// readBytes returns the size of a read that follows the block. The size is enough for a chunk as large
+// as the block's largest.
 func (b *block) readBytes(wanted int) int {
 	bytes := max(min(wanted, readBytesFull), readBytesMin, answerHead+b.largest)
 	return segstore.BlockBytes(min(bytes, readBytesMax))
@@ -171,7 +173,7 @@ func (r *Relay) fetch(from chunk.Offset, bytes int, atTail bool) *block {
 	return b
 }
 
-// blocksAhead is how many blocks are fetched before a brisk Reader needs them.
+// blocksAhead is how many blocks are fetched before a fast Reader needs them.
 const blocksAhead = 2
 
 // readAhead fetches the blocks after b, one after the other: only an answer tells where the next begins.

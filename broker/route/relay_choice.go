@@ -32,7 +32,7 @@ type candidate struct {
 	node   string
 	rank   rank
 	behind bool
-	order  uint64 // within a rank
+	order  uint64 // breaks ties within a rank
 }
 
 // candidatesOf returns the usable replicas of a stream, the best first. Within a rank the leader comes

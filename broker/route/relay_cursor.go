@@ -8,25 +8,25 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor is one Reader's place in a Relay. It implements segstore.Cursor.
+// cursor is one Reader's position in a Relay. It implements segstore.Cursor.
 type cursor struct {
 	relay  *Relay
-	resets uint64 // the Relay's at the start
-	// at is the offset to read next. It differs from the Reader's, which is given, before a start that is
+	resets uint64 // Relay.resets when the cursor was opened
+	// at is the offset to read next, and given is the Reader's offset. They differ before a start that is
 	// not committed, and after offsets that retention has deleted.
 	at, given chunk.Offset
-	source    *source // of the last call
+	source    *source // the Relay's source during the last call
 
 	// For the local replica.
 	reader *segstore.Reader             // nil until the replica has a chunk at the offset
-	search diskSearch[*segstore.Reader] // for reader
-	commit chunk.LSN                    // the replica's, as last seen
+	search diskSearch[*segstore.Reader] // opens reader in the background
+	commit chunk.LSN                    // the replica's commit, as last seen
 	last   chunk.Header                 // of the chunk that reader has just given out, or zero
-	detour time.Time                    // until then it reads other nodes, to pass damage; or zero
+	detour time.Time                    // until then it reads other nodes, to get past a corrupt chunk; or zero
 
 	// For other nodes. The cursor does not keep its block in memory while it rests.
-	block    *block    // that it reads or waits for
-	entered  time.Time // when it first took that
+	block    *block    // the block that it reads or waits for
+	entered  time.Time // when it first took that block
 	position int       // in the block's chunks
 	held     *segstore.Chunk
 	chunks   []byte // inside held

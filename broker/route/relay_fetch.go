@@ -34,11 +34,12 @@ const (
 	askedBytesMax = 1 << 20
 	// tailsInRowMax is how many reads at the tail may overtake another read.
 	tailsInRowMax = 16
-	// readPart says which part of RequestTimeout a node has for a read, so that others can be tried.
+	// A node has 1/readPart of RequestTimeout to answer a read, which leaves time to try other nodes.
 	readPart = 3
 	// fetchingMax is how long one node may wait for the bucket before another is asked.
 	fetchingMax = 2 * time.Second
-	// historicMax replaces RequestTimeout for such a block. It equals the patience of a reader on such a node.
+	// historicMax replaces RequestTimeout for a block from tiered storage. It equals the timeout of a local
+	// reader on the node that fetches the block.
 	historicMax = 20 * time.Second
 )
 
@@ -52,19 +53,20 @@ func (rs *relays) upstream(node string) *upstream {
 }
 
 // watch begins or ends the node's announcements of a stream.
-func (s *upstream) watch(stream chunk.Incarnation, on bool) {
-	s.watches[stream] = on
-	s.sendWatches()
+func (u *upstream) watch(stream chunk.Incarnation, on bool) {
+	u.watches[stream] = on
+	u.sendWatches()
 }
 
-// sendWatches has one request under way, so that thousands of streams change their source with two.
-func (s *upstream) sendWatches() {
-	if s.watching || len(s.watches) == 0 {
+// sendWatches sends the pending watch changes, one request at a time. So thousands of streams need only
+// two requests to change their source.
+func (u *upstream) sendWatches() {
+	if u.watching || len(u.watches) == 0 {
 		return
 	}
-	rs, sent := s.all, s.watches
-	s.watches = map[chunk.Incarnation]bool{}
-	s.watching = true
+	rs, sent := u.all, u.watches
+	u.watches = map[chunk.Incarnation]bool{}
+	u.watching = true
 	var body []byte
 	for stream, on := range sent {
 		body = watchChange{stream, on}.append(body)
@@ -74,13 +76,13 @@ func (s *upstream) sendWatches() {
 		defer rs.unlock()
 		for stream, on := range sent {
 			if r := rs.byStream[stream]; on && r != nil && failureOf(status, err) != nil {
-				r.fail(s.node, failureOf(status, err))
+				r.fail(u.node, failureOf(status, err))
 			}
 		}
-		s.watching = false
-		s.sendWatches()
+		u.watching = false
+		u.sendWatches()
 	}
-	if err := rs.config.Peers.Ask(s.node, methodWatch, body, time.Now().Add(attemptTimeout), done); err != nil {
+	if err := rs.config.Peers.Ask(u.node, methodWatch, body, time.Now().Add(attemptTimeout), done); err != nil {
 		go done(0, nil, err)
 	}
 }
@@ -135,31 +137,31 @@ func (b *block) pause(cause error) {
 	})
 }
 
-func (s *upstream) list() {
-	if !s.listed {
-		s.listed = true
-		s.all.turns.Push(s)
+func (u *upstream) list() {
+	if !u.listed {
+		u.listed = true
+		u.all.turns.Push(u)
 	}
 }
 
 // front returns the queue whose first block is to be asked for now, or nil.
-func (s *upstream) front() *ring.Queue[*block] {
-	for _, q := range [...]*ring.Queue[*block]{&s.tails, &s.others} {
+func (u *upstream) front() *ring.Queue[*block] {
+	for _, q := range [...]*ring.Queue[*block]{&u.tails, &u.others} {
 		for q.Len() > 0 && (*q.At(0)).state == dropped {
 			q.Pop()
 		}
 	}
-	q := &s.others
-	if s.tails.Len() > 0 && (q.Len() == 0 || s.tailsInRow < tailsInRowMax) {
-		q = &s.tails
+	q := &u.others
+	if u.tails.Len() > 0 && (q.Len() == 0 || u.tailsInRow < tailsInRowMax) {
+		q = &u.tails
 	}
-	if q.Len() == 0 || s.askedBytes > 0 && s.askedBytes+(*q.At(0)).bytes > askedBytesMax {
+	if q.Len() == 0 || u.askedBytes > 0 && u.askedBytes+(*q.At(0)).bytes > askedBytesMax {
 		return nil
 	}
 	return q
 }
 
-// dispatch lets the suppliers take turns to ask for a block. All wait while one waits for memory.
+// dispatch lets the upstreams take turns to ask for a block. All wait while one waits for memory.
 func (rs *relays) dispatch() {
 	for rs.turns.Len() > 0 {
 		s := *rs.turns.At(0)
@@ -215,9 +217,9 @@ func (f *fetch) ask() {
 		q.part = true
 		q.position = f.got
 	}
-	capacity := f.data.Data[f.got:][:q.bytes]
+	buffer := f.data.Data[f.got:][:q.bytes]
 	done := func(status Status, answer []byte, err error) {
-		if err = failureOf(status, err); err == nil && (len(answer) > len(capacity) || f.inParts && len(answer) < len(capacity)) {
+		if err = failureOf(status, err); err == nil && (len(answer) > len(buffer) || f.inParts && len(answer) < len(buffer)) {
 			err = errBadAnswer
 		}
 		if err != nil {
@@ -229,7 +231,7 @@ func (f *fetch) ask() {
 		f.answered()
 	}
 	deadline := time.Now().Add(config.RequestTimeout / readPart)
-	if err := config.Peers.AskInto(f.upstream.node, MethodRead, q.append(nil), capacity, deadline, done); err != nil {
+	if err := config.Peers.AskInto(f.upstream.node, MethodRead, q.append(nil), buffer, deadline, done); err != nil {
 		go done(0, nil, err)
 	}
 }
@@ -318,7 +320,8 @@ func (b *block) retry(cause error) {
 	}
 }
 
-// awaitBucket asks the same node again after a moment. It returns false if that node has had its time.
+// awaitBucket asks the same node again after a moment. It returns false if that node has waited for the
+// bucket for too long.
 func (b *block) awaitBucket() bool {
 	b.historic = true
 	if b.fetching.IsZero() {

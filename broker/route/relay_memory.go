@@ -21,13 +21,13 @@ type blockMemory struct {
 const (
 	// holdFor gives a woken Reader time for its turn.
 	holdFor = 250 * time.Millisecond
-	// keepFor is how long an unused block stays while there is room.
+	// keepFor is how long an unused block stays while no other block needs its memory.
 	keepFor = 5 * time.Second
 	// blockOverhead is the memory of a block beside its buffer.
 	blockOverhead = 512
 )
 
-// reserve finds room for a block's buffer. A chunk that is larger than all the memory gets it alone.
+// reserve finds memory for a block's buffer. A chunk that is larger than all the memory gets it alone.
 func (m *blockMemory) reserve(b *block, bytes int, now time.Time) bool {
 	for m.used > 0 && m.used+int64(bytes)+blockOverhead > m.max {
 		victim := m.victim(now)
@@ -62,7 +62,7 @@ func frontOf(l *list.List) *block {
 }
 
 // hasSpare reports whether reading ahead would take nothing from other Readers. Blocks of stalled Readers
-// count as room.
+// count as free memory.
 func (m *blockMemory) hasSpare() bool {
 	oldest := frontOf(&m.unread)
 	return m.used-m.spentBytes < m.max/2 || oldest != nil && time.Since(oldest.used) >= briskWithin

@@ -145,8 +145,8 @@ func newSourceReader(replica Replica, from chunk.Offset) (*sourceReader, error) 
 	return &sourceReader{reader, woken}, nil
 }
 
-// bucketWait is how long a read waits for the bucket. The other node has room for only a few reads at a
-// time, and those at the tail must not wait for long.
+// bucketWait is how long a read waits for tiered storage (the bucket). The other node can have only a
+// few reads in flight, and those at the tail must not wait for long.
 const bucketWait = 100 * time.Millisecond
 
 // await is Next, and waits until the chunk is ready. It returns errFetching if the bucket takes longer.

@@ -211,8 +211,9 @@ func (r *Relay) noteFailure(node string, cause error) {
 	}
 }
 
-// failOver reports whether another node may have what the local replica could not give. Damage and
-// a failing bucket concern only the Readers that meet them, so the replica stays the source. failOver takes the lock.
+// failOver reports whether another node may have what the local replica could not give. Corrupt chunks
+// and a failing bucket concern only the Readers that meet them, so the replica stays the source.
+// failOver takes the lock.
 func (r *Relay) failOver(local *source, cause error) bool {
 	r.all.mu.Lock()
 	defer r.all.unlock()

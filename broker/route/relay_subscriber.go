@@ -14,7 +14,7 @@ import (
 
 // This file tells other nodes' Relays about the commits of this node's replicas.
 
-// subscribers has an audience for each node that has watched a stream on its present link.
+// subscribers has one subscriber for each node that has watched a stream on its present link.
 type subscribers struct {
 	mu     sync.Mutex // guards byNode
 	byNode map[string]*subscriber
@@ -33,7 +33,7 @@ type subscriber struct {
 	due     map[chunk.Incarnation]struct{}
 }
 
-// watch is one stream of an audience.
+// watch is one stream that a subscriber watches.
 type watch struct {
 	replica Replica
 	unwatch func()
@@ -45,7 +45,7 @@ type watch struct {
 // parkedMax bounds the Readers of a watch.
 const parkedMax = 256
 
-// find returns a node's audience, or nil.
+// find returns a node's subscriber, or nil.
 func (all *subscribers) find(node string) *subscriber {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -87,91 +87,91 @@ func (s *Server) watch(node string, body []byte) error {
 }
 
 // change replaces a stream's watch. A stream without a replica gets none, and is announced as unreadable.
-func (a *subscriber) change(c watchChange) {
+func (sub *subscriber) change(c watchChange) {
 	var w *watch
-	if replica, open := a.config.Replicas.Replica(c.stream); c.on && open {
-		w = &watch{replica: replica, unwatch: replica.Watch(func() { a.mark(c.stream) })}
+	if replica, open := sub.config.Replicas.Replica(c.stream); c.on && open {
+		w = &watch{replica: replica, unwatch: replica.Watch(func() { sub.mark(c.stream) })}
 	}
-	a.mu.Lock()
-	old := a.watches[c.stream]
-	delete(a.watches, c.stream)
-	delete(a.due, c.stream)
+	sub.mu.Lock()
+	old := sub.watches[c.stream]
+	delete(sub.watches, c.stream)
+	delete(sub.due, c.stream)
 	if w != nil {
-		a.watches[c.stream] = w
+		sub.watches[c.stream] = w
 	}
-	a.mu.Unlock()
+	sub.mu.Unlock()
 	if old != nil {
 		old.unwatch()
 	}
 	if c.on {
-		a.mark(c.stream)
+		sub.mark(c.stream)
 	}
 }
 
-func (a *subscriber) mark(stream chunk.Incarnation) {
-	a.mu.Lock()
-	a.due[stream] = struct{}{}
-	a.mu.Unlock()
-	wait.Signal(a.wake)
+func (sub *subscriber) mark(stream chunk.Incarnation) {
+	sub.mu.Lock()
+	sub.due[stream] = struct{}{}
+	sub.mu.Unlock()
+	wait.Signal(sub.wake)
 }
 
-func (a *subscriber) all() map[chunk.Incarnation]*watch {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return maps.Clone(a.watches)
+func (sub *subscriber) all() map[chunk.Incarnation]*watch {
+	sub.mu.Lock()
+	defer sub.mu.Unlock()
+	return maps.Clone(sub.watches)
 }
 
-// run announces until the link or the broker ends.
-func (a *subscriber) run(ctx, broker context.Context) {
+// run announces commits until the link or the broker ends.
+func (sub *subscriber) run(ctx, broker context.Context) {
 	tick := time.NewTicker(reviewEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
-		case <-a.wake:
-			a.announce(ctx)
+		case <-sub.wake:
+			sub.announce(ctx)
 		case <-tick.C:
-			for stream, w := range a.all() {
-				if !a.serves(stream, w) {
-					a.mark(stream)
+			for stream, w := range sub.all() {
+				if !sub.serves(stream, w) {
+					sub.mark(stream)
 				}
 			}
 		case <-ctx.Done():
 		}
 	}
 	var farewell []byte
-	for stream, w := range a.all() {
+	for stream, w := range sub.all() {
 		w.unwatch()
 		farewell = progress{stream: stream}.append(farewell)
 	}
 	if broker.Err() != nil && farewell != nil { // the link stays for some seconds more
-		_ = a.config.Peers.Ask(a.node, methodAdvanced, farewell, time.Now().Add(attemptTimeout), func(Status, []byte, error) {})
+		_ = sub.config.Peers.Ask(sub.node, methodAdvanced, farewell, time.Now().Add(attemptTimeout), func(Status, []byte, error) {})
 	}
 }
 
 // serves reports whether a watch is of the stream's present replica.
-func (a *subscriber) serves(stream chunk.Incarnation, w *watch) bool {
-	replica, open := a.config.Replicas.Replica(stream)
+func (sub *subscriber) serves(stream chunk.Incarnation, w *watch) bool {
+	replica, open := sub.config.Replicas.Replica(stream)
 	return open && w != nil && replica == w.replica
 }
 
 // announce sends the streams that are due, and waits for the answer. After a failure they stay due.
-func (a *subscriber) announce(ctx context.Context) {
-	a.mu.Lock()
-	due := make(map[chunk.Incarnation]*watch, len(a.due))
-	for stream := range a.due {
-		due[stream] = a.watches[stream]
+func (sub *subscriber) announce(ctx context.Context) {
+	sub.mu.Lock()
+	due := make(map[chunk.Incarnation]*watch, len(sub.due))
+	for stream := range sub.due {
+		due[stream] = sub.watches[stream]
 	}
-	clear(a.due)
-	a.mu.Unlock()
+	clear(sub.due)
+	sub.mu.Unlock()
 	var body []byte
 	for stream, w := range due {
 		p := progress{stream: stream}
-		if a.serves(stream, w) {
+		if sub.serves(stream, w) {
 			p = progressOf(stream, w.replica)
 		}
 		body = p.append(body)
 	}
-	if body == nil || a.send(ctx, body) == nil {
+	if body == nil || sub.send(ctx, body) == nil {
 		return
 	}
 	select {
@@ -179,13 +179,13 @@ func (a *subscriber) announce(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	for stream := range due {
-		a.mark(stream)
+		sub.mark(stream)
 	}
 }
 
-func (a *subscriber) send(ctx context.Context, body []byte) error {
+func (sub *subscriber) send(ctx context.Context, body []byte) error {
 	answer := make(chan error, 1)
-	err := a.config.Peers.Ask(a.node, methodAdvanced, body, time.Now().Add(a.config.RequestTimeout), func(_ Status, _ []byte, err error) {
+	err := sub.config.Peers.Ask(sub.node, methodAdvanced, body, time.Now().Add(sub.config.RequestTimeout), func(_ Status, _ []byte, err error) {
 		answer <- err
 	})
 	if err != nil {
@@ -199,7 +199,8 @@ func (a *subscriber) send(ctx context.Context, body []byte) error {
 	}
 }
 
-// progressOf describes a replica. Damage at its end leaves last at 0, because the chunks before may be of use.
+// progressOf returns how far a replica has committed. A corrupt chunk at its end leaves last at 0,
+// because the chunks before may be of use.
 func progressOf(stream chunk.Incarnation, replica Replica) progress {
 	last, err := startOffset(replica, segstore.Spec{Kind: segstore.Last})
 	_, next := replica.Committed() // read last, so that it covers the chunk found
@@ -209,14 +210,14 @@ func progressOf(stream chunk.Incarnation, replica Replica) progress {
 	return progress{stream: stream, readable: true, last: min(last, next), next: next}
 }
 
-// park keeps a Reader for the read that will begin at an offset. The audience may be nil.
-func (a *subscriber) park(stream chunk.Incarnation, at chunk.Offset, reader *sourceReader) {
-	if a == nil {
+// park keeps a Reader for the read that will begin at an offset. The subscriber may be nil.
+func (sub *subscriber) park(stream chunk.Incarnation, at chunk.Offset, reader *sourceReader) {
+	if sub == nil {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if w := a.watches[stream]; w != nil {
+	sub.mu.Lock()
+	defer sub.mu.Unlock()
+	if w := sub.watches[stream]; w != nil {
 		if w.parked == nil || len(w.parked) >= parkedMax {
 			w.parked = map[chunk.Offset]*sourceReader{}
 		}
@@ -225,13 +226,13 @@ func (a *subscriber) park(stream chunk.Incarnation, at chunk.Offset, reader *sou
 }
 
 // unpark returns a parked Reader, or nil.
-func (a *subscriber) unpark(stream chunk.Incarnation, at chunk.Offset) *sourceReader {
-	if a == nil {
+func (sub *subscriber) unpark(stream chunk.Incarnation, at chunk.Offset) *sourceReader {
+	if sub == nil {
 		return nil
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	w := a.watches[stream]
+	sub.mu.Lock()
+	defer sub.mu.Unlock()
+	w := sub.watches[stream]
 	if w == nil {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (rs *relays) after(pause time.Duration, change func()) *time.Timer {
 	})
 }
 
-// open counts a use of a stream's Relay, and makes that if it is the first.
+// open counts a use of a stream's Relay, and creates the Relay on the first use.
 func (rs *relays) open(stream *catalog.Stream) *Relay {
 	rs.mu.Lock()
 	defer rs.unlock()
@@ -165,7 +165,7 @@ func (r *Router) SetBehind(behind replication.Behind) {
 	}
 }
 
-// RelayStats are the figures of a node's Relays.
+// RelayStats are the traffic and memory use of a node's Relays.
 type RelayStats struct {
 	// WithinRack and AcrossRacks count the bytes that other nodes have sent. Nodes without a rack are in the same one.
 	WithinRack, AcrossRacks uint64
@@ -173,7 +173,7 @@ type RelayStats struct {
 	Memory int64
 }
 
-// RelayStats returns the current figures.
+// RelayStats returns the current stats.
 func (r *Router) RelayStats() RelayStats {
 	rs := r.relays
 	rs.mu.Lock()

@@ -15,7 +15,7 @@ import (
 
 // These bound the unanswered Publish frames to one node. They are half of what the link allows,
 // because it carries the metadata's requests too. One stream gets a quarter of the frames, so that
-// a stream without a majority does not block the others.
+// a stream without a quorum does not block the others.
 const (
 	framesMax       = 512
 	bytesMax        = 32 << 20
@@ -50,7 +50,7 @@ func (p *remotePublisher) TryPublish(b *replication.Batch) bool {
 	return p.publish(b, nil, func(<-chan struct{}, <-chan time.Time) error { return ErrPeerBusy }) == nil
 }
 
-// publish calls pause whenever there is no room for the frame, and gives up if that fails.
+// publish calls pause whenever the window or the link is full, and gives up if pause fails.
 func (p *remotePublisher) publish(b *replication.Batch, frame []byte, pause func(<-chan struct{}, <-chan time.Time) error) error {
 	if p.Lost() {
 		b.Unstored = true
@@ -118,7 +118,7 @@ type frameWindow struct {
 	byStream      map[chunk.Incarnation]int // frames
 }
 
-// reserve counts a frame if there is room for it.
+// reserve counts a frame if it fits in the window.
 func (w *frameWindow) reserve(stream chunk.Incarnation, bytes int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

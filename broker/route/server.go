@@ -229,8 +229,9 @@ func (s *Server) storeLate(node string, body []byte) (receipt []byte, err error)
 // takes three round trips.
 const lingerFor = 250 * time.Millisecond
 
-// Linger gives other nodes a moment to have the stores cleared that a closing replica has refused.
-// The next leader would have to doubt them otherwise (F8).
+// Linger gives other nodes a moment to resend the offset stores that a closing replica has refused, so
+// that the replica can confirm that no newer store superseded them. The next leader could not tell that
+// (rule F8 in replication/PROTOCOL.md).
 func (s *Server) Linger(ctx context.Context) {
 	if at := s.refusedAt.Load(); at != nil {
 		select {

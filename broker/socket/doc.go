@@ -1,6 +1,6 @@
 // Package socket moves bytes to and from a client cheaply, and wakes its connection after a commit.
 //
-// Conn is a plain or a TLS connection. Reader cuts its input into frames. Writer gathers output
+// Conn is a plain or a TLS connection. Reader splits its input into frames. Writer gathers output
 // into few system calls, and sends large chunks straight from their files. The package does not
 // know what a frame means.
 //

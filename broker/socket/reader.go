@@ -179,7 +179,8 @@ func (r *Reader) charge() {
 func (r *Reader) fill() error {
 	r.releaseIfEmpty()
 	r.splitter.Frugal = r.reservation.inBuffer || r.Account.Tight()
-	// The last frame was whole. But whole frames are no progress while most of what they began stays.
+	// The last frame was complete. That counts as progress only if the owner has passed on at least as many
+	// bytes as it still keeps for incomplete messages.
 	if r.begun.IsZero() && r.passed >= r.Assembled {
 		r.passed = 0
 		r.Account.Progress(admission.Received)

@@ -60,7 +60,8 @@ func (r *Reader) shrink() {
 	r.charge()
 }
 
-// fitFrame gives a large frame that has begun a buffer of its own, and ends that of the last one.
+// fitFrame releases the previous large frame's buffer. If another large frame has begun, it gives that
+// frame a buffer of its own.
 func (r *Reader) fitFrame() error {
 	if r.reservation.inBuffer && r.splitter.Buffered() == 0 {
 		r.splitter.Detach()

@@ -24,7 +24,7 @@ var (
 	ErrWrong        = errors.New("user or password is wrong")
 	ErrLimited      = errors.New("too many different wrong passwords within a minute: see stream.failed_logins_per_minute")
 	ErrLoopbackOnly = errors.New("the user may log in from loopback only: see stream.loopback_users")
-	// ErrLate says nothing about the password.
+	// ErrLate means that the password was not checked in time. It may be right or wrong.
 	ErrLate = errors.New("the node did not get to check the password in time")
 )
 
@@ -323,7 +323,7 @@ func keep[K comparable](kept map[K]time.Time, key K, until, now time.Time) {
 	kept[key] = until
 }
 
-// makeSpace frees room in a full map. It removes expired entries, then arbitrary ones if needed.
+// makeSpace frees space in a full map. It removes expired entries, then arbitrary ones if needed.
 // Clearing the whole map would reset every attacker's count.
 func makeSpace[K comparable, V any](kept map[K]V, expired func(V) bool) {
 	if len(kept) < keptMax {

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// TokenPrefix begins the name of a token's user. Much belongs to a name: connections, limits, and
-// the permission in a new virtual host. With the prefix, an issuer can't name a local user.
+// TokenPrefix begins the name of a token's user. Connections, limits, and the permission in a new
+// virtual host all go by user name. With the prefix, an issuer can't name a local user.
 const TokenPrefix = "oauth:"
 
 // Identity is who a client has proved to be. The rights of a local user are in the catalog, and
@@ -30,7 +30,7 @@ func (id Identity) ByToken() bool { return id.token != nil }
 // Expired reports whether the client has logged in with a token that is no longer valid.
 func (id Identity) Expired() bool { return id.ByToken() && !time.Now().Before(id.token.Expires) }
 
-// Is reports whether a client's own word for its user names this one.
+// Is reports whether a user name that the client has sent refers to this identity.
 func (id Identity) Is(name string) bool {
 	return name == id.Name || id.ByToken() && name == id.token.User
 }
@@ -90,7 +90,7 @@ func (id Identity) MayRoute(view *catalog.State, vhost string, action catalog.Ac
 	return view.AllowsKey(vhost, id.Name, action, exchange, routingKey)
 }
 
-// ErrOtherUser refuses a renewal.
+// ErrOtherUser refuses a login renewal that names a different user.
 var ErrOtherUser = errors.New("a connection can't change its user")
 
 // Session holds the identity of a connection, which a renewal replaces. The zero value has no

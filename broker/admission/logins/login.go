@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/admission/tokens"
 )
 
-// ErrNoCertificate refuses the mechanism EXTERNAL.
+// ErrNoCertificate refuses a SASL EXTERNAL login without a client certificate.
 var ErrNoCertificate = errors.New("the client has shown no certificate that names a user: see tls.client_ca, tls.verify and tls.login_from")
 
 // Client is what a port knows of a connection before its login.

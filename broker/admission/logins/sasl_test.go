@@ -32,7 +32,7 @@ func TestParseCredentials(t *testing.T) {
 		{name: "amqplain other order", mechanism: "AMQPLAIN", data: password + amqField("x", 'S', "y") + login, user: "ann", password: "pw"},
 		{name: "amqplain no password", mechanism: "AMQPLAIN", data: login, err: ErrMalformed},
 		{name: "amqplain wrong type", mechanism: "AMQPLAIN", data: login + amqField("PASSWORD", 'x', "pw"), err: ErrMalformed},
-		{name: "amqplain cut", mechanism: "AMQPLAIN", data: (login + password)[:len(login+password)-1], err: ErrMalformed},
+		{name: "amqplain truncated", mechanism: "AMQPLAIN", data: (login + password)[:len(login+password)-1], err: ErrMalformed},
 		{name: "external", mechanism: "EXTERNAL", err: ErrMechanism},
 		{name: "anonymous", mechanism: "ANONYMOUS", err: ErrMechanism},
 		{name: "lower case", mechanism: "plain", data: "\x00ann\x00pw", err: ErrMechanism},

@@ -95,7 +95,7 @@ func algorithmOf(name string) string {
 	return ""
 }
 
-// splitAlias cuts at the last equals sign, because a directory's group names have some.
+// splitAlias splits at the last equals sign, because a directory's group names contain equals signs.
 func splitAlias(line string) (alias string, scopes []string) {
 	at := strings.LastIndexByte(line, '=')
 	if at < 0 {

@@ -28,7 +28,7 @@ const (
 type keyRing struct {
 	load    source
 	current atomic.Pointer[keySet]
-	begun   atomic.Uint64 // loads
+	begun   atomic.Uint64 // counts the key loads that have begun
 	wanted  chan struct{}
 }
 
@@ -108,7 +108,7 @@ func (k *keyRing) prove(ctx context.Context, signed *jose.JSONWebSignature) erro
 	}
 }
 
-// proves tries a key, unless its id or its algorithm says that it is another one.
+// proves verifies the signature with a key, unless the token names another key id or algorithm.
 func proves(key jose.JSONWebKey, signed *jose.JSONWebSignature) bool {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
 	if header := signed.Signatures[0].Header; differ(key.KeyID, header.KeyID) || differ(key.Algorithm, header.Algorithm) {

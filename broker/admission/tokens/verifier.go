@@ -20,7 +20,7 @@ import (
 var (
 	ErrRefused = errors.New("the token is refused")
 	ErrExpired = fmt.Errorf("%w: it has expired", ErrRefused)
-	// ErrNoKeys says nothing about the token.
+	// ErrNoKeys means that the issuer's keys could not be loaded. The token may still be valid.
 	ErrNoKeys = errors.New("the token's key is unknown, and the issuer's keys can't be loaded")
 )
 
