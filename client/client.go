@@ -35,14 +35,15 @@ type Client struct {
 
 // Options adjust a Client. The zero value is valid.
 type Options struct {
-	// Reference turns on deduplication: a message that is resent after a reconnect is stored once.
-	// Only one client at a time may use a reference on a stream. The earlier one gets ErrTakenOver.
+	// Reference turns on deduplication, which makes publishing idempotent: a message that is resent after a
+	// reconnect is stored once. Only one client at a time may use a reference on a stream. The earlier one
+	// gets ErrTakenOver.
 	Reference string
 	// Routing is routing.Hash or routing.Key. By default a super stream whose partitions are
 	// numbered is routed by hash, and any other by its binding keys.
 	Routing string
-	// Patience is how long an outage may last before a call fails with ErrNoBroker. By default a
-	// running Consume waits for ever, and all else for 30 s.
+	// Patience is the outage timeout: how long an outage may last before a call fails with ErrNoBroker. By
+	// default a running Consume waits for ever, and all else for 30 s.
 	Patience time.Duration
 	// Log is told when a consumer loses its broker, and when it has one again; default slog.Default.
 	Log *slog.Logger

@@ -354,7 +354,7 @@ func TestClient_contextEndsTheWaitForABroker(t *testing.T) {
 	f := newFront(t, client.Options{})
 	f.must(f.Publish(f.ctx, "s", client.Message{}))
 	f.node.Stop(t)
-	for _, n := range []int{1, 20_000} { // the wait for a confirm, and for room
+	for _, n := range []int{1, 20_000} { // the wait for a confirm, and for space in the outbox
 		ctx, cancel := context.WithTimeout(f.ctx, 20*time.Millisecond)
 		if err := f.Publish(ctx, "s", make([]client.Message, n)...); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%d messages: %v", n, err)

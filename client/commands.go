@@ -77,8 +77,8 @@ func (c *Conn) Stats(ctx context.Context, stream string) (map[string]int64, erro
 	return stats, check(wire.KeyStreamStats, a.Code)
 }
 
-// StoreOffset stores how far the reference has read. The broker does not respond, so a nil error
-// does not prove that it was stored.
+// StoreOffset stores an offset under a consumer name (reference). The broker does not respond, so a nil
+// error does not prove that it was stored.
 func (c *Conn) StoreOffset(reference, stream string, offset uint64) error {
 	if err := checkNames(reference, stream); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 type Handler func(context.Context, Message) error
 
 // Consume calls handle for each message of a stream or a super stream, until ctx ends. It then
-// stores its place and returns nil. It returns an error if handle does, or if the stream is deleted
+// stores its offset and returns nil. It returns an error if handle does, or if the stream is deleted
 // or forbidden. It outlasts restarts of brokers and changes of the leader.
 //
 // The calls run one at a time on the caller's goroutine, in the order of each stream, and may take
@@ -28,8 +28,8 @@ func (c *Client) Consume(ctx context.Context, stream, name string, handle Handle
 	return c.ConsumeFrom(ctx, stream, name, wire.OffsetSpec{Type: wire.OffsetFirst}, handle)
 }
 
-// ConsumeFrom is Consume with another start, such as wire.FromTimestamp(ms) or
-// wire.OffsetSpec{Type: wire.OffsetNext}. A stored offset of the name goes before start.
+// ConsumeFrom is Consume with another start, such as wire.FromTimestamp(ms) or wire.OffsetSpec{Type:
+// wire.OffsetNext}. An offset stored under the consumer name takes precedence over start.
 func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

@@ -26,8 +26,8 @@ var argumentForms = []struct {
 
 var wholeNumber = regexp.MustCompile(`^0*[1-9]\d*$`)
 
-// declare runs a create, and takes it for a success if the thing exists. The protocol's refusal has only a
-// code, so declare adds the reason.
+// declare creates a stream or super stream, and succeeds if it exists already. The protocol's refusal
+// has only a code, so declare adds the reason.
 func (c *Client) declare(ctx context.Context, name string, given map[string]string, create func(*Conn, map[string]string) error) error {
 	arguments := maps.Clone(given)
 	limit, renamed := given["max-bytes"]

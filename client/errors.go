@@ -99,6 +99,6 @@ func checkNames(names ...string) error {
 	return nil
 }
 
-// ErrCompression means that a sub-batch is damaged, differs from its declared size, or uses an
+// ErrCompression means that a sub-batch is corrupt, differs from its declared size, or uses an
 // unknown compression.
 var ErrCompression = compress.ErrBadData

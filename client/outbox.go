@@ -42,7 +42,7 @@ const (
 
 func newOutbox(stream string) *outbox { return &outbox{stream: stream, wake: make(chan struct{}, 1)} }
 
-// add queues a message as soon as there is room.
+// add queues a message as soon as the outbox is below its limits.
 func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirmation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -67,7 +67,7 @@ func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirma
 	return nil
 }
 
-// seal refuses further messages, also those that wait for room. A later flush then covers them all.
+// seal refuses further messages, also those that wait in add. A later flush then covers them all.
 func (o *outbox) seal() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

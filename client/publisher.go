@@ -13,8 +13,8 @@ import (
 // PublisherConfig says what to publish to, and how. Only Stream is needed.
 type PublisherConfig struct {
 	Stream string
-	// Reference turns on deduplication. Publishing ids then continue after the last one that the
-	// broker has stored under this name.
+	// Reference turns on deduplication (idempotent publishing). Publishing ids then continue after the last
+	// one that the broker has stored under this name.
 	Reference string
 	// FrameMessages is how many messages go into a frame; default 100.
 	FrameMessages int
@@ -108,7 +108,7 @@ func (p *Publisher) SendSubBatch(id uint64, compression chunk.Compression, messa
 	return p.frames.addSubBatch(id, compression, messages)
 }
 
-// Flush sends the messages gathered so far, when the window has room for them.
+// Flush sends the messages gathered so far, once they fit in the window.
 func (p *Publisher) Flush() error {
 	if p.frames.frame.Count() == 0 {
 		return p.Err()

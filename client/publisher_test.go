@@ -252,7 +252,7 @@ func TestCompression_roundTrip(t *testing.T) {
 			for name, f := range map[string]func() error{
 				"claims less":    func() error { _, err := u.Unpack(c, data, size-1); return err },
 				"claims more":    func() error { _, err := u.Unpack(c, data, size+1); return err },
-				"cut":            func() error { _, err := u.Unpack(c, data[:len(data)/2], size); return err },
+				"truncated":      func() error { _, err := u.Unpack(c, data[:len(data)/2], size); return err },
 				"other bytes":    func() error { _, err := u.Unpack(c, []byte("not compressed"), size); return err },
 				"claims 64 MiB+": func() error { _, err := u.Unpack(c, data, wire.SubBatchUncompressedMax+1); return err },
 			} {
@@ -300,9 +300,9 @@ func TestUnwrapData(t *testing.T) {
 		{"nothing", "", "", false},
 		{"plain text", "hello", "", false},
 		{"unknown section", "\x00\x53\x79\xa0\x02hi", "", false},
-		{"cut in the data", "\x00\x53\x75\xa0\x03hi", "", false},
-		{"cut behind the descriptor", "\x00\x53\x75", "", false},
-		{"cut length", "\x00\x53\x75\xb0\x00\x00", "", false},
+		{"truncated in the data", "\x00\x53\x75\xa0\x03hi", "", false},
+		{"truncated behind the descriptor", "\x00\x53\x75", "", false},
+		{"truncated length", "\x00\x53\x75\xb0\x00\x00", "", false},
 		{"bytes behind", "\x00\x53\x75\xa0\x02hi!", "", false},
 		{"length of 4 GiB", "\x00\x53\x75\xb0\xff\xff\xff\xffhi", "", false},
 	}

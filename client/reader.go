@@ -55,7 +55,7 @@ const (
 	readerCredit = 10
 	// storeEvery is how often the offset is stored within a chunk. It is also stored after each chunk.
 	storeEvery = 100 * time.Millisecond
-	// forever is a patience that never runs out.
+	// forever is a timeout that never expires.
 	forever = 100 * 365 * 24 * time.Hour
 )
 

@@ -13,7 +13,8 @@ import (
 
 // Recovery configures how a reliable publisher or consumer reconnects. The zero value is valid.
 type Recovery struct {
-	// Patience is how long to try reconnecting before failing with ErrNoBroker; default 30 s.
+	// Patience is the reconnect timeout: how long to try reconnecting before failing with ErrNoBroker;
+	// default 30 s.
 	Patience time.Duration
 }
 
@@ -35,7 +36,8 @@ const (
 	stallCheckEvery = time.Second
 )
 
-// recovery keeps a publisher or consumer on a broker that serves its stream.
+// recovery keeps a publisher or consumer on a broker that serves its stream, by failover to another
+// broker.
 type recovery struct {
 	seek    seeker
 	timeout time.Duration

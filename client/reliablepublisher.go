@@ -116,7 +116,7 @@ func (p *ReliablePublisher) next(id uint64) error {
 	return nil
 }
 
-// Flush sends the messages gathered so far, when the window has room for them.
+// Flush sends the messages gathered so far, once they fit in the window.
 func (p *ReliablePublisher) Flush() error {
 	if p.frames.frame.Count() == 0 {
 		return p.Err()
@@ -197,7 +197,7 @@ func (p *ReliablePublisher) onEnd(err error) {
 	}
 }
 
-// keep waits for room in the window, saves the frame for resending, and sends it if connected.
+// keep waits until the frame fits in the window, saves it for resending, and sends it if connected.
 func (p *ReliablePublisher) keep(frame []byte, n int) (next []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

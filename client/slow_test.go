@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// The first call of Deliver takes far longer than a broker may be silent, and than the consumer's patience.
+// The first call of Deliver takes far longer than a broker may be silent, and than the consumer's reconnect timeout.
 func TestReliableConsumer_slowHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeServer(t)
