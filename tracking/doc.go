@@ -1,14 +1,14 @@
 // Package tracking records how far each consumer has read and each publisher has written, and decides
 // when to save that in the log.
 //
-// State maps each reference to its stored offset and each publisher to its last sequence. It is a
-// fold: the result of applying trailers, deltas and snapshots in LSN order, and nothing else. So
-// replicas with the same chunks have the same State, and it is rebuilt after a truncation. Known
-// reports whether it is complete (rule F9).
+// State maps each reference (a consumer name) to its stored offset and each publisher to its last
+// sequence, which makes publishing idempotent. It is a fold: the result of applying trailers, deltas
+// and snapshots in LSN order, and nothing else. So replicas with the same chunks have the same State,
+// and it is rebuilt after a log truncation. Known reports whether it is complete (rule F9).
 //
-// Pending holds the stores that are not in a chunk yet. A leader holds its own, and a follower
-// holds copies for the next election (F5). Pacer decides when to write them, within a byte budget.
-// Outbox holds the stores that no leader has taken yet, on the node of their client (F8).
+// Pending holds the stores (offset commits) that are not in a chunk yet. A leader holds its own, and a
+// follower holds copies for the next election (F5). Pacer decides when to write them, within a byte
+// budget. Outbox holds the stores that no leader has taken yet, on the node of their client (F8).
 //
 // No type here is safe for concurrent use, reads a clock or does I/O. Callers pass the time in.
 // Ordering depends only on LSN, epoch and version, and equal states encode to equal bytes.

@@ -8,33 +8,33 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Nanos is a reading of one node's steady clock, or a duration, in nanoseconds.
+// Nanos is a reading of one node's monotonic clock, or a duration, in nanoseconds.
 type Nanos int64
 
 const (
-	// HoldFor is how long a node holds a store. An election or a broken link that lasts longer
-	// has sent the client to another node.
+	// HoldFor is how long a node holds an offset store that no leader has taken. An election or a broken
+	// link that lasts longer has sent the client to another node.
 	HoldFor Nanos = 60e9
 	// HeldMax bounds the references in an Outbox, to about 30 MB with the longest names.
 	HeldMax = 65_536
 
 	// freshFor is how long a store may wait and still be sent without its time.
 	freshFor Nanos = 50e6
-	// A stream's parcel is repeated after a pause that doubles from retryFirst to retryMost.
+	// A stream's batch is repeated after a pause that doubles from retryFirst to retryMost.
 	// A handover takes a few milliseconds, and a link reconnects within a second.
 	retryFirst Nanos = 4e6
 	retryMost  Nanos = 128e6
 	// readingFor is how long a reading of the leader's clock is used.
 	readingFor Nanos = 1e9
-	// driftShare says that two steady clocks differ by at most one part in so many. NTP slews
-	// each by at most half of that.
+	// Two monotonic clocks drift apart by at most 1/driftShare of the elapsed time. NTP slews each by at
+	// most half of that.
 	driftShare = 1000
-	// batchMax keeps a parcel below 300 KB.
+	// batchMax keeps a batch below 300 KB.
 	batchMax = 1000
 	// lateBatchesMax leaves most of a link's 1024 requests to publishers.
 	lateBatchesMax = 128
-	// placesMax bounds the streams whose last receipt is kept. Beyond it, some stores are not resent.
-	placesMax = 4096
+	// positionsMax bounds the streams whose last receipt is kept. Beyond it, some stores are not resent.
+	positionsMax = 4096
 )
 
 // Leader names the leader of an epoch. The zero value means that a stream has none.
@@ -43,7 +43,7 @@ type Leader struct {
 	Epoch chunk.Epoch
 }
 
-// Held is a store on its way to a leader. Only a late parcel fills the last three fields, but a
+// Held is a store on its way to a leader. Only a late batch fills the last three fields, but a
 // resent store has Since too.
 type Held struct {
 	Ref    string
@@ -56,8 +56,9 @@ type Held struct {
 	Cleared chunk.Epoch
 }
 
-// Batch is one request to a stream's leader. A late parcel without stores asks for the leader's
-// clock.
+// Batch is one request with offset stores to a stream's leader. A fresh batch has stores that were just
+// made, and a late batch has delayed stores with their times. A late batch without stores asks for the
+// leader's clock.
 type Batch struct {
 	Stream chunk.Incarnation
 	To     Leader
@@ -65,7 +66,7 @@ type Batch struct {
 	Stores []Held
 }
 
-// BatchOutcome is what became of a parcel.
+// BatchOutcome is what became of a batch.
 type BatchOutcome uint8
 
 const (
@@ -75,18 +76,18 @@ const (
 	Paused
 	// Ended: the leader will take no more changes in its epoch.
 	Ended
-	// Unanswered: the node was not reached, or does not know the epoch. It may have taken the parcel.
+	// Unanswered: the node was not reached, or does not know the epoch. It may have taken the batch.
 	Unanswered
-	// Unsent: the link had no room.
+	// Unsent: the link was full.
 	Unsent
-	// Refused: the node has answered a fresh parcel, but may not have taken all of it.
+	// Refused: the node has answered a fresh batch, but may not have taken all of it.
 	Refused
 )
 
-// Receipt answers a parcel.
+// Receipt answers a batch.
 type Receipt struct {
 	Verdict BatchOutcome
-	// Clock is the leader's clock. For a fresh parcel, it is the position of the last store, or 0.
+	// Clock is the leader's clock. For a fresh batch, it is the position of the last store, or 0.
 	Clock uint64
 	// Overtaken lists, ascending, the stores after which the reference may have changed.
 	Overtaken []int
@@ -100,7 +101,7 @@ type Receipt struct {
 // may have moved the offset. Comparing offsets does not help, because a consumer may rewind.
 // Comparing wall clocks does not help either, because they differ.
 //
-// So a late store carries its time on the leader's own steady clock. The Outbox first asks for
+// So a late store carries its time on the leader's own monotonic clock. The Outbox first asks for
 // a reading of that clock, and subtracts how long the store had waited when the answer came. The
 // result is never too late. The leader takes the store only if every change through another node
 // came before that time.
@@ -110,20 +111,21 @@ type Receipt struct {
 // Outbox asks the old leader first. That one judges the store by its own times, and clears it
 // for its epoch if it will take no more changes.
 //
-// Nodes before release 0.3 know no late parcels. Beside them, the Outbox only resends a store that
-// got no answer, to the same leader. It dates that store by the last receipt before it.
+// Nodes before release 0.3 know no late batches. While the cluster has such a node, the Outbox only
+// resends a store that got no answer, to the same leader. It dates that store by the last receipt
+// before it.
 //
-// Each stream has one parcel under way at most, so this node's own stores stay in order.
+// Each stream has one batch under way at most, so this node's own stores stay in order.
 type Outbox struct {
 	streams  map[chunk.Incarnation]*route
-	order    []*route // the same, in the order of their first store
+	order    []*route // the same routes, in the order of their first store
 	count    int      // references
 	serial   uint64   // of the newest store
-	underWay [2]int   // fresh and late parcels
+	underWay [2]int   // fresh and late batches
 	dropped  uint64
-	late     bool // all nodes know late parcels
-	// places has each stream's last receipt until they do.
-	places map[chunk.Incarnation]storePosition
+	late     bool // all nodes know late batches
+	// positions has the position from each stream's last receipt, until all nodes know late batches.
+	positions map[chunk.Incarnation]storePosition
 	// deposed has the last leader of each stream with an election under way.
 	deposed map[chunk.Incarnation]Leader
 }
@@ -139,14 +141,14 @@ type route struct {
 	stream chunk.Incarnation
 	stores []*waitingStore
 	byRef  map[string]*waitingStore
-	sent   []sentStore // the stores of the parcel that is under way
+	sent   []sentStore // the stores of the batch that is under way
 	busy   bool
 
-	to Leader // gets the next parcel
+	to Leader // gets the next batch
 	// deposed means that this leader's epoch was over when it was chosen. What it takes may get no
 	// further, so the next leader gets it too.
 	deposed bool
-	// silent means that this leader has not answered the last parcel, and is asked again.
+	// silent means that this leader has not answered the last batch, and is asked again.
 	silent bool
 	// cleared is the newest epoch that is known to have ended.
 	cleared chunk.Epoch
@@ -164,7 +166,7 @@ type waitingStore struct {
 	cleared chunk.Epoch
 	// freshIn is the epoch whose leader may get the store without its time, or 0.
 	freshIn chunk.Epoch
-	// after is the stream's place when the client stored. It is zero if the store can't be resent.
+	// after is the stream's position when the client stored. It is zero if the store can't be resent.
 	after storePosition
 	// serial numbers this store. Stores of the reference before the number oldest are settled.
 	serial, oldest uint64
@@ -193,7 +195,7 @@ func (o *Outbox) Has(stream chunk.Incarnation, ref string) bool {
 	return r != nil && r.byRef[ref] != nil
 }
 
-// Crowded reports whether the Outbox is full, but expects an answer that makes room.
+// Crowded reports whether the Outbox is full, but expects an answer that frees space.
 func (o *Outbox) Crowded() bool { return o.count >= HeldMax && o.underWay[0] > 0 }
 
 // Put takes a client's store in place of an older one. leader is the stream's leader as this node
@@ -209,7 +211,7 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 		r.deposed = r.to != leader
 	}
 	if leader.Epoch > 0 {
-		r.cleared = max(r.cleared, leader.Epoch-1) // its election has collected all that remains of them
+		r.cleared = max(r.cleared, leader.Epoch-1) // its election has collected all that remains of earlier epochs
 	}
 	o.serial++
 	s := r.byRef[ref]
@@ -219,7 +221,7 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 		o.count++
 	}
 	s.offset, s.made, s.serial, s.cleared, s.freshIn = offset, now, o.serial, r.cleared, leader.Epoch
-	if s.after = o.places[stream]; s.after.epoch != leader.Epoch {
+	if s.after = o.positions[stream]; s.after.epoch != leader.Epoch {
 		s.after = storePosition{}
 	}
 }
@@ -269,11 +271,11 @@ func (o *Outbox) Waiting(stream chunk.Incarnation, ref string, serial uint64) (w
 	return waiting, stuck
 }
 
-// Next returns the parcels that are due. The caller reports the fate of each to Answered, and calls
+// Next returns the batches that are due. The caller reports the fate of each to Answered, and calls
 // Next again after each Put and Answered, and every few milliseconds while Len is not 0.
 //
 // leaderOf returns a stream's leader, and false if the stream is gone. late is false while some
-// node does not know late parcels. A store that would need one is then resent or dropped.
+// node does not know late batches. A store that would need one is then resent or dropped.
 func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Leader, bool)) (due []Batch) {
 	o.late = late
 	o.order = slices.DeleteFunc(o.order, func(r *route) bool {
@@ -299,7 +301,7 @@ func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Le
 	return due
 }
 
-// DropAll gives up all stores. Call it when the steady clock has stood still, as in a suspended
+// DropAll gives up all stores. Call it when the monotonic clock has stood still, as in a suspended
 // machine: the stores are older than they seem.
 func (o *Outbox) DropAll() {
 	for _, r := range o.order {
@@ -336,7 +338,7 @@ func (r *route) follow(leader Leader) {
 func (r *route) concerns(s *waitingStore) bool { return s.cleared < r.to.Epoch }
 
 // batch packs the stores that concern the route's leader: the late ones, or else the fresh ones.
-func (r *route) batch(now Nanos, late, capacity bool) (p Batch, ok bool) {
+func (r *route) batch(now Nanos, late, maySendLate bool) (p Batch, ok bool) {
 	if now < r.retryAt {
 		return p, false
 	}
@@ -350,7 +352,7 @@ func (r *route) batch(now Nanos, late, capacity bool) (p Batch, ok bool) {
 			r.sent = append(r.sent, sentStore{s, s.serial, s.freshIn})
 		}
 	}
-	if len(r.sent) == 0 || p.Late && !capacity {
+	if len(r.sent) == 0 || p.Late && !maySendLate {
 		return p, false
 	}
 	if p.Late && (r.reading == 0 || now-r.readAt > readingFor) {
@@ -377,7 +379,7 @@ func (r *route) earliest(at Nanos) uint64 {
 	return uint64(max(Nanos(r.reading)+apart-max(apart, -apart)/driftShare, 1))
 }
 
-// Answered takes the receipt of a parcel from Next.
+// Answered takes the receipt of a batch from Next.
 func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 	r := o.streams[p.Stream]
 	r.busy = false
@@ -393,13 +395,13 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		receipt.Verdict = Unanswered
 	}
 	if o.late && !p.Late && receipt.Verdict != Taken {
-		return // a late parcel finds out why
+		return // a late batch finds out why
 	}
 	if !o.late && receipt.Clock != 0 {
-		if o.places == nil || len(o.places) >= placesMax {
-			o.places = map[chunk.Incarnation]storePosition{}
+		if o.positions == nil || len(o.positions) >= positionsMax {
+			o.positions = map[chunk.Incarnation]storePosition{}
 		}
-		o.places[p.Stream] = storePosition{p.To.Epoch, receipt.Clock + 1}
+		o.positions[p.Stream] = storePosition{p.To.Epoch, receipt.Clock + 1}
 	}
 	if r.silent = receipt.Verdict == Unanswered; p.Late && !r.silent {
 		r.reading, r.readAt = receipt.Clock, now
@@ -428,7 +430,7 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		}
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })
-	// References that were stored again go to the back, so that the next parcel takes the others.
+	// References that were stored again go to the back, so that the next batch takes the others.
 	if len(r.sent) == batchMax {
 		slices.SortFunc(r.stores, func(a, b *waitingStore) int { return int(a.oldest) - int(b.oldest) })
 	}

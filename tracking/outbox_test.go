@@ -18,7 +18,7 @@ func onlyBatch(t *testing.T, o *Outbox, now Nanos) *Batch {
 	t.Helper()
 	due := o.Next(now, true, ledBy(firstLeader))
 	if len(due) != 1 {
-		t.Fatalf("due are %+v, want one parcel", due)
+		t.Fatalf("due are %+v, want one batch", due)
 	}
 	return &due[0]
 }
@@ -32,14 +32,14 @@ func TestOutbox_keepsOrderAndNoBytes(t *testing.T) {
 	o.Put(1, firstLeader, "r", 2, 0)
 	o.Put(1, firstLeader, "r", 3, 0)
 	if due := o.Next(0, true, ledBy(firstLeader)); len(due) > 0 {
-		t.Fatalf("%+v may overtake the parcel before it", due)
+		t.Fatalf("%+v may overtake the batch before it", due)
 	}
 	o.Answered(first, Receipt{}, 0)
 	if waiting, _ := o.Waiting(1, "r", serial); waiting {
 		t.Error("a query waits for stores that came after it")
 	}
 	if p := onlyBatch(t, &o, 0); p.Late || len(p.Stores) != 1 || p.Stores[0] != (Held{Ref: "r", Offset: 3}) {
-		t.Errorf("the next parcel is %+v", p)
+		t.Errorf("the next batch is %+v", p)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestOutbox_asksTheDeposedLeaderFirst(t *testing.T) {
 		for i, to := range []Leader{firstLeader, firstLeader, next, next} { // the clock, then the store
 			due := o.Next(0, true, ledBy(next))
 			if len(due) != 1 || due[0].To != to {
-				t.Fatalf("parcel %d is %+v, want one to %v", i, due, to)
+				t.Fatalf("batch %d is %+v, want one to %v", i, due, to)
 			}
 			last = due[0]
 			o.Answered(&last, Receipt{Verdict: map[Leader]BatchOutcome{firstLeader: Ended, next: Taken}[to], Clock: 1}, 0)
@@ -95,7 +95,7 @@ func TestOutbox_keepsWhatADeposedLeaderTakes(t *testing.T) {
 	for i, to := range []Leader{firstLeader, firstLeader, next, next} {
 		due := o.Next(0, true, ledBy(next))
 		if len(due) != 1 || due[0].To != to || i == 3 && due[0].Stores[0].Cleared != 0 {
-			t.Fatalf("parcel %d is %+v, want an uncleared one to %v", i, due, to)
+			t.Fatalf("batch %d is %+v, want an uncleared one to %v", i, due, to)
 		}
 		o.Answered(&due[0], Receipt{Verdict: Taken, Clock: 1}, 0)
 	}
@@ -109,7 +109,7 @@ func TestOutbox_repeatsAnUnsentBatch(t *testing.T) {
 	o.Put(1, firstLeader, "r", 7, 0)
 	o.Answered(onlyBatch(t, &o, 0), Receipt{Verdict: Unsent}, 0)
 	if due := o.Next(retryFirst, false, ledBy(firstLeader)); len(due) != 1 || due[0].Late {
-		t.Errorf("due are %+v, want the same parcel", due)
+		t.Errorf("due are %+v, want the same batch", due)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestOutbox_bounds(t *testing.T) {
 		for i := range HeldMax + 5 {
 			o.Put(chunk.Incarnation(1+i%7), Leader{}, strconv.Itoa(i), 1, 0)
 		}
-		o.Put(1, Leader{}, "0", 2, 0) // takes no more room
+		o.Put(1, Leader{}, "0", 2, 0) // takes no further entry
 		if o.Next(HoldFor, true, ledBy(Leader{})); o.Len() != HeldMax || o.Dropped() != 5 || o.Crowded() {
 			t.Fatalf("%d are held and %d dropped; connections wait: %t", o.Len(), o.Dropped(), o.Crowded())
 		}
@@ -146,7 +146,7 @@ func TestOutbox_bounds(t *testing.T) {
 	}
 }
 
-// References that are stored again and again leave room for the others.
+// References that are stored again and again don't starve the others.
 func TestOutbox_starvesNobody(t *testing.T) {
 	var o Outbox
 	busy := func() {
@@ -170,7 +170,7 @@ func TestOutbox_starvesNobody(t *testing.T) {
 func TestOutbox_resendsBesideAnOldNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		position uint64
-		verdict  BatchOutcome
+		outcome  BatchOutcome
 		leader   Leader
 		resent   bool
 	}{
@@ -188,7 +188,7 @@ func TestOutbox_resendsBesideAnOldNode(t *testing.T) {
 		other := send()
 		o.Put(1, firstLeader, "r", 7, 0)
 		o.Answered(other, Receipt{Clock: 30}, 0)
-		o.Answered(send(), Receipt{Verdict: c.verdict}, 0)
+		o.Answered(send(), Receipt{Verdict: c.outcome}, 0)
 
 		due := o.Next(retryFirst, false, ledBy(c.leader))
 		if !c.resent && (len(due) > 0 || o.Dropped() != 1) {

@@ -60,7 +60,7 @@ func (p *Pending) Len() int { return p.updates.len() }
 // Bytes estimates the size of the updates in a trailer or delta.
 func (p *Pending) Bytes() int { return p.bytes }
 
-// Dropped counts the updates that were evicted for lack of room.
+// Dropped counts the updates that were evicted because the set was full.
 func (p *Pending) Dropped() uint64 { return p.dropped }
 
 // Version returns the newest version of the leader's epoch, for a later AppendSince.

@@ -290,14 +290,14 @@ func TestUpdates_codec(t *testing.T) {
 	}
 	last := EncodeUpdates(nil, in[2:], 1<<20)
 	if got := EncodeUpdates(nil, in, len(last)); string(got) != string(last) {
-		t.Fatalf("room for the newest: %x", got)
+		t.Fatalf("only the newest fits: %x", got)
 	}
 	if got := EncodeUpdates(nil, in, len(last)-1); len(got) != 0 {
-		t.Fatalf("no room: %x", got)
+		t.Fatalf("nothing fits: %x", got)
 	}
-	for cut := 1; cut < len(last); cut++ {
-		if _, err := DecodeUpdates(nil, last[:cut], 3); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("cut at %d: %v", cut, err)
+	for length := 1; length < len(last); length++ {
+		if _, err := DecodeUpdates(nil, last[:length], 3); !errors.Is(err, ErrMalformed) {
+			t.Fatalf("truncated at %d: %v", length, err)
 		}
 	}
 	if _, err := DecodeUpdates(nil, b, 2); !errors.Is(err, ErrMalformed) {
