@@ -8,7 +8,7 @@ type Limits struct {
 	// Alarm: publishers are stopped, until there are Low bytes again.
 	Alarm uint64
 	// Floor: no message is written any more, whoever sent it, so that metadata,
-	// truncation and deletion always have room.
+	// truncation and deletion always have free space.
 	Floor uint64
 }
 
@@ -20,7 +20,7 @@ type AlarmRule struct {
 	FloorPercent   int   // of Limits.Alarm, up to 100
 }
 
-// Limits returns the limits for a disk of so many bytes.
+// Limits returns the limits for a disk of the given size.
 func (r AlarmRule) Limits(total uint64) Limits {
 	alarm := max(uint64(max(r.FreeMin, 0)), share(total, r.FreeMinPercent))
 	return Limits{
@@ -41,9 +41,9 @@ type Level uint8
 
 // The levels.
 const (
-	// LevelOK: there is enough room.
+	// LevelOK: there is enough free space.
 	LevelOK Level = iota
-	// LevelLow: retention should make some.
+	// LevelLow: retention should free some space.
 	LevelLow
 	// LevelAlarm: publishers are stopped.
 	LevelAlarm

@@ -33,7 +33,8 @@ func Withdraws(own State, voters []Voter) bool {
 }
 
 // Heir returns the index of the voter to which the metadata's leader should hand over, or -1 if it
-// stays (G4). own is the State of the leader's disk. The heir's disk is sound, so the heir stays.
+// stays (G4). own is the State of the leader's disk. The chosen voter's disk is healthy, so it will not
+// hand over again.
 func Heir(own State, voters []Voter) int {
 	if !own.Is(Full | Slow) {
 		return -1
@@ -48,8 +49,8 @@ func Heir(own State, voters []Voter) int {
 
 // Holdings says what depends on a node.
 type Holdings struct {
-	Streams       int // that have a replica on it
-	Stranded      int // those of them that have no majority without it
+	Streams       int // streams that have a replica on the node
+	Stranded      int // those streams that have no quorum without the node
 	LeadsMetadata bool
 }
 

@@ -29,7 +29,7 @@ const (
 )
 
 // Judge decides from Readings whether a disk is Slow, Late, Stalled or Recovering (G1). All times
-// are milliseconds on one steady clock that starts at 0.
+// are milliseconds on one monotonic clock that starts at 0.
 type Judge struct {
 	// StallAfterMS is the wait that makes a disk Stalled. Set it before the first call.
 	StallAfterMS int64
@@ -40,8 +40,8 @@ type Judge struct {
 
 	stalled    bool
 	answeredAt int64 // when the last stall ended
-	probation  int64 // its length; 0 before the first stall
-	trustedAt  int64 // when it ends
+	probation  int64 // how long the disk is Recovering after a stall; 0 before the first stall
+	trustedAt  int64 // when the probation ends
 
 	slow     bool
 	agreedAt int64 // the last sync that agreed with slow
@@ -94,7 +94,8 @@ func (j *Judge) nextProbation(now int64) int64 {
 	return min(2*j.probation, probationMost*j.StallAfterMS)
 }
 
-// judgeSpeed changes its verdict only when every sync has contradicted it for a while.
+// judgeSpeed switches between slow and not slow only when every sync has contradicted the current state
+// for a while.
 func (j *Judge) judgeSpeed(now int64, slow bool) {
 	if slow == j.slow || now-j.agreedAt >= slowFactor*j.StallAfterMS && !j.stalled {
 		j.slow, j.agreedAt = slow, now

@@ -22,7 +22,7 @@ const (
 	Withdrawn
 	// Unknown: gossip takes the node for dead. No node says this about itself.
 	Unknown
-	// Tight: the disk has too little room for more replicas; see IsTight. It serves as well as a
+	// Tight: the disk has too little free space for more replicas; see IsTight. It serves as well as a
 	// sound one, so this moves no leader and is no problem.
 	Tight
 )
@@ -42,8 +42,8 @@ func (s State) Shunned() bool { return s.Is(Full | Slow | Stalled | Recovering) 
 // HasFreeSpace tells whether replicas may be copied to the disk.
 func (s State) HasFreeSpace() bool { return !s.Is(Full | Tight) }
 
-// IsTight tells whether a disk is Tight. All figures are bytes, and low is the free space below
-// which the disk counts as low. Copies leave as much again for publishers. On a small disk they
+// IsTight tells whether a disk is Tight. All arguments are bytes, and low is the free space below which
+// the disk counts as low. Replica copies leave that amount again for publishers. On a small disk they
 // leave a quarter of the usable space, because an empty disk must take copies.
 func IsTight(free, total, low uint64) bool { return free < TightBelow(total, low) }
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// Authorities returns those in a file, or else the public ones.
+// Authorities returns the CA certificates in a file, or the public CAs if there is no path.
 func Authorities(path string) (*x509.CertPool, error) {
 	if path == "" {
 		return publicAuthorities(), nil
@@ -29,7 +29,7 @@ var publicAuthorities = sync.OnceValue(func() *x509.CertPool {
 	return orBuiltIn(system)
 })
 
-// orBuiltIn serves the image, which has no file of authorities.
+// orBuiltIn falls back to built-in CA certificates, because the container image has no CA bundle.
 func orBuiltIn(system *x509.CertPool) *x509.CertPool {
 	pool := x509.NewCertPool()
 	if system != nil && !system.Equal(pool) {

@@ -19,7 +19,7 @@ func Nearest(word string, candidates []string, edits int) string {
 
 func plainName(name string) string { return strings.ReplaceAll(strings.ToLower(name), "-", "_") }
 
-// editDistance is Levenshtein's, by rows.
+// editDistance computes the Levenshtein distance, row by row.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

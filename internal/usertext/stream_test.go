@@ -40,8 +40,8 @@ func TestNewReader(t *testing.T) {
 		{"binary numbers", "\x05\x00\x00\x00\n", "\x05\x00\x00\x00\n", nil},
 		{"a short line with a zero", "a\x00\n", "a\x00\n", nil},
 		{"UTF-32", "\xFF\xFE\x00\x00a\x00\x00\x00", "", errUTF32},
-		{"cut within a unit", "\xFF\xFEa\x00b", "a", errBadUTF16},
-		{"cut within a pair", "\xFF\xFEa\x00\x34\xD8", "a", errBadUTF16},
+		{"truncated within a unit", "\xFF\xFEa\x00b", "a", errBadUTF16},
+		{"truncated within a pair", "\xFF\xFEa\x00\x34\xD8", "a", errBadUTF16},
 		{"half a pair", "\xFF\xFEa\x00\x34\xD8b\x00c\x00", "a", errBadUTF16},
 	} {
 		for _, pieces := range []func(io.Reader) io.Reader{iotest.DataErrReader, iotest.OneByteReader, iotest.HalfReader} {

@@ -18,7 +18,7 @@ var (
 type Waiter struct {
 	Stopping chan struct{} // closed when the broker stops
 	Closed   chan struct{} // closed together with the socket
-	// Blocked is true while back pressure keeps the connection from reading.
+	// Blocked is true while backpressure keeps the connection from reading.
 	Blocked atomic.Bool
 	// Gauge counts the blocked connections of the node.
 	Gauge *atomic.Int64
