@@ -22,7 +22,7 @@ type codec struct {
 	in  []byte // reading, skipping: the payload
 	pos int    // Invariant: pos <= len(in)
 	// text is the same bytes as in when they are an immutable list's; strings
-	// are then cut out of it instead of being copied.
+	// are then sliced from it instead of being copied.
 	text string
 	// array and index name the element being read, for errors; "" outside.
 	array string

@@ -143,7 +143,7 @@ func TestCommands_roundTrip(t *testing.T) {
 	}
 }
 
-// Each frame, cut short anywhere or one byte longer, is refused: the fields
+// Each frame, truncated anywhere or one byte longer, is refused: the fields
 // of a layout and nothing else.
 func TestCommands_refuseOtherLengths(t *testing.T) {
 	for _, c := range samples() {
@@ -152,11 +152,11 @@ func TestCommands_refuseOtherLengths(t *testing.T) {
 			for n := range frame {
 				got, err := decode(frame[:n])
 				if err == nil && !mayEndAt(c, frame, n) {
-					t.Errorf("%s: %x, cut from %d to %d bytes, decodes as %#v", c.Key(), frame, len(frame), n, got)
+					t.Errorf("%s: %x, truncated from %d to %d bytes, decodes as %#v", c.Key(), frame, len(frame), n, got)
 				}
 				var where *DecodeError
 				if err != nil && !errors.As(err, &where) {
-					t.Errorf("%s cut: %v is no DecodeError", c.Key(), err)
+					t.Errorf("%s truncated: %v is no DecodeError", c.Key(), err)
 				}
 			}
 			_, err := decode(append(frame[:len(frame):len(frame)], 0))
@@ -270,8 +270,8 @@ func TestDecode_badInputs(t *testing.T) {
 
 		{"Subscribe with offset type 0", "0007 0001 00000001 00 0001 61 0000 000a", ErrOffsetType, "offset type"},
 		{"Subscribe with offset type 6", "0007 0001 00000001 00 0001 61 0006 000a", ErrOffsetType, "offset type"},
-		{"Subscribe cut behind the stream", "0007 0001 00000001 00 0001 61", ErrTruncated, "offset type"},
-		{"Subscribe with an offset cut", "0007 0001 00000001 00 0001 61 0004 00000000 000a", ErrTruncated, "offset"},
+		{"Subscribe truncated behind the stream", "0007 0001 00000001 00 0001 61", ErrTruncated, "offset type"},
+		{"Subscribe with a truncated offset", "0007 0001 00000001 00 0001 61 0004 00000000 000a", ErrTruncated, "offset"},
 		{"ResolveOffsetSpec of type 0", "001f 0001 00000001 0001 61 0000", ErrOffsetType, "offset type"},
 		{"ConsumerUpdate answer of type 6", "801a 0001 00000001 0001 0006", ErrOffsetType, "offset type"},
 		{"ConsumerUpdate answer with bytes behind an offset", "801a 0001 00000001 0001 0004 0000000000000000 00", ErrTrailing, ""},
@@ -282,7 +282,7 @@ func TestDecode_badInputs(t *testing.T) {
 		{"Publish entry of 2 GiB", "0002 0001 00 00000001 0000000000000001 7fffffff 6869", ErrTruncated, "entries[0]"},
 		{"Publish sub-batch larger than the frame", "0002 0001 00 00000001 0000000000000001 80 0001 00000004 00000005 00000000", ErrTruncated, "entries[0]"},
 		{"Publish sub-batch of 4 GiB", "0002 0001 00 00000001 0000000000000001 80 0001 00000004 ffffffff 00000000", ErrTruncated, "entries[0]"},
-		{"Publish sub-batch header cut", "0002 0001 00 00000001 0000000000000001 80 0001 00000004 0000", ErrTruncated, "entries[0]"},
+		{"Publish sub-batch header truncated", "0002 0001 00 00000001 0000000000000001 80 0001 00000004 0000", ErrTruncated, "entries[0]"},
 		{"Publish v2 with a sub-batch", "0002 0002 00 00000001 0000000000000001 ffff 80 0001 00000004 00000004 00000000", ErrSubBatch, "entries[0]"},
 		{"Publish v2 without the filter field", "0002 0002 00 00000001 0000000000000001 00000007 005375a0026869", ErrTruncated, "entries[0]"},
 		{"Publish v2 with a filter of length -2", "0002 0002 00 00000001 0000000000000001 fffe 00000000", ErrNegativeLength, "entries[0]"},
@@ -310,7 +310,7 @@ func TestDecode_badInputs(t *testing.T) {
 		{"active 2", "001a 0001 00000001 00 02", ErrBool, "active"},
 		{"replicas count", "800f 0001 00000001 00000000 00000001 0000 0001 0000 7fffffff", ErrCount, "streams[0]"},
 		{"resolved to a timestamp", "801f 0001 00000001 0001 0005 0000000000000000", ErrOffsetType, "offset type"},
-		{"chunk header cut", "0008 0001 00 5000", ErrTruncated, "chunk"},
+		{"chunk header truncated", "0008 0001 00 5000", ErrTruncated, "chunk"},
 	}
 	for _, r := range rows {
 		c, err := FromServer(unhex(t, r.payload))

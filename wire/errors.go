@@ -9,7 +9,7 @@ import (
 var (
 	// ErrFrameTooLarge: the claimed size is above the limit in force.
 	ErrFrameTooLarge = errors.New("frame too large")
-	// ErrFrameTooSmall: the frame has no room for key and version.
+	// ErrFrameTooSmall: the frame is too short for key and version.
 	ErrFrameTooSmall = errors.New("frame too small")
 	// ErrUnknownKey: no command has this key.
 	ErrUnknownKey = errors.New("unknown command")
@@ -25,7 +25,7 @@ var (
 	ErrNull = errors.New("null value")
 	// ErrNegativeLength: a length or count below zero.
 	ErrNegativeLength = errors.New("negative length")
-	// ErrCount: more elements announced than the frame has room for.
+	// ErrCount: more elements announced than the frame can hold.
 	ErrCount = errors.New("count exceeds the frame")
 	// ErrOffsetType: an offset specification that is unknown, or not valid here.
 	ErrOffsetType = errors.New("invalid offset type")

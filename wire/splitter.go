@@ -23,7 +23,7 @@ const (
 	underusedReads = 64
 )
 
-// Splitter cuts a stream of bytes into frames. Its owner reads into Space,
+// Splitter splits a stream of bytes into frames. Its owner reads into Space,
 // says so by Received, and takes frames by Next until there is none:
 //
 //	n, err := conn.Read(s.Space())
@@ -167,7 +167,7 @@ func (s *Splitter) ensureSpace() {
 
 func (s *Splitter) resize(size int) { s.Move(make([]byte, size)) }
 
-// Move replaces the buffer by another, which must have room for the held bytes.
+// Move replaces the buffer by another, which must be large enough for the held bytes.
 func (s *Splitter) Move(buf []byte) {
 	s.end = copy(buf, s.buf[s.start:s.end])
 	s.start = 0

@@ -83,7 +83,7 @@ func TestValue_readsIntegersOfEveryWidth(t *testing.T) {
 	}
 }
 
-// A table is invalid if it is cut off, has an unknown type, or nests too deeply.
+// A table is invalid if it is truncated, has an unknown type, or nests too deeply.
 func TestTable_valid(t *testing.T) {
 	nested := func(depth int) Table {
 		value := Text("deep")

@@ -4,7 +4,7 @@ import "encoding/binary"
 
 // Properties are the basic properties of a message. A nil slice is a missing property, and an empty
 // one is present. The numbers are present if their Has field is true. All slices except Headers are
-// short strings; an encoder cuts them at ShortMax.
+// short strings; an encoder truncates them at ShortMax.
 type Properties struct {
 	ContentType, ContentEncoding []byte
 	Headers                      Table

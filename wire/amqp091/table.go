@@ -230,7 +230,7 @@ func List(items ...Value) Value {
 	return list
 }
 
-// AppendName appends a short string, such as the name of a field. It cuts it at ShortMax.
+// AppendName appends a short string, such as the name of a field. It truncates the string at ShortMax.
 func AppendName[S ~string | ~[]byte](b []byte, name S) []byte {
 	name = name[:min(len(name), ShortMax)]
 	return append(append(b, byte(len(name))), name...)

@@ -54,7 +54,7 @@ func CopiesBody(message []byte) bool {
 	return s.split(message) && hasData(s.moreData)
 }
 
-// hasData reports whether there is a data section among sections that cut has checked.
+// hasData reports whether there is a data section among sections that split has checked.
 func hasData(rest []byte) bool {
 	for len(rest) > 0 {
 		section, encoded, _ := amqp10.SplitDescriptor(rest)
@@ -253,7 +253,7 @@ func (d *Delivery) readBody(s *sections) {
 	joined := append(d.texts, s.data...)
 	for rest := s.moreData; len(rest) > 0; {
 		var v value
-		section, encoded, _ := amqp10.SplitDescriptor(rest) // cut has checked them
+		section, encoded, _ := amqp10.SplitDescriptor(rest) // split has checked them
 		if v, rest, _ = splitValue(encoded); section == amqp10.SectionData {
 			joined = append(joined, v.content...)
 		}

@@ -33,7 +33,7 @@ type Chunk struct {
 	chunk.Content
 	Type     chunk.Type
 	Filtered bool // some message has a filter value
-	// Parts are the Content of a user chunk, cut between its entries to sizes that Millrace can hold.
+	// Parts are the Content of a user chunk, split between its entries to sizes that Millrace can hold.
 	// A Fold reads the messages only here, so the caller may move each part's Data.
 	Parts []chunk.Content
 	// Offsets and Sequences come from the trailer, or from the entry of a tracking chunk.

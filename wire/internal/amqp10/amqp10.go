@@ -1,4 +1,4 @@
-// Package amqp10 has the type codes of AMQP 1.0, and cuts encoded values apart without decoding them.
+// Package amqp10 has the type codes of AMQP 1.0, and splits encoded values without decoding them.
 //
 // Packages amqp and convert share it. The former shows the layout of a message.
 package amqp10
