@@ -107,7 +107,7 @@ func TestAPI_streamLife(t *testing.T) {
 	_, body = call(t, handler, "watcher", "GET", path, nil)
 	described := decode[Stream](t, body)
 	if f := described.LogStats; f.FirstOffset != 0 || f.NextOffset != 20 || f.Messages != 20 || f.Segments != 1 || f.Bytes.User < 100 || f.Bytes.Delta == 0 {
-		t.Errorf("figures: %+v", f)
+		t.Errorf("stats: %+v", f)
 	}
 	_, body = call(t, handler, "watcher", "GET", "/api/v1/streams?vhost=%2f", nil)
 	if list := decode[[]Stream](t, body); len(list) != 1 || list[0].Name != "a b/c" {

@@ -12,10 +12,10 @@ type BlockedStream struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
 	Cause string `json:"cause"`
-	Node  string `json:"node,omitempty"` // that has the cause, if it is one node
+	Node  string `json:"node,omitempty"` // the node that causes it, if a single node does
 }
 
-// Values of BlockedStream.Cause. The first three have problems of their own that name streams.
+// Values of BlockedStream.Cause. The first three are also reported as separate Problems, which name the streams.
 const (
 	blockedUnled     = "no_leader"
 	blockedRestoring = "restoring"

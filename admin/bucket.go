@@ -7,18 +7,19 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Package bucket saves the streams, and serves the calls. This file has its problems and metrics.
+// This file reports the health and metrics of tiered storage. Package bucket uploads the streams and
+// serves the API calls.
 
-// BucketHealth sums up one node's share of saving.
+// BucketHealth summarizes one node's uploads to the bucket.
 type BucketHealth struct {
 	// UnsavedStreams counts the streams that the node leads, and that have changed since they were saved.
 	UnsavedStreams int   `json:"unsaved_streams"`
-	UnsavedMS      int64 `json:"unsaved_ms"` // the longest time of any of them
-	// LateStreams counts those that have waited for longer than the interval and the budget explain.
+	UnsavedMS      int64 `json:"unsaved_ms"` // the longest wait of an unsaved stream
+	// LateStreams counts the unsaved streams whose wait is longer than the upload interval and budget can explain.
 	LateStreams int      `json:"late_streams,omitempty"`
-	Late        []string `json:"late,omitempty"`    // some of them
-	Failure     string   `json:"failure,omitempty"` // why
-	// Upkeep is why the claim, the definitions or the sweep fail.
+	Late        []string `json:"late,omitempty"`    // the first few late streams
+	Failure     string   `json:"failure,omitempty"` // why their uploads fail
+	// Upkeep says why the node fails to claim the cluster's folder, upload the definitions or delete unused objects.
 	Upkeep string `json:"upkeep,omitempty"`
 
 	// Unreadable says why consumers have lately failed to read the history of some streams.

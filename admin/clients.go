@@ -28,7 +28,7 @@ type Connection struct {
 	Properties       map[string]string `json:"client_properties"`
 	FrameMax         uint32            `json:"frame_max"`
 	HeartbeatSeconds int               `json:"heartbeat_seconds"`
-	Blocked          bool              `json:"blocked"` // a limit or an alarm keeps the node from reading it
+	Blocked          bool              `json:"blocked"` // backpressure: a limit or an alarm keeps the node from reading it
 }
 
 // AtStream identifies a publisher or a consumer.
@@ -36,7 +36,7 @@ type AtStream struct {
 	Stream          string `json:"stream"`
 	VHost           string `json:"vhost"`
 	Reference       string `json:"reference,omitempty"`
-	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see inexact
+	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
 	Node            string `json:"node"`
 	Connection      string `json:"connection"`
 	Protocol        string `json:"protocol"` // of its connection
@@ -89,7 +89,7 @@ func (c *Clients) routes() []Route {
 	}
 }
 
-// reserve waits for the memory of a list of clients. It assumes that each node has as many as this one.
+// reserve reserves the memory for a list of clients. It assumes that each node has as many clients as this one.
 func (c *Clients) reserve(r *Request) error {
 	own := c.broker.Stats()
 	return r.Reserve(int(own.Connections+own.Publishers+own.Consumers) * r.View.NodeCount() * ClientBytes)

@@ -9,7 +9,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// oneOfMany is the query by which CloseAllOf tells a node that it records the whole itself.
+// oneOfMany is a query that tells a node not to write an audit entry for the closed connection, because
+// CloseAllOf writes one for all of them.
 const oneOfMany = "one_of_many=true"
 
 // CloseAllOf closes a user's connections on all nodes. It fails if some may still be open.

@@ -35,7 +35,7 @@ type Cluster struct {
 	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is missing, down or catching up
 	// Moving counts the streams with a replica that is on its way out, usually to another node.
 	Moving int `json:"moving,omitempty"`
-	// Balancing is set while the cluster carries out an operator's order to balance the replicas.
+	// Balancing is set while the cluster carries out an operator's request to rebalance the replicas.
 	Balancing bool `json:"balancing,omitempty"`
 	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
 	BlockedStreams int             `json:"blocked_streams,omitempty"`
@@ -46,8 +46,8 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	uneven          bool     // the nodes stay uneven without such an order
-	guestPassword   bool     // guest has its first password
+	uneven          bool     // the replicas stay unbalanced unless an operator rebalances them
+	guestPassword   bool     // guest has its default password
 	behind          []string // the nodes that are up, and have a voter that is behind
 	leaderless      []string // the first namedMax streams without a leader
 	restoring, held struct { // held counts the blocked streams that no other problem names

@@ -10,14 +10,14 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Recount is the request to change how many replicas streams should have.
+// Recount is the request to change the replication factor of streams.
 type Recount struct {
 	// Stream names a stream or a super stream in VHost. All selects every stream instead, in
 	// VHost only if that is set.
 	VHost  string `json:"vhost,omitempty"`
 	Stream string `json:"stream,omitempty"`
 	All    bool   `json:"all,omitempty"`
-	// Wanted is the new number. Declared selects the one that each stream was created with instead.
+	// Wanted is the new replication factor. Declared selects the one that each stream was created with instead.
 	Wanted   int  `json:"wanted,omitempty"`
 	Declared bool `json:"declared,omitempty"`
 	DryRun   bool `json:"dry_run,omitempty"`
@@ -30,16 +30,16 @@ type Recounted struct {
 	Streams []Count `json:"streams"`
 }
 
-// Count is the wanted number of one stream's replicas, before and after a Recount.
+// Count is one stream's replication factor, before and after a Recount.
 type Count struct {
 	VHost    string `json:"vhost"`
 	Stream   string `json:"stream"`
-	Replicas int    `json:"replicas"` // that it has now
+	Replicas int    `json:"replicas"` // the current number of replicas
 	From     int    `json:"from"`
 	To       int    `json:"to"`
 }
 
-// recount records the wanted numbers. The cluster adds and removes the replicas afterwards.
+// recount records the new replication factors. The cluster adds and removes the replicas afterwards.
 func (a replicasAPI) recount(r *Request, body Recount) (any, error) {
 	streams, err := body.streams(r)
 	if err := cmp.Or(body.check(), err, r.View.Permits(catalog.Command{Body: &catalog.WantCopies{}})); err != nil {
@@ -145,7 +145,7 @@ func takeCensus(members []Member, view *catalog.State) census {
 		c.count(s, rackOf)
 	}
 	if view.Agreed() < catalog.Release03 {
-		c.inherited = tally{} // the number can't be changed yet
+		c.inherited = tally{} // the replication factor can't be changed yet
 	}
 	return c
 }
@@ -193,7 +193,8 @@ func (c *census) inheritedText() string {
 	return when(c.inherited.count > 0, "streams from before 0.3 could have more replicas: "+some(c.inherited.names, c.inherited.count))
 }
 
-// crampedText is silent about a single node, which nobody considers safe.
+// crampedText describes the streams whose replication factor exceeds the number of nodes. It is empty for
+// a single node, where nobody expects redundancy.
 func (c *census) crampedText() string {
 	return when(c.cramped > 0 && c.nodes > 1, fmt.Sprintf("%d nodes are too few for the replicas of %s", c.nodes, counted(uint64(c.cramped), "stream")))
 }

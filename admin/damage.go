@@ -13,11 +13,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// copyReport is what the problems need to know of the streams' copies. It uses the rule by which
-// commands refuse a removal, so no remedy advises one that they would refuse for what is known here.
+// copyReport describes corrupt and unreachable replicas for the list of problems. It applies the same
+// rule as the commands that remove replicas, so a remedy doesn't suggest a removal that is known to be
+// refused.
 type copyReport struct {
-	repairable damageList // a good copy answers
-	stranded   damageList // none does
+	repairable damageList // an intact replica is reachable
+	stranded   damageList // no intact replica is reachable
 	downRemedy string     // set if a node that is down must not be removed
 }
 

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// metadataTimeout and copiesTimeout together stay well within a hold.
+	// metadataTimeout and copiesTimeout together stay well below the time for which nodes hold their copies
+	// for an undelete.
 	metadataTimeout = hosting.HoldFor / 4
 	leadersTimeout  = 8 * time.Second
 	leadersPoll     = 10 * time.Millisecond
@@ -147,7 +148,7 @@ func (s *DeletedStream) checkAge(back *catalog.Stream) error {
 		catalog.ErrUnsafe, s.Name, remedy)
 }
 
-// checkCopies refuses a stream without a majority of copies. Any fewer may all lag.
+// checkCopies refuses a stream without a majority of copies. A minority may lack committed messages.
 func (s *DeletedStream) checkCopies() error {
 	switch has := len(s.Copies); {
 	case has >= s.CopiesNeeded:
@@ -174,7 +175,7 @@ func (a *deletedAPI) awaitLeaders(ctx context.Context, streams []catalog.Deletio
 			return fmt.Errorf("%q is undeleted, but %w; millrace status shows the progress", s.Name, ErrNotLed)
 		}
 	}
-	_ = a.Cluster.AwaitLeaders(ctx) // lets the new leaders take office; an error may concern any stream
+	_ = a.Cluster.AwaitLeaders(ctx) // waits for the elections; an error may concern any stream
 	return nil
 }
 

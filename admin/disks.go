@@ -27,7 +27,7 @@ func paceOf(s disks.State) string {
 	return when(s.Is(disks.Slow), paceSlow)
 }
 
-// stalledDisk returns why a disk of this pace can't be relied on, or "".
+// stalledDisk returns why a disk with this Health.DiskPace can't be relied on, or "".
 func stalledDisk(pace string) string {
 	if pace == paceRecovering {
 		return "its disk has stalled, and has only just begun to answer again"

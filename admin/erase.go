@@ -22,13 +22,14 @@ const (
 	EraseTimeout = time.Minute
 
 	erasePath = "/peer/deleted-streams/erase"
-	// eraseStreamsMax is the number of streams that fit into copiesBytesMax with room to spare.
+	// eraseStreamsMax bounds the streams in one request, so that it stays well below copiesBytesMax.
 	eraseStreamsMax = 10_000
 )
 
 var errNotErased = errors.New("the deletion is final, but messages may still be on a disk")
 
-// erased follows a deletion that has returned err. If it was for good, erased waits for the nodes.
+// erased takes the result of a deletion. After a permanent one, it waits until the nodes have erased the
+// messages.
 func (r *Request) erased(f cluster.Finality, err error) error {
 	if err != nil || f != cluster.ForGood {
 		return err
@@ -51,7 +52,7 @@ func goneSince(before, after *catalog.State) (gone []chunk.Incarnation) {
 	})
 }
 
-// erase has all nodes erase the streams that went during a request. A node without a replica may
+// erase has all nodes erase the streams that were permanently deleted during a request. A node without a replica may
 // have had one earlier.
 func (a *deletedAPI) erase(r *Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), EraseTimeout)

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file lists who changed what. The catalog records its own changes, with the actor that admit
+// This file serves the audit log: who changed what. The catalog records its own changes, with the actor that admit
 // puts into the request's context. Only a change outside the catalog needs Request.Record.
 
 // EventsPath lists the changes that users have made.
@@ -44,7 +44,7 @@ func (e *Event) Change() string {
 	return e.Action + " " + catalog.Quoted(e.Name)
 }
 
-// Completeness says how far back the record lacks nothing. It is zero while an older node keeps
+// Completeness says since when the audit log is complete. It is zero while an older node keeps
 // the cluster from recording changes.
 type Completeness struct {
 	Since          time.Time `json:"complete_since,omitzero"`
@@ -114,7 +114,8 @@ func (r *Request) Events() EventList {
 	return list
 }
 
-// sees keeps users, permissions and the changes of the whole cluster for administrators.
+// sees reports whether the user may see an audit entry. Only administrators see those about users,
+// permissions and the whole cluster.
 func (r *Request) sees(e *catalog.Event) bool {
 	if r.IsAdministrator || e.Class == catalog.AccessEvent || e.VHost == "" {
 		return r.IsAdministrator
@@ -123,7 +124,7 @@ func (r *Request) sees(e *catalog.Event) bool {
 	return r.SeesAll || exists && v.Created == e.Created && r.Identity.MayEnter(r.View, e.VHost)
 }
 
-// Record records a change that no command of the catalog has made.
+// Record adds an audit entry for a change that was made outside the catalog.
 func (r *Request) Record(entry catalog.AuditEntry) { r.record(r.Context(), entry) }
 
 // recordOfStream is Record for a change of the stream that the path names.
@@ -131,7 +132,7 @@ func (r *Request) recordOfStream(class catalog.EventClass, action, details strin
 	r.Record(catalog.AuditEntry{Class: class, Action: action, VHost: r.PathValue("vhost"), Name: r.PathValue("stream"), Details: details})
 }
 
-// Log logs what no event holds, such as an export, together with the user.
+// Log writes an action without an audit entry, such as an export, to the node's log, together with the user.
 func (r *Request) Log(message string, pairs ...any) {
 	r.log.Info(message, append(pairs, "by", r.User)...)
 }

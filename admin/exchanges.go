@@ -17,7 +17,7 @@ type Exchange struct {
 	AutoDelete  bool   `json:"auto_delete"`
 	Internal    bool   `json:"internal"`
 	Alternate   string `json:"alternate,omitempty"`
-	Bindings    int    `json:"bindings"` // that lead from it
+	Bindings    int    `json:"bindings"` // the bindings that have this exchange as their source
 }
 
 // Binding leads from an exchange to a stream, or to another exchange.
@@ -29,7 +29,7 @@ type Binding struct {
 	ToExchange  bool   `json:"to_exchange"`
 }
 
-// exchangeRoutes only show. exchanges_change.go has the changes.
+// exchangeRoutes are the read-only calls. exchanges_change.go has the changes.
 func exchangeRoutes() []Route {
 	return []Route{NewRoute("GET", "/api/v1/exchanges", Tenant, listExchanges), NewRoute("GET", "/api/v1/bindings", Tenant, listBindings)}
 }
@@ -54,7 +54,7 @@ func visibleExchanges(r *Request) (list []*catalog.Exchange, err error) {
 	return list, nil
 }
 
-// ReserveForBindings is Reserve for a list of all that leads from some exchanges.
+// ReserveForBindings is Reserve for a list of the bindings of the given exchanges.
 func (r *Request) ReserveForBindings(exchanges []*catalog.Exchange) error {
 	count := 0
 	for _, x := range exchanges {

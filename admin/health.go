@@ -70,7 +70,7 @@ type Disk struct {
 	Failed          string `json:"failed,omitempty"`      // why the node can't find, create or write files
 }
 
-// Scrub shows the progress of the background check for damaged files. Counts start with
+// Scrub shows the progress of the background check for corrupt files. Counts start with
 // the process.
 type Scrub struct {
 	Rounds     uint64    `json:"rounds"`               // finished rounds
@@ -130,7 +130,7 @@ func (v *HealthView) routes() []Route {
 }
 
 func (v *HealthView) showStatus(r *Request) (any, error) {
-	if r.fromPeer { // it asks the other nodes itself, and can't wait for a hung disk
+	if r.fromPeer { // the peer asks the other nodes itself, and can't wait for a hung disk
 		health := v.own()
 		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
 	}

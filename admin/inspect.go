@@ -178,7 +178,7 @@ func (f StreamFolder) Chunks(name string) ([]Chunk, error) {
 	return list, err
 }
 
-// Verify reads every byte of the folder. It returns a verdict for each segment, and one for
+// Verify reads every byte of the folder. It returns a result for each segment, and one for
 // MANIFEST if that has problems.
 func (f StreamFolder) Verify(ctx context.Context) ([]VerifyResult, error) {
 	files := f.files()

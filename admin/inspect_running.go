@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// files returns the file system to read. For a running node, it cuts the unsealed file after
+// files returns the file system to read. For a running node, the unsealed file appears to end after
 // the last chunk that is known to be complete.
 func (f StreamFolder) files() vfs.FS {
 	if f.until == 0 {
@@ -65,4 +65,4 @@ type truncatedFile struct {
 	end int64
 }
 
-func (c truncatedFile) Size() (int64, error) { return c.end, nil }
+func (f truncatedFile) Size() (int64, error) { return f.end, nil }

@@ -153,7 +153,7 @@ func TestVerify_findsEachDamage(t *testing.T) {
 		{"none", sealed, func(string) error { return nil }, ""},
 		{"a bit of a chunk's data", sealed, func(p string) error { return harness.Flip(p, 8*700) }, "bad CRC"},
 		{"the first chunk's magic", sealed, func(p string) error { return harness.Flip(p, 0) }, "bad magic"},
-		{"the active file cut inside its last chunk", active, func(p string) error { return harness.Truncate(p, 3) }, "cut short"},
+		{"the active file truncated inside its last chunk", active, func(p string) error { return harness.Truncate(p, 3) }, "cut short"},
 		{"zeros behind the active file", active, func(p string) error { return harness.Extend(p, make([]byte, 4096)) }, "bad magic"},
 		{"the footer", sealed, func(p string) error { return harness.Truncate(p, 1) }, "bad magic"},
 	}

@@ -48,7 +48,7 @@ func (s *Streams) inspect(r *Request, streams []*catalog.Stream) []catalog.Findi
 		list[i] = catalog.Findings{}
 		for _, node := range replicaNodes(stream) {
 			answer := answers[slices.Index(nodes, node)]
-			own := cmp.Or(answer.value[stream.Incarnation.String()], &LogStats{}) // a new follower has no figures yet
+			own := cmp.Or(answer.value[stream.Incarnation.String()], &LogStats{}) // a new follower has no stats yet
 			list[i][protocol.NodeID(node)] = catalog.Finding{
 				Lag:     cmp.Or(because("it has stopped", own.Stopped), samples[i].outOfSync(node), ErrorText(answer.err)),
 				Damaged: own.DamagedSegments > 0,

@@ -12,8 +12,8 @@ type Keys struct {
 	// Mismatched lists the nodes with which a new connection fails because of the keys of one side.
 	Mismatched []string `json:"mismatched,omitempty"`
 	Unloadable string   `json:"unloadable,omitempty"` // why changed files can't be loaded
-	Expired    string   `json:"expired,omitempty"`    // a certificate that has ended
-	Expiring   string   `json:"expiring,omitempty"`   // a certificate that ends soon
+	Expired    string   `json:"expired,omitempty"`    // a certificate that has expired
+	Expiring   string   `json:"expiring,omitempty"`   // a certificate that expires soon
 	// Secrets and Authorities count those that the node accepts from other nodes.
 	Secrets     int `json:"secrets,omitempty"`
 	Authorities int `json:"authorities,omitempty"`
@@ -26,7 +26,7 @@ type Keys struct {
 // program, so it counts only in the last quarter of its life.
 const expiringWithin = 14 * 24 * time.Hour
 
-// JudgeCertificates names a certificate that has ended, and one that ends soon.
+// JudgeCertificates names a certificate that has expired, and one that expires soon.
 func JudgeCertificates(list []Certificate, now time.Time) (k Keys) {
 	for _, c := range list {
 		end := c.Ends.Format(time.DateTime) + " UTC"

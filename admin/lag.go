@@ -22,7 +22,7 @@ import (
 //   - One round reads at most readsMax timestamps. The other consumers keep their previous
 //     lag in time, and go first in the next round.
 //
-// In a stream with holes, the lag in messages needs a read too. The same rules apply to it.
+// In a stream with offset gaps (holes), the lag in messages needs a read too. The same rules apply to it.
 
 const (
 	// readsMax bounds the disk reads of a round. With 20,000 consumers that all move and all
@@ -44,7 +44,7 @@ func Unread(stored, next chunk.Offset) uint64 {
 	return uint64(next - 1 - stored)
 }
 
-// lagReplica is the part of a replication.Replica that waits for a turn or for the disk.
+// lagReplica is the part of a replication.Replica that waits for the replica's event loop or for the disk.
 type lagReplica interface {
 	BeginTracked(answer func(*replication.Tracked, error))
 	TimestampAt(chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error)
@@ -57,7 +57,7 @@ type lagStream struct {
 	Replica     lagReplica
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
-	// Skips are the holes that the catalog knows. They are too large to count even for one round.
+	// Skips are the offset gaps that the catalog knows. They are too large to count even for one round.
 	Skips chunk.Holes
 	// Expected are the consumers of the super streams that have the stream as a partition.
 	Expected SuperConsumers
@@ -76,7 +76,8 @@ type lagConsumer struct {
 	holes    lagHoles
 }
 
-// lagHoles is the number of holes after a consumer. It stays true while its key does.
+// lagHoles caches the number of unused offsets after a consumer's position. It is valid while its key is
+// unchanged.
 type lagHoles struct {
 	key   holesKey
 	count uint64

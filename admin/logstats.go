@@ -16,11 +16,11 @@ import (
 type LogStats struct {
 	FirstOffset uint64 `json:"first_offset"` // of the first readable record
 	NextOffset  uint64 `json:"next_offset"`  // of the next record to be committed, unless ContinuesAt is set
-	// ContinuesAt is the offset of the next record while the stream ends before a hole.
+	// ContinuesAt is the offset of the next record while the stream ends before an offset gap.
 	ContinuesAt uint64 `json:"continues_at,omitempty"`
 	// SkippedOffsets counts the offsets below NextOffset that a forced promotion or a recovery has skipped.
 	SkippedOffsets  uint64 `json:"skipped_offsets,omitempty"`
-	Messages        uint64 `json:"messages"` // the difference of the two
+	Messages        uint64 `json:"messages"` // the number of readable messages
 	CommittedLSN    uint64 `json:"committed_lsn"`
 	Segments        int    `json:"segments"`
 	DamagedSegments int    `json:"damaged_segments"` // a damaged end of the log counts as one
@@ -52,7 +52,7 @@ type LogStats struct {
 	Followers         []Follower `json:"followers,omitempty"`
 }
 
-// History describes the messages that have left a replica's disk for the bucket.
+// History describes the messages that have left a replica's disk for the bucket (tiered storage).
 type History struct {
 	NextOffset uint64 `json:"next_offset"` // the first one on disk
 	Messages   uint64 `json:"messages"`
@@ -61,15 +61,15 @@ type History struct {
 }
 
 // UserBytes counts the messages on disk and in the bucket, as max-bytes does.
-func (f *LogStats) UserBytes() uint64 { return f.Bytes.User + f.History.UserBytes }
+func (s *LogStats) UserBytes() uint64 { return s.Bytes.User + s.History.UserBytes }
 
 // Published counts the offsets that the stream has used.
-func (f *LogStats) Published() uint64 { return f.NextOffset - f.SkippedOffsets }
+func (s *LogStats) Published() uint64 { return s.NextOffset - s.SkippedOffsets }
 
 // NextMessage returns the offset that the next message gets.
-func (f *LogStats) NextMessage() uint64 { return max(f.NextOffset, f.ContinuesAt) }
+func (s *LogStats) NextMessage() uint64 { return max(s.NextOffset, s.ContinuesAt) }
 
-// continuesAt returns where the next message goes if a hole comes first, or else 0.
+// continuesAt returns where the next message goes if an offset gap comes first, or else 0.
 func continuesAt(s *replication.Stats) uint64 {
 	if end := s.Holes.Reached(s.Next).End(); end > s.Next {
 		return uint64(end)
@@ -146,7 +146,7 @@ func commitUnknown(s *replication.Stats) bool {
 	return false
 }
 
-// Stats returns the figures of a stream's replica on this node.
+// Stats returns the stats of a stream's replica on this node.
 func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	r, err := l.find(stream)
 	if err != nil {

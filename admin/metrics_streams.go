@@ -210,7 +210,7 @@ func (a *streamScraper) gather(view *catalog.State) []streamStats {
 
 // writeStreamMetrics writes the text exposition format, version 0.0.4, in pieces.
 //
-// It holds no figures while it waits for the client. Otherwise each slow client could keep its
+// It holds no stats while it waits for the client. Otherwise each slow client could keep its
 // own old list in memory. Every piece continues in the newest list, after the labels of the last
 // stream written, so no series appears twice.
 func writeStreamMetrics(w io.Writer, newest func() []streamStats, visible func(*catalog.Stream) bool) error {

@@ -10,7 +10,7 @@ type FeedHealth struct {
 	Feed       string         `json:"feed"`   // empty for the mirrors without one
 	States     map[string]int `json:"states"` // every state, with the number of its mirrors
 	Behind     uint64         `json:"behind_offsets"`
-	LagSeconds float64        `json:"lag_seconds"` // of the mirror that has not been level for longest
+	LagSeconds float64        `json:"lag_seconds"` // of the mirror that has been behind its source for longest
 	// Stopped names some of the mirrors that need an operator, and Stuck some that make no progress.
 	StoppedMirrors int      `json:"stopped_mirrors,omitempty"`
 	Stopped        []string `json:"stopped,omitempty"`

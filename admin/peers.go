@@ -224,7 +224,7 @@ func Ask[T any](ctx context.Context, p *Peers, node string, r *PeerRequest) (res
 	return result, nil
 }
 
-// fetch gets figures from a node. It waits briefly, and not at all for a node that is down.
+// fetch gets stats from a node. It waits briefly, and not at all for a node that is down.
 func fetch[T any](p *Peers, r *Request, node, target string) (result T, err error) {
 	if err := p.checkUp(node); err != nil {
 		return result, err

@@ -27,7 +27,7 @@ func TestPeers(t *testing.T) {
 	n1, n3 := withOffset(t)
 	for name, part := range map[string]func(*testing.T, *fixture, *fixture){
 		"oneAnswer": oneAnswer, "rights": rightsAreCheckedFirst, "failuresComeBack": failuresComeBack,
-		"figures": statsOfTheLeader, "limitsAreSet": limitsAreSet, "everyReplica": everyReplica,
+		"stats": statsOfTheLeader, "limitsAreSet": limitsAreSet, "everyReplica": everyReplica,
 		"limitsWait": limitsWaitForTheLeader,
 	} {
 		t.Run(name, func(t *testing.T) { part(t, n1, n3) })

@@ -94,7 +94,7 @@ type StreamEffect struct {
 	Shortened bool         `json:"shortened"`
 	// Goes is what the new limits of a shortened stream delete at once. Only a dry run asks for it.
 	Goes Going `json:"goes"`
-	// GoesLater is as in Retention.
+	// GoesLater is what the new limits delete later; see Retention.GoesLater.
 	GoesLater Going  `json:"goes_later,omitzero"`
 	Unknown   string `json:"unknown,omitempty"` // why Goes is missing, or may be too low
 }
@@ -219,7 +219,7 @@ type previewQuery struct {
 	StreamLimits
 }
 
-// A previewAnswer has the figures of Retention. Releases up to 0.3 send no Later.
+// A previewAnswer says what the limits would delete now and later. Releases up to 0.3 send no Later.
 type previewAnswer struct {
 	Going
 	Later *Going `json:"later"`
@@ -235,7 +235,7 @@ func (p *previewAnswer) fill(e *StreamEffect) {
 	}
 }
 
-// preview asks the leaders what goes. The keys of streams are indexes of effects.
+// preview asks the leaders what the new limits would delete. The keys of streams are indexes of effects.
 func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects []StreamEffect) {
 	led := map[string][]int{}
 	for i, s := range streams {

@@ -55,7 +55,7 @@ type Health struct {
 	// Bucket is nil unless the node or its cluster has a bucket.
 	Bucket *BucketHealth `json:"bucket,omitempty"`
 
-	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
+	// GuestPassword means that guest still has its default password. Every node knows that, so none sends it.
 	GuestPassword bool `json:"-"`
 }
 

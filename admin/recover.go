@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Recover is the request to continue streams that have lost their majority.
+// Recover is the request to continue streams that have lost their quorum.
 type Recover struct {
 	// Streams name streams or super streams in VHost. All selects every stream instead, in VHost
 	// only if that is set.
@@ -34,7 +34,7 @@ type Recover struct {
 	Plan string `json:"plan,omitempty"`
 }
 
-// Recovered is the answer to a Recover. It lists only streams without a majority.
+// Recovered is the answer to a Recover. It lists only streams without a quorum.
 type Recovered struct {
 	DryRun  bool              `json:"dry_run"`
 	Plan    string            `json:"plan"`

@@ -40,11 +40,11 @@ type Replica struct {
 	CommittedLSN *uint64 `json:"committed_lsn,omitempty"`
 	NextOffset   *uint64 `json:"next_offset,omitempty"`
 	DiskBytes    *uint64 `json:"disk_bytes,omitempty"`
-	Behind       *uint64 `json:"behind_chunks,omitempty"`    // the highest commit of any replica
+	Behind       *uint64 `json:"behind_chunks,omitempty"`    // compared with the highest commit of any replica
 	Damaged      *uint64 `json:"damaged_segments,omitempty"` // a damaged end of the log counts as one
 }
 
-// Balance lists the moves that spread leaders and replicas evenly over the nodes.
+// Balance lists the moves of a rebalancing, which spreads leaders and replicas evenly over the nodes.
 type Balance struct {
 	DryRun   bool   `json:"dry_run"`
 	Leaders  []Move `json:"leaders"`

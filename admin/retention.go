@@ -25,7 +25,7 @@ type Retention struct {
 	MaxBytes int64 `json:"max_bytes"`  // of user data; 0 is no limit
 	MaxAgeMS int64 `json:"max_age_ms"` // of a unit's last message; 0 is no limit
 	Leads    bool  `json:"leads"`      // this replica decides, and the others follow it
-	// Sources says where the limits come from that are not as declared, by the keys of their arguments.
+	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// FirstOffset is the offset of the first message, after the deletions of a run.
 	FirstOffset uint64 `json:"first_offset"`
@@ -35,10 +35,11 @@ type Retention struct {
 	ClockDoubted bool      `json:"clock_doubted"`
 	NextCheck    time.Time `json:"next_check"` // of the periodic check
 	Goes         Going     `json:"goes"`
-	// GoesLater is beyond the limits too, but waits for a newer unit or for the end of a restore's
-	// grace. Only a leader of release 0.3 or earlier leaves it out, and its Goes may be too low.
+	// GoesLater sums up the units that also exceed the limits, but are kept until a newer unit exists or the
+	// grace period after a restore ends. Only a leader of release 0.3 or earlier leaves it out, and its Goes
+	// may be too low.
 	GoesLater *Going `json:"goes_later,omitempty"`
-	Unknown   string `json:"unknown,omitempty"` // why the leader's figures are missing
+	Unknown   string `json:"unknown,omitempty"` // why the leader's stats are missing
 	Units     []Unit `json:"units"`             // oldest first, before the deletions of a run
 }
 

@@ -56,7 +56,7 @@ func (a segmentsAPI) folder(s *catalog.Stream, replica *replication.Replica) (St
 }
 
 // verify reads every byte of all replicas, or of the one on ?node=. A node that doesn't
-// answer gets a verdict that is marked unknown.
+// answer gets a result that is marked unknown.
 func (a segmentsAPI) verify(r *Request, stream *catalog.Stream) (any, error) {
 	if r.forThisReplica() {
 		return a.local.with(a.verifyLocal)(r)
@@ -96,7 +96,7 @@ func (a segmentsAPI) verifyLocal(r *Request, replica *replication.Replica) (any,
 	return verdicts, nil
 }
 
-// missingFiles returns a verdict for each segment of the log whose file is gone. StreamFolder.Verify
+// missingFiles returns a result for each segment of the log whose file is gone. StreamFolder.Verify
 // leaves these out, because it can't tell them from those that retention has just deleted.
 func missingFiles(replica *replication.Replica, read []VerifyResult) (list []VerifyResult) {
 	seen := map[string]bool{}

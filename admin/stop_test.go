@@ -41,7 +41,7 @@ func TestStop_decisions(t *testing.T) {
 		{"one not linked", three, []Follower{{"b", false, 0}, {"c", true, 0}}, 0, nil, "a", "only c would be (b: it does not follow the leader)"},
 		{"one that the leader does not know", three, level[:1], 0, nil, "b", "only a would be"},
 		{"one on an unfit node", three, level, 0, map[string]string{"c": "it is down"}, "b", "only a would be (c: it is down)"},
-		{"one set aside", stream("c", "a", "b", "c"), level, 0, nil, "b", "only a would be"},
+		{"one non-voting", stream("c", "a", "b", "c"), level, 0, nil, "b", "only a would be"},
 		{"the only replica", stream("", "a"), nil, 0, nil, "a", "none is"},
 		{"one of two", stream("", "a", "b"), level, 0, nil, "b", "2 of 2"},
 	} {

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Stream describes a stream with the figures of its leader. If the leader doesn't answer,
-// the figures come from the replica on the node that received the request.
+// Stream describes a stream with the stats of its leader. If the leader doesn't answer,
+// the stats come from the replica on the node that received the request.
 type Stream struct {
 	VHost       string            `json:"vhost"`
 	Name        string            `json:"name"`
@@ -32,17 +32,17 @@ type Stream struct {
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
 	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
-	// Sources says where the limits come from that are not as declared, by the keys of their arguments.
+	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// OtherArguments were declared, and have no effect.
 	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
-	// WantedReplicas is how many replicas it should have. A smaller cluster keeps one on each node.
+	// WantedReplicas is the replication factor. A smaller cluster keeps one on each node.
 	WantedReplicas int `json:"wanted_replicas,omitempty"`
 	// MissingReplicas is how many of the wanted replicas it lacks, although there are nodes for them.
 	MissingReplicas int `json:"missing_replicas,omitempty"`
-	// StatsOf names the node that supplied the figures. If it is empty, the figures are
+	// StatsOf names the node that supplied the stats. If it is empty, the stats are
 	// zero and Unknown has the reason.
-	StatsOf string `json:"figures_of,omitempty"`
+	StatsOf string `json:"figures_of,omitempty"` // the released JSON key
 	Unknown string `json:"unknown,omitempty"`
 	LogStats
 }
@@ -207,7 +207,7 @@ func (s *Streams) listLocal(r *Request) (any, error) {
 	return list, nil
 }
 
-// Describe returns streams with their leaders' figures. It asks each leading node once.
+// Describe returns streams with their leaders' stats. It asks each leading node once.
 func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 	list := make([]Stream, len(streams))
 	var leaders []string
@@ -239,7 +239,7 @@ const (
 	leadingReplicas = allReplicas + "?leading=true"
 )
 
-// statsAt fetches figures from a node, by incarnation. For a single stream it avoids the list.
+// statsAt fetches stats from a node, by incarnation. For a single stream it avoids the list.
 func (s *Streams) statsAt(r *Request, node string, streams []*catalog.Stream, listPath string) (map[string]*LogStats, error) {
 	if len(streams) == 1 {
 		one, err := fetch[Stream](s.peers, r, node, streamPath(streams[0]))
@@ -256,7 +256,7 @@ func (s *Streams) statsAt(r *Request, node string, streams []*catalog.Stream, li
 	return stats, err
 }
 
-// describeLocally joins the catalog's entry with the figures of the replica on this node.
+// describeLocally joins the catalog's entry with the stats of the replica on this node.
 func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// SuperConsumers are the references of a super stream's consumers, in order.
+// SuperConsumers are the names of a super stream's consumers, in order.
 //
 // This is the one rule for their lag, which the API, the metrics, the console and the commands
 // follow. A consumer with a stored offset in one partition is expected to read all of them. Where

@@ -22,7 +22,7 @@ type SuperStream struct {
 	Name    string    `json:"name"`
 	Created time.Time `json:"created"`
 	Creator string    `json:"creator,omitempty"` // of its first partition
-	// Messages and UserBytes are sums over the partitions whose figures are known.
+	// Messages and UserBytes are sums over the partitions whose stats are known.
 	Messages   uint64      `json:"messages"`
 	UserBytes  uint64      `json:"user_bytes"`
 	Partitions []Partition `json:"partitions"`

@@ -32,7 +32,7 @@ const (
 // clients have not read yet. Large answers reserve their memory instead; see Request.Reserve.
 type throttle chan struct{}
 
-// A turn is what a request may use to build its answer.
+// A turn holds the throttle slot or the memory reservation with which a request builds its answer.
 type turn struct {
 	context  context.Context // of the request, before a handler has given it a deadline
 	cancel   func()
@@ -66,9 +66,9 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 	}, nil
 }
 
-// Reserve must precede work that needs so many bytes, if those grow with the cluster. A request that needs
-// many waits for its turn, and keeps that until the client has read the answer. Only the handler's goroutine
-// may call Reserve.
+// Reserve reserves memory for an answer whose size grows with the cluster. Call it before building the
+// answer. A large reservation may wait, and is held until the client has read the answer. Only the
+// handler's goroutine may call Reserve.
 func (r *Request) Reserve(bytes int) (err error) {
 	t := r.turn
 	if t == nil || t.reserved || bytes <= smallAnswerBytes {

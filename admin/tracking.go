@@ -29,8 +29,9 @@ const (
 // A list has such references only for consumers that are known to begin at offset 0.
 const StateUnstored = "unstored"
 
-// Reference is a consumer's stored offset or a publisher's sequence. A stored offset names
-// the last message that was read, so the consumer continues with the next one.
+// Reference is a consumer's stored offset or a publisher's sequence, under the consumer name or publisher
+// name. A stored offset names the last message that was read, so the consumer continues with the next
+// one.
 type Reference struct {
 	Reference       string `json:"reference"`
 	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
@@ -83,7 +84,7 @@ type SetOffset struct {
 type CopyOffset struct {
 	From       string `json:"from,omitempty"`
 	To         string `json:"to,omitempty"`
-	FromBase64 []byte `json:"from_base64,omitempty"` // in place of From, see inexact
+	FromBase64 []byte `json:"from_base64,omitempty"` // in place of From, see rawBytes
 	ToBase64   []byte `json:"to_base64,omitempty"`   // in place of To
 	Overwrite  bool   `json:"overwrite,omitempty"`   // replace an offset stored under To
 	DryRun     bool   `json:"dry_run,omitempty"`
@@ -92,7 +93,7 @@ type CopyOffset struct {
 // MovedOffset is the result of a SetOffset or a CopyOffset.
 type MovedOffset struct {
 	Reference       string  `json:"reference"`
-	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see inexact
+	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see rawBytes
 	Before          *uint64 `json:"before,omitempty"`           // absent if nothing was stored
 	FromStart       bool    `json:"from_start,omitempty"`       // the consumer was to begin at offset 0
 	Value           uint64  `json:"value"`
@@ -165,7 +166,7 @@ func unstored(r *Request, replica *replication.Replica, name string) (Reference,
 	return wholeLag(replica, tracked.Time).Named(name), nil
 }
 
-// Named returns the same figures for another reference.
+// Named returns the same values for another reference.
 func (r Reference) Named(name string) Reference {
 	r.Reference = name
 	r.ReferenceBase64 = rawBytes(name)
@@ -302,7 +303,7 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 		return m, nil
 	}
 	if m.Removed {
-		// With the mark, an AMQP consumer reads offset 0 whatever start it names.
+		// This marker makes an AMQP consumer read from offset 0, whichever start position it asks for.
 		atStart := replication.TrackingChange{Reference: m.Reference, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
 		_, err := changeReferences(r, replica, atStart)
 		if err == nil && !m.FromStart {
@@ -320,7 +321,7 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	return m, err
 }
 
-// fromText names the previous offset in the record, so that an operator can set it again.
+// fromText names the previous offset in the audit log, so that an operator can set it again.
 func (m *MovedOffset) fromText() string {
 	if m.Before == nil {
 		return ""

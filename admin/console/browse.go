@@ -71,7 +71,7 @@ func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) 
 		page = s.page
 	}
 	if page.From < page.Next {
-		err = nil // the next page meets a lasting failure again, and this one keeps its work
+		err = nil // return the partial page; if the failure lasts, the next page reports it
 	}
 	page.End = uint64(stats.Next)
 	page.Older = replica.Count(stats.First, min(chunk.Offset(page.From), stats.Next))
@@ -124,7 +124,7 @@ func (s *scan) readBackward(ctx context.Context, first, before chunk.Offset) (Me
 	return page, nil
 }
 
-// stepBack returns the offset that lies size messages before another, or first. Holes don't count.
+// stepBack returns the offset that lies size messages before another, or first. Offset gaps don't count.
 func stepBack(count func(from, to chunk.Offset) uint64, first, before chunk.Offset, size uint64) chunk.Offset {
 	low, high := first, before-chunk.Offset(min(size, uint64(before-first)))
 	if count(high, before) == size {
@@ -195,7 +195,7 @@ func (s *scan) addChunk(view *segstore.View) error {
 		if end <= s.page.Next {
 			continue
 		}
-		if uint64(entry.Offset) >= s.until { // a hole ends the range
+		if uint64(entry.Offset) >= s.until { // an offset gap ends the range
 			s.page.Next = s.until
 			break
 		}

@@ -54,7 +54,7 @@ func New(server *admin.Server, parts admin.Parts) *Console {
 	return c
 }
 
-// Run records figures and events until ctx ends.
+// Run records stats and events until ctx ends.
 func (c *Console) Run(ctx context.Context) {
 	unsubscribe := c.parts.Cluster.Subscribe(func(changes []catalog.Change) {
 		c.events.Elections(changes)
@@ -127,7 +127,7 @@ type nodeStatus struct {
 }
 
 func (c *Console) nodes(r *admin.Request) (any, error) {
-	open, _ := os.ReadDir("/dev/fd") // the figure is optional
+	open, _ := os.ReadDir("/dev/fd") // the count is optional
 	status := c.server.Health.Own()
 	status.Connections = c.parts.Broker.Stats().Connections
 	return admin.AskAll(c.server.Peers, r, nodesPath, []nodeStatus{{status, len(open)}})

@@ -5,7 +5,7 @@
 // events, and the reading and publishing of messages. They pass through the logins, rights and limits of
 // package admin. They are no public contract, because that code ships in the same binary.
 //
-// Each node records its own figures in memory. The node that serves the console collects them
+// Each node records its own stats in memory. The node that serves the console collects them
 // on request, so a console that nobody watches causes no traffic between nodes.
 //
 // Read first: Console (console.go).

@@ -24,7 +24,8 @@ const (
 )
 
 const (
-	// perKindMax applies to each kind, and to each class of changes, so that a wave can't push out its cause.
+	// perKindMax bounds the events of each kind and each class of changes, so that a burst of events can't
+	// evict the one that caused it.
 	perKindMax   = 200
 	textBytesMax = 1 << 10
 	// sameWithin is how close events must be to count as one.
@@ -69,7 +70,7 @@ func (l *eventLog) Elections(changes []catalog.Change) {
 	}
 }
 
-// elected joins the elections of one wave into one event.
+// elected merges a burst of elections, as in a failover, into one event.
 func (l *eventLog) elected(s *catalog.Stream) {
 	name := catalog.Quoted(s.Name)
 	if s.VHost != "/" {
@@ -138,7 +139,8 @@ func shortened(text string) string {
 	return strings.ToValidUTF8(text[:textBytesMax], "") + "…"
 }
 
-// latestChanges returns the newest changes of each class, newest first. A node selects those made through it.
+// latestChanges returns the newest changes of each class, newest first. If node is set, it returns only
+// the changes made through that node.
 func latestChanges(all []admin.Event, node string) (list []event) {
 	counts := map[string]int{}
 	for _, e := range slices.Backward(all) {

@@ -2,7 +2,7 @@ package console
 
 import "slices"
 
-// This file keeps the averages of a figure over the last minutes, hour and day.
+// This file keeps the averages of a metric over the last minutes, hour and day.
 //
 // A series averages samples over steps that grow with the span, so its size is bounded.
 // Steps start at multiples of their length, so the series of different nodes line up.
@@ -25,7 +25,7 @@ type point struct {
 	samples float32
 }
 
-// A series is the history of one figure. The zero value is empty.
+// A series is the history of one metric. The zero value is empty.
 type series struct{ points [len(spans)][]point }
 
 // Add records a sample taken at a Unix time.

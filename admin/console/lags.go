@@ -14,7 +14,7 @@ import (
 
 // This file records the lag of stored offsets all the time, so that a chart shows how a delay began.
 //
-// Reading a stream's offsets takes a turn of its replica. A round therefore asks only streams
+// Reading a stream's offsets needs a request to its replica's event loop. A round therefore asks only streams
 // that have changed, and takes the answers in a later round. In between, a lag keeps its value.
 
 const (
@@ -22,9 +22,11 @@ const (
 	consumersMax = 500
 	// looksMax bounds the streams that a round looks at. They take turns.
 	looksMax = 500
-	// offsetsPerRound makes a stream with more stored offsets sit out rounds.
+	// offsetsPerRound bounds the average work for one stream. A stream with more stored offsets than this
+	// skips rounds.
 	offsetsPerRound = 1000
-	// peakDecay makes a lag count half after about ten minutes, so a history outlasts its delay.
+	// peakDecay halves a consumer's peak lag in about ten minutes, so its history is kept for a while after
+	// it catches up.
 	peakDecay = 0.999
 )
 
@@ -54,17 +56,17 @@ type lagRecorder struct {
 type lagStream struct {
 	source  lagSource
 	due     int                       // the first round that may look at the stream again
-	version version                   // of the last question
+	version version                   // the stream's version at the last request for its offsets
 	next    chunk.Offset              // the end of the stream at that time
-	answer  chan *replication.Tracked // nil unless a question is open; carries nil for a refusal
+	answer  chan *replication.Tracked // nil unless a request is pending; carries nil for a refusal
 	stored  map[string]chunk.Offset   // the answer that has arrived in this round
-	known   bool                      // the last question has had its answer
+	known   bool                      // the last request was answered
 }
 
 type consumerLag struct {
 	key     consumerKey
 	lag     uint64
-	peak    float64 // decays
+	peak    float64 // the highest lag, reduced by peakDecay
 	viewed  time.Time
 	history *series // nil for a newcomer
 }

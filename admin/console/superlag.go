@@ -26,8 +26,9 @@ func partitionStats(view *catalog.State, vhosts []*catalog.VHost, reports map[ch
 	return supers
 }
 
-// addUnstored adds the lags that admin.SuperConsumers asks for. The partitions share readersMax
-// such rows. StoredOffsets counts those that don't fit too, so the browser can tell how many it lacks.
+// addUnstored adds a lag row for each consumer of a super stream that has no offset in a partition (see
+// admin.SuperConsumers). The partitions share readersMax such rows. StoredOffsets also counts the rows
+// that don't fit, so the browser can tell how many are missing.
 func addUnstored(supers [][]*leaderStats, now time.Time) {
 	share := max(readersMax/max(len(slices.Concat(supers...)), 1), 1)
 	consumers := make([]admin.SuperConsumers, len(supers))
@@ -40,7 +41,7 @@ func addUnstored(supers [][]*leaderStats, now time.Time) {
 	}
 	for i, partitions := range supers {
 		for _, f := range partitions {
-			// A report that lacks some offsets can't tell who has none.
+			// An incomplete list of offsets doesn't show which consumers have no offset.
 			if f.Messages > 0 && f.StoredOffsets <= len(f.Readers) {
 				f.addUnstored(consumers[i], share, now)
 			}
@@ -48,29 +49,29 @@ func addUnstored(supers [][]*leaderStats, now time.Time) {
 	}
 }
 
-func (f *leaderStats) references() (names []string) {
-	for _, r := range f.Readers {
+func (stats *leaderStats) references() (names []string) {
+	for _, r := range stats.Readers {
 		names = append(names, admin.Exact(r.Reference, r.ReferenceBase64))
 	}
 	return names
 }
 
-func (f *leaderStats) addUnstored(consumers admin.SuperConsumers, most int, now time.Time) {
-	row := reader{State: admin.StateUnstored, Lag: f.Messages, Elsewhere: true}
-	if f.OldestMS != 0 {
-		row.LagMS = new(max(now.UnixMilli()-f.OldestMS, 0))
+func (stats *leaderStats) addUnstored(consumers admin.SuperConsumers, most int, now time.Time) {
+	row := reader{State: admin.StateUnstored, Lag: stats.Messages, Elsewhere: true}
+	if stats.OldestMS != 0 {
+		row.LagMS = new(max(now.UnixMilli()-stats.OldestMS, 0))
 	}
 	var added []reader
-	for name := range consumers.Unstored(f.references()) {
+	for name := range consumers.Unstored(stats.references()) {
 		if len(added) == most {
-			f.StoredOffsets = max(f.StoredOffsets, len(consumers))
+			stats.StoredOffsets = max(stats.StoredOffsets, len(consumers))
 			break
 		}
 		row.Reference = name
 		row.ReferenceBase64 = admin.Reference{}.Named(name).ReferenceBase64
 		added = append(added, row)
 	}
-	f.Readers = slices.Concat(f.Readers, added) // a copy, because all requests share a survey's result
-	f.StoredOffsets = max(f.StoredOffsets, len(f.Readers))
-	slices.SortStableFunc(f.Readers, func(a, b reader) int { return cmp.Compare(b.Lag, a.Lag) })
+	stats.Readers = slices.Concat(stats.Readers, added) // a copy, because all requests share a survey's result
+	stats.StoredOffsets = max(stats.StoredOffsets, len(stats.Readers))
+	slices.SortStableFunc(stats.Readers, func(a, b reader) int { return cmp.Compare(b.Lag, a.Lag) })
 }

@@ -31,7 +31,7 @@ var errSurveyLate = errors.New("its replicas did not report in time")
 // A survey reports on the streams that this node leads. At most one round runs at a time,
 // and all waiting requests share its result.
 //
-// Most figures are in memory. The details, which are the lag and the oldest message's time,
+// Most stats are in memory. The details, which are the lag and the oldest message's time,
 // need the disk. So a survey keeps them until the stream changes.
 type survey struct {
 	parts   admin.Parts

@@ -32,7 +32,7 @@ func (p *Plan) access(f *File) {
 			p.user(e, &u)
 		}
 	}
-	// The limits on keys come first, so that no user has a permission without its limit for a moment.
+	// Topic permissions come first, so that no user briefly has a permission without its limit on routing keys.
 	unlimited := p.topicPermissions(f, outOfScope)
 	p.permissions(f, unlimited, outOfScope)
 }
@@ -44,7 +44,8 @@ const (
 	WouldWiden = "it would allow every routing key, because the user's topic permission is skipped"
 )
 
-// permissions grants nothing to the unlimited users, whose limits on keys are skipped.
+// permissions plans the permissions. It grants nothing to the users in unlimited, because their topic
+// permissions were skipped.
 func (p *Plan) permissions(f *File, unlimited map[[2]string]bool, outOfScope error) {
 	last := map[[2]string]int{}
 	for i, given := range f.Permissions {

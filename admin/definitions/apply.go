@@ -30,7 +30,8 @@ func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry
 	return p.apply(func(s *step) error { return s.run(ctx, c) }, applied)
 }
 
-// errCreatedMeanwhile keeps the limits that were planned for an empty stream from one with messages.
+// errCreatedMeanwhile means that somebody else created the stream during the import. Its limits were
+// planned for an empty stream, and must not be applied to one with messages.
 var errCreatedMeanwhile = fmt.Errorf("%w: the import has not created the stream; repeat it", catalog.ErrUnsafe)
 
 func (p *Plan) apply(run func(*step) error, applied func(Entry)) error {
@@ -89,7 +90,7 @@ func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
 		return c.CreateStream(ctx, cluster.CreateStream{VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Creator: n.Creator, Local: NoNode})
 	case *catalog.SetRetention:
 		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {
-			command.Incarnation = stream.Incarnation // a new stream had a stand-in
+			command.Incarnation = stream.Incarnation // the plan used a placeholder for a new stream
 		}
 	}
 	result, err := c.Propose(ctx, s.command)

@@ -11,7 +11,7 @@
 //
 //   - Every entry of the file appears in the Report, with a reason if it is left out.
 //   - An entry that is left out stops only the entries that depend on it.
-//   - A second import of the same file changes nothing.
+//   - Imports are idempotent: a second import of the same file changes nothing.
 //   - An import lowers no limit of an existing stream unless Options.ShortenRetention is set.
 //   - No Report holds a password or a hash.
 package definitions

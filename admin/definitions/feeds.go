@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// leftToFeed refuses to create a stream that the source of a feed has. An empty twin would take the name
-// of its mirror, or make a stream that was left behind look moved.
+// leftToFeed refuses to create a stream that exists in a cluster that this one mirrors (a feed's source).
+// An empty stream would take the mirror's name, or make an unmirrored stream look migrated.
 func (p *Plan) leftToFeed(e Entry) error {
 	if _, exists := p.state.Stream(e.VHost, e.Name); exists {
 		return nil

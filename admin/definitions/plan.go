@@ -166,7 +166,7 @@ func (p *Plan) change(e Entry, outcome Outcome, body catalog.Body) bool {
 	return true
 }
 
-// try plans a command for the next so many entries, unless the catalog would refuse it.
+// try plans one command that covers the given number of entries, unless the catalog would refuse it.
 func (p *Plan) try(body catalog.Body, entries int) error {
 	command := catalog.Command{Body: body}
 	next, result, _ := p.state.Do(command)

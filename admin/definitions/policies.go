@@ -144,8 +144,8 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 	}
 }
 
-// ties names the policies that have won a stream only by their name. RabbitMQ breaks such a tie by
-// the order in its store, so the stream may have had other limits there.
+// ties names the policies that govern a stream only because their name broke a tie in priority. RabbitMQ
+// breaks such a tie by the order in its store, so the stream may have had other limits there.
 func (p *Plan) ties(f *File) {
 	vhosts := map[string]bool{}
 	for _, policy := range f.AllPolicies() {
@@ -183,7 +183,7 @@ func rivalOf(winner *catalog.Policy, list catalog.Policies, s catalog.Stream) st
 	return ""
 }
 
-// withoutEffect names the part of a policy that is only kept, or returns "".
+// withoutEffect names the part of a policy that is stored but has no effect, or returns "".
 func withoutEffect(policy *catalog.Policy) string {
 	if why := policy.PassedOver(); why != "" && policy.Keys(catalog.KeyWorks) == nil {
 		return "it has no effect: " + why

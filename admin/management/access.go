@@ -54,7 +54,7 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 	if err := describe.Change.Check(); err != nil {
 		return nil, err
 	}
-	// Release 0.2 drops the metadata. Only a protection is worth a failure during an upgrade.
+	// Release 0.2 drops the metadata. During an upgrade, the call fails only if it asks for deletion protection.
 	tooOld := r.View.Permits(catalog.Command{Body: describe})
 	if protected := describe.Change.Protected; tooOld != nil && protected != nil && *protected {
 		return nil, tooOld
@@ -218,7 +218,7 @@ func listUserLimits(r *admin.Request) (list []object, err error) {
 
 // limits changes the limits of virtual hosts, or those of users.
 type limits struct {
-	owner  string // the place in the path
+	owner  string // the placeholder in the path
 	change func(context.Context, string, []catalog.Limit) error
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// counts serves the calls that read a stream's figures from its leader.
+// counts serves the calls that read a stream's stats from its leader.
 type counts struct{ queues }
 
 func (c counts) routes() []admin.Route {

@@ -98,7 +98,7 @@ func (all rows) sorted(field string) []int {
 
 func nothing(*admin.Request) ([]object, error) { return nil, nil }
 
-// page filters by ?name= and cuts out one page.
+// page filters by ?name= and returns one page.
 func page(r *admin.Request, all rows, order []int, columns [][]string) (any, error) {
 	number, numberErr := strconv.Atoi(r.Query("page"))
 	size, sizeErr := strconv.Atoi(cmp.Or(r.Query("page_size"), strconv.Itoa(pageSizeDefault)))

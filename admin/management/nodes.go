@@ -30,6 +30,7 @@ func nodeName(view *catalog.State, node string) string {
 	return node + "@" + cmp.Or(host, node)
 }
 
+// nodeStatsPath keeps the word "figures", because older nodes call this path.
 const nodeStatsPath = "/management/figures"
 
 // nodeStats is what a node tells the others about itself.
@@ -50,7 +51,7 @@ type nodeStats struct {
 	AMQPTLS string `json:"amqp_tls,omitempty"`
 }
 
-// stats returns the figures of the nodes that answer. Nodes of release 0.1 don't.
+// stats returns the stats of the nodes that answer. Nodes of release 0.1 don't.
 func (n nodes) stats(r *admin.Request) (admin.Across[nodeStats], error) {
 	status, traffic := n.Server.Health.Own(), n.Broker.Stats()
 	return admin.AskAll(n.Server.Peers, r, nodeStatsPath, []nodeStats{{

@@ -81,7 +81,7 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 	return o
 }
 
-// exact reports whether the figures are the leader's. A follower's may lag.
+// exact reports whether the stats are the leader's. A follower's may lag.
 func exact(s *admin.Stream) bool { return s.Leader != "" && s.StatsOf == s.Leader }
 
 // messageCounts sums the messages of streams. It is empty if one count is unknown.

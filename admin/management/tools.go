@@ -46,7 +46,7 @@ func (t tools) closeConnections(r *admin.Request) (any, error) {
 	return nil, t.Server.Clients.CloseAllOf(r, r.PathValue("user"))
 }
 
-// rebalance starts to even out the leaders. Like RabbitMQ, it does not wait for them.
+// rebalance starts to rebalance the leaders. Like RabbitMQ, it does not wait for them.
 func (t tools) rebalance(r *admin.Request) (any, error) {
 	_, err := t.Cluster.Balance(r.Context(), false, false)
 	return nil, err

@@ -50,8 +50,9 @@ func (a access) putTopicPermission(r *admin.Request) (any, error) {
 	return admin.Reply{Status: http.StatusCreated}, err
 }
 
-// deleteTopicPermissions clears that of the path's exchange, or else all of the user in the virtual host.
-// It proposes the command even if it answers 404, because this node's view may be behind.
+// deleteTopicPermissions clears the topic permission for the path's exchange, or else all that the user
+// has in the virtual host. It proposes the command even if it answers 404, because this node's view may
+// be behind.
 func (a access) deleteTopicPermissions(r *admin.Request) (any, error) {
 	command := &catalog.ClearTopicPermissions{VHost: r.PathValue("vhost"), User: r.PathValue("user")}
 	exchange := r.PathValue("exchange")

@@ -24,8 +24,8 @@ function positionOf(text) {
 // edgeNote warns of a position at either end of the stream.
 async function edgeNote({ vhost, stream }, offset) {
   if (offset === 0) return " It continues at offset 1. To read offset 0 too, delete the stored offset instead.";
-  const figures = await get(url("/api/v1/stream", { vhost, stream }));
-  const next = figures.continues_at ?? figures.next_offset;
+  const stats = await get(url("/api/v1/stream", { vhost, stream }));
+  const next = stats.continues_at ?? stats.next_offset;
   return offset >= next ? ` The next message gets offset ${count(next)}, so the consumer will skip new messages.` : "";
 }
 

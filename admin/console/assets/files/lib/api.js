@@ -3,7 +3,7 @@ import { hex } from "./format.js";
 import { savedStore, store } from "./html.js";
 
 const sessionHeader = "X-Millrace-Session";
-// A hung node must not leave old figures on the screen without a warning.
+// A hung node must not leave old stats on the screen without a warning.
 const readTimeoutMs = 10_000;
 
 export const session = savedStore("millrace.session");

@@ -29,7 +29,7 @@ function options(element, labels) {
   return {
     width: element.clientWidth,
     height,
-    padding: [12, 30, 0, 0], // room for the last time label
+    padding: [12, 30, 0, 0], // space for the last time label
     cursor: { y: false, drag: { x: false }, sync: { key: "all" } },
     scales: { y: { range: (_, __, max) => [0, Math.max(max * 1.1, 4)] } },
     axes: [

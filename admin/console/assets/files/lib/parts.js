@@ -68,7 +68,7 @@ export const Card = ({ title, tools, from, children }) => html`
     ${from ? html`<${Loaded} from=${from}>${children}<//>` : children}
   </section>`;
 
-// Facts lists [name, value] pairs. kind is "facts" for rows, or "tiles" for large figures.
+// Facts lists [name, value] pairs. kind is "facts" for rows, or "tiles" for large numbers.
 export const Facts = ({ list, kind = "facts" }) => html`
   <dl class=${kind}>${list.filter(Boolean).map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`;
 

@@ -13,7 +13,7 @@ const item = (p) => html`
     ${p.level === "advice" && "Advice: "}<span>${p.text}</span>${p.remedy && html`<br /><small>What to do: ${p.remedy}</small>`}
   </li>`;
 
-// Silence is the page's only notice of the nodes whose figures are missing.
+// Silence is the page's only notice of the nodes whose stats are missing.
 function Silence() {
   const reasons = [...new Set(silences.use().map((entry) => entry.why))].sort();
   const nodes = [...new Set(reasons.map((why) => why.split(":")[0]))];
@@ -21,7 +21,7 @@ function Silence() {
 }
 
 /**
- * A phone lists the problems only on request, so that they leave room for the page.
+ * A phone lists the problems only on request, so that they leave space for the page.
  * @param {{problems: Problem[]}} props
  */
 function Problems({ problems }) {
