@@ -161,7 +161,7 @@ The exit code is 8 if something is missing or damaged.`,
 	return cmd
 }
 
-// verifyBucket joins all pages.
+// verifyBucket fetches all pages of the verification report and merges them.
 func verifyBucket(cmd *cobra.Command, q *apiCall, request bucket.Verify) (*saving.Verification, error) {
 	all := &saving.Verification{Findings: []saving.Finding{}}
 	for {

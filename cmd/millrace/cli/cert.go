@@ -290,7 +290,7 @@ func certCheck(t *terminal.Terminal) *cobra.Command {
 			v.Warnings = append(v.Warnings, err.Error())
 		}
 		v.Good = len(problems) == 0
-		if err := output.PrintOne(t.Out, format, v, func(w io.Writer) error { return showVerdict(w, v) }); err != nil {
+		if err := output.PrintOne(t.Out, format, v, func(w io.Writer) error { return showCertCheck(w, v) }); err != nil {
 			return err
 		}
 		switch {
@@ -304,7 +304,7 @@ func certCheck(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-func showVerdict(w io.Writer, v certCheckResult) error {
+func showCertCheck(w io.Writer, v certCheckResult) error {
 	if v.Good && len(v.Warnings) == 0 {
 		_, err := fmt.Fprintln(w, "good")
 		return err

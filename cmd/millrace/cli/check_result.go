@@ -20,7 +20,7 @@ type checkResult struct {
 	Level        int           `json:"level"`
 	Reasons      []string      `json:"reasons"` // why it is not ok
 	Summary      string        `json:"summary"`
-	Measurements []measurement `json:"figures"`
+	Measurements []measurement `json:"figures"` // "figures" is the released JSON key
 }
 
 // A measurement is a number that a check measured. Its name ends in its unit.
@@ -95,7 +95,7 @@ func printCheckText(w io.Writer, f *checkResult) error {
 	return err
 }
 
-// printCheckNagios prints the Nagios plug-in format: a status line, "|", then the figures.
+// printCheckNagios prints the Nagios plug-in format: a status line, "|", then the measurements.
 func printCheckNagios(w io.Writer, f *checkResult) error {
 	var measurements []string
 	for _, v := range f.Measurements {

@@ -62,12 +62,12 @@ func TestChecks_levels(t *testing.T) {
 		{"a replica that does not follow", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true, NextOffset: n(1), InSync: new(bool), Why: "it is 9 chunks behind"}), checkWarning, "n2 is not in sync: it is 9 chunks behind"},
 		{"a disk alarm", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true, NextOffset: n(1), DiskAlarm: true}), checkWarning, "n2 is nearly full"},
 		{"damage", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true, NextOffset: n(1), Damaged: n(2)}), checkWarning, "2 segments damaged"},
-		{"room", disk("ok"), 0, ""},
-		{"little room", disk("low"), checkWarning, "n1"},
+		{"enough space", disk("ok"), 0, ""},
+		{"little space", disk("low"), checkWarning, "n1"},
 		{"a failed disk", func(f *checkResult) {
 			_ = judgeDisk(f, &admin.Status{Node: "n1", Health: admin.Health{DiskFailure: "input/output error"}})
 		}, checkCritical, "n1 has failed: input/output error"},
-		{"no room", disk("alarm"), checkCritical, "publishers are stopped"},
+		{"no space", disk("alarm"), checkCritical, "publishers are stopped"},
 		{"no limit", lag(lagLimits{}), 0, ""},
 		{"behind less", lag(lagLimits{warning: 11, critical: 20}), 0, ""},
 		{"behind more", lag(lagLimits{warning: 10, critical: 20}), checkWarning, "app on s is 10 messages behind, 1m"},

@@ -23,7 +23,7 @@ type readerLag struct {
 	VHost       string `json:"vhost"`
 	SuperStream string `json:"super_stream,omitempty"` // of which Stream is a partition
 	admin.Reference
-	added bool // by withUnstored; the stream has nothing under the reference
+	added bool // the row comes from withUnstored: the consumer has no offset in this stream
 }
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
-// helpTemplate puts the examples first: most who ask for help want a line to
+// helpTemplate puts the examples first: most users who ask for help want a line to
 // copy.
 const helpTemplate = `{{with .Example}}{{.}}
 

@@ -87,7 +87,7 @@ The exit code is 8 if something is left out, such as a stream here that the sour
 			return err
 		}
 		var planned, report mirror.Report
-		if s.feed.All && s.feed.Replace && !s.feed.DryRun { // only a dry run lists what goes at once
+		if s.feed.All && s.feed.Replace && !s.feed.DryRun { // only a dry run lists what is deleted at once
 			trial := s.feed
 			trial.DryRun = true
 			if err := q.Call(cmd.Context(), "POST", mirror.Path+"/create", trial, &planned); err != nil {
@@ -135,7 +135,8 @@ func usesTLS(address string) bool {
 	return strings.HasPrefix(address, "https://") || strings.HasPrefix(address, mirror.RabbitScheme+"+tls://")
 }
 
-// checkTLS objects to files for TLS that no address uses. Release 0.3 took them, so only --all refuses.
+// checkTLS warns about TLS files if no address uses TLS. Release 0.3 accepted that, so it is an error
+// only with --all.
 func (s *sourceFlags) checkTLS(t *terminal.Terminal) error {
 	if s.ca+s.cert+s.key == "" || slices.ContainsFunc(slices.Concat(s.feed.From, s.feed.FromHTTP), usesTLS) {
 		return nil
@@ -190,7 +191,7 @@ func (s *sourceFlags) readSecrets(t *terminal.Terminal) (err error) {
 
 // deletedOf returns the deletions of a dry run that the new feed has carried out.
 func deletedOf(planned, report *mirror.Report) []mirror.Definition {
-	if len(planned.Feeds) == 0 || len(report.Feeds) == 0 || len(report.Feeds[0].Deletions) > 0 { // all wait, or none
+	if len(planned.Feeds) == 0 || len(report.Feeds) == 0 || len(report.Feeds[0].Deletions) > 0 { // either all deletions are pending, or none
 		return nil
 	}
 	return slices.DeleteFunc(planned.Feeds[0].Deletions, func(d mirror.Definition) bool {
@@ -378,7 +379,7 @@ func fetchMirrors(cmd *cobra.Command, q *apiCall, feed string, wait bool) (*mirr
 	}
 }
 
-// underWay reports whether a mirror may become level by itself.
+// underWay reports whether a mirror may catch up with its source by itself.
 func underWay(m mirror.Mirror) bool {
 	return !m.Stuck && slices.Contains([]mirror.State{mirror.Copying, mirror.Unreachable, mirror.Unknown}, m.State)
 }

@@ -42,7 +42,7 @@ func (q *mirrorFlags) change(cmd *cobra.Command, call, done string) error {
 	return q.conclude(out, outcomes, done)
 }
 
-// conclude prints the rows of some outcomes with their sum, and fails if one of them has.
+// conclude prints one row for each outcome and a summary. It returns an error if any outcome is a failure.
 func (q *mirrorFlags) conclude(out *output.Listing, outcomes []mirror.Outcome, done string) error {
 	failed := 0
 	for _, o := range outcomes {

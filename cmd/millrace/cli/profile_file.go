@@ -34,7 +34,7 @@ type profileFile struct {
 	path     string             // empty if the user has no home folder
 }
 
-// profileBytesMax has room for thousands of profiles.
+// profileBytesMax is enough for thousands of profiles.
 const profileBytesMax = 1 << 20
 
 func profilePath(getenv func(string) string) string {

@@ -86,7 +86,7 @@ move from then on.`,
 	return cmd
 }
 
-// balanceWaitsFor names what keeps an order to balance open, or returns "".
+// balanceWaitsFor names what a rebalancing is still waiting for, or returns "".
 func balanceWaitsFor(c admin.Cluster) string {
 	var why []string
 	for _, m := range c.Members {

@@ -97,8 +97,7 @@ var kinds = map[string]string{
 	"duration": "a time such as 10s, 5m or 2h", "bool": "true or false", "intSlice": "whole numbers, with commas between them",
 }
 
-// flagProblem says of a flag's value what is expected instead, without the
-// names of Go's functions.
+// flagProblem rewrites a flag's parse error to say which value is expected, without the names of Go's functions.
 func flagProblem(err error) *terminal.Problem {
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) {

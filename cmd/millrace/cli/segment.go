@@ -235,23 +235,23 @@ is wrong, or if a node does not answer.`,
 		if all == (len(args) == 1) {
 			return terminal.Usage("name a stream or a file, or say --all").Suggest(cmd.UseLine())
 		}
-		list, err := s.verdicts(cmd.Context(), args)
+		list, err := s.verify(cmd.Context(), args)
 		if err != nil {
 			return err
 		}
-		return printVerdicts(t, s.format, list)
+		return printVerifyResults(t, s.format, list)
 	}
 	return cmd
 }
 
-// streamVerifyResult adds the stream to a verdict, because file names repeat across streams.
+// streamVerifyResult adds the stream to a result, because file names repeat across streams.
 type streamVerifyResult struct {
 	VHost  string `json:"vhost,omitempty"`
 	Stream string `json:"stream"` // with --data-dir, the folder's name instead
 	admin.VerifyResult
 }
 
-func verdictsOf(vhost, stream string, list []admin.VerifyResult) []streamVerifyResult {
+func streamResults(vhost, stream string, list []admin.VerifyResult) []streamVerifyResult {
 	var of []streamVerifyResult
 	for _, v := range list {
 		of = append(of, streamVerifyResult{vhost, stream, v})
@@ -259,13 +259,13 @@ func verdictsOf(vhost, stream string, list []admin.VerifyResult) []streamVerifyR
 	return of
 }
 
-func printVerdicts(t *terminal.Terminal, format string, verdicts []streamVerifyResult) error {
+func printVerifyResults(t *terminal.Terminal, format string, results []streamVerifyResult) error {
 	out := output.NewListing(output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
 		output.Left("STREAM"), output.Wide(output.Left("VHOST")))
 	bad, files, damaged, size := 0, 0, 0, uint64(0)
 	streams := map[[2]string]bool{}
 	var silent []string
-	for _, v := range verdicts {
+	for _, v := range results {
 		found := "good"
 		if v.Unknown {
 			silent = append(silent, v.Stream+" on "+v.Node)
@@ -304,21 +304,21 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []streamVerifyR
 	return nil
 }
 
-func (s *source) verdicts(ctx context.Context, args []string) ([]streamVerifyResult, error) {
+func (s *source) verify(ctx context.Context, args []string) ([]streamVerifyResult, error) {
 	if len(args) == 1 && strings.HasSuffix(args[0], ".seg") {
 		folder, err := s.parent(args[0])
 		if err != nil {
 			return nil, err
 		}
 		v, err := folder.VerifyFile(filepath.Base(args[0]))
-		return verdictsOf("", filepath.Base(folder.Path()), []admin.VerifyResult{v}), err
+		return streamResults("", filepath.Base(folder.Path()), []admin.VerifyResult{v}), err
 	}
 	name := ""
 	if len(args) == 1 {
 		name = args[0]
 	}
 	if s.dataDir == "" {
-		return s.remoteVerdicts(ctx, name)
+		return s.verifyRemote(ctx, name)
 	}
 	folders, err := s.folders(name)
 	if err != nil {
@@ -330,13 +330,13 @@ func (s *source) verdicts(ctx context.Context, args []string) ([]streamVerifyRes
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, verdictsOf("", filepath.Base(f.Path()), of)...)
+		list = append(list, streamResults("", filepath.Base(f.Path()), of)...)
 	}
 	return list, nil
 }
 
-// remoteVerdicts asks the node to verify one stream, or all streams if name is empty.
-func (s *source) remoteVerdicts(ctx context.Context, name string) ([]streamVerifyResult, error) {
+// verifyRemote asks the node to verify one stream, or all streams if name is empty.
+func (s *source) verifyRemote(ctx context.Context, name string) ([]streamVerifyResult, error) {
 	streams := []admin.Stream{{VHost: s.vhost, Name: name}}
 	if name == "" {
 		if err := s.Call(ctx, "GET", "/api/v1/streams", nil, &streams); err != nil {
@@ -349,7 +349,7 @@ func (s *source) remoteVerdicts(ctx context.Context, name string) ([]streamVerif
 		if err := s.Call(ctx, "POST", s.withNode(remote.StreamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
 			return nil, err
 		}
-		list = append(list, verdictsOf(stream.VHost, stream.Name, of)...)
+		list = append(list, streamResults(stream.VHost, stream.Name, of)...)
 	}
 	return list, nil
 }

@@ -29,7 +29,7 @@ func forGood(p *terminal.Problem) *terminal.Problem {
 	return p
 }
 
-// pingsPerTimeout leaves room for late pings on a busy machine.
+// pingsPerTimeout leaves a margin for late pings on a busy machine.
 const pingsPerTimeout = 4
 
 // systemdNotifier reports a node's state, which `systemctl status` shows.

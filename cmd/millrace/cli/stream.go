@@ -116,7 +116,8 @@ func replicasCell(s *admin.Stream) output.Cell {
 	return output.Cell{Text: fmt.Sprintf("%s of %d", has, s.WantedReplicas), CSV: has}
 }
 
-// wantedCell falls back on the present number, because an older node sends no other.
+// wantedCell shows the replication factor. An older node doesn't send it, so the cell then shows the
+// current number of replicas.
 func wantedCell(s *admin.Stream) string {
 	return strconv.Itoa(cmp.Or(s.WantedReplicas, len(s.Replicas)))
 }

@@ -230,7 +230,7 @@ func limitsText(bytes, ageMS int64) string {
 	return strings.Join(limits, ", ")
 }
 
-// sourcesText says where the limits come from that are not as declared.
+// sourcesText names the origin of each limit that differs from the declared one.
 func sourcesText(sources map[string]catalog.Source) string {
 	var texts []string
 	for _, limit := range []struct{ key, flag string }{{"max-age", "max-age"}, {"max-length-bytes", "max-bytes"}} {

@@ -109,7 +109,7 @@ func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream,
 	})
 }
 
-// removeOffset is the move in a partition that has no offset to offer.
+// removeOffset removes the consumer's offset in a partition for which a set or copy has no offset to store.
 func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (admin.MovedOffset, error) {
 	m, path := admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, c.referencePath(p.Name, reference, "")
 	var r admin.Reference

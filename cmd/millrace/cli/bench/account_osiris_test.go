@@ -66,18 +66,18 @@ func TestOf_osiris(t *testing.T) {
 func TestOf_osirisEnds(t *testing.T) {
 	whole, index := golden(t, "osiris-segment.hex"), golden(t, "osiris-index.hex")
 	ends := map[int]uint64{93: 1, 203: 2, 268: 3, 348: 4, 404: 5} // chunks up to there
-	for cut := len(segmentMagic); cut <= len(whole); cut++ {
-		dir, _ := osirisFolder(t, whole[:cut], index)
+	for length := len(segmentMagic); length <= len(whole); length++ {
+		dir, _ := osirisFolder(t, whole[:length], index)
 		a, err := AccountOf(dir, "", "orders")
 		chunks := uint64(0)
 		for end, n := range ends {
-			if cut >= end {
+			if length >= end {
 				chunks = max(chunks, n)
 			}
 		}
 		if err != nil || a.UserChunks+a.DeltaChunks+a.SnapshotChunks != chunks || a.OtherBytes < 8 {
-			t.Fatalf("cut at %d: %d chunks, %d other bytes, want %d chunks; error %v",
-				cut, a.UserChunks+a.DeltaChunks+a.SnapshotChunks, a.OtherBytes, chunks, err)
+			t.Fatalf("truncated at %d: %d chunks, %d other bytes, want %d chunks; error %v",
+				length, a.UserChunks+a.DeltaChunks+a.SnapshotChunks, a.OtherBytes, chunks, err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (r *Runner) Consume(ctx context.Context, load Load) (Result, error) {
 	return result, err
 }
 
-// collect waits until all consumers have read their share, and takes their figures. After a
+// collect waits until all consumers have read their share, and collects their measurements. After a
 // failure, they cover the time until then.
 func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Result, begin time.Time, failure error) error {
 	for i := 0; i < len(consumers) && failure == nil; i++ {

@@ -48,7 +48,7 @@ func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 	return result, r.Server.into(&result)
 }
 
-// closeProducers ends the producers, takes their figures and returns the number of confirms.
+// closeProducers ends the producers, collects their measurements and returns the number of confirms.
 func (r *Result) closeProducers(producers []*producer, failure error) (confirmed uint64) {
 	confirms := newHistogram()
 	for _, p := range producers {

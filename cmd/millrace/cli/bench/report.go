@@ -18,7 +18,7 @@ type Line struct {
 }
 
 // Report reads the results of a folder (NAME.json, NAME.peer.json, disk.json) and compares each
-// with the disk's own figures and the peer's.
+// with the disk's own results and the peer's.
 func Report(dir string) ([]Line, error) {
 	var disk []DiskResult
 	if err := readJSON(filepath.Join(dir, "disk.json"), &disk); err != nil {

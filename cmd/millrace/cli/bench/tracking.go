@@ -181,7 +181,7 @@ func wait(ctx context.Context, span time.Duration) error {
 	}
 }
 
-// take puts the storers' figures together.
+// take combines the storers' measurements.
 func (result *TrackingResult) take(storers []*storer) {
 	queries := newHistogram()
 	for _, s := range storers {

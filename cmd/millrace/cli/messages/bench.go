@@ -151,7 +151,7 @@ func benchInterrupted() *terminal.Problem {
 }
 
 // ended explains why a run stopped early. A benchmark does not reconnect, because the pause would
-// distort its figures.
+// distort its results.
 func (o *benchOptions) ended(ctx context.Context, err error) *terminal.Problem {
 	switch {
 	case ctx.Err() != nil:

@@ -11,13 +11,13 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// span is a range of offsets, without to.
+// span is a range of offsets that excludes its end.
 type span struct{ from, to uint64 }
 
 var errLate = errors.New("counting takes too long")
 
 // startOfLast returns the offset at which the last n messages of a range begin. Offsets can have
-// holes, and the protocol counts no messages. So it reads backwards, in windows that double.
+// gaps (holes), and the protocol counts no messages. So it reads backwards, in windows that double.
 // It fails with errLate when late fires.
 func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest span, n uint64, late <-chan time.Time) (uint64, error) {
 	for width := n; rest.to-rest.from > n; width = max(width, 2*width) {

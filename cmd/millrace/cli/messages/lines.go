@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/usertext"
 )
 
-// A lineReader cuts the input of publish into the bodies of messages.
+// A lineReader splits the input of publish into the bodies of messages.
 type lineReader struct {
 	in     *bufio.Reader
 	raw    bool      // no byte is converted
@@ -36,7 +36,7 @@ func (r *lineReader) next() ([]byte, error) {
 		return nil, err
 	}
 	r.number++
-	if len(r.line) > frameMax { // it is cut short, so it must stay too long to be sent
+	if len(r.line) > frameMax { // the line is truncated, so it must stay too long to be sent
 		return r.line, nil
 	}
 	line := bytes.TrimSuffix(r.line, []byte{'\n'})

@@ -56,7 +56,7 @@ func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*
 // routePause is the time between two attempts to look up a binding key.
 const routePause = 100 * time.Millisecond
 
-// route looks up a binding key. The outlets follow the cluster, so it asks their nodes first.
+// route looks up a binding key. The forwarders reconnect after a failover, so it asks their nodes first.
 func (r *router) route(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
 	for _, out := range forwarders {
 		if conn := out.Conn(); conn != nil {
@@ -80,7 +80,7 @@ func isOutage(err error) bool {
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
 }
 
-// partition returns the partition of a key. It outlasts an outage that is shorter than patience.
+// partition returns the partition of a key. During an outage it retries until the timeout.
 func (r *router) partition(ctx context.Context, key string, forwarders []*forwarder, timeout time.Duration) (string, error) {
 	if r.hashed {
 		return routing.ByHash(key, r.partitions)[0], nil

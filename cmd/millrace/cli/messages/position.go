@@ -103,7 +103,7 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		r.notBefore = spec.Timestamp
 	}
 	stats, err := conn.Stats(ctx, r.name)
-	if err != nil && (back > 0 || !r.o.follow) { // -f needs them only for notes
+	if err != nil && (back > 0 || !r.o.follow) { // -f needs the stats only for notes
 		return spec, err
 	}
 	last, told := stats[wire.StatCommittedOffset]

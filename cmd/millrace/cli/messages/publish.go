@@ -204,14 +204,14 @@ type publishRun struct {
 	stream                   string
 	router                   *router // nil without a routing key
 	notes                    io.Writer
-	begin                    time.Time // written before outlets
+	begin                    time.Time // written before forwarders
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32
 	before                   atomic.Uint64                // lines that an earlier run has stored
 	forwarders               atomic.Pointer[[]*forwarder] // nil until all are declared
 }
 
-// An forwarder publishes to one stream or partition. Line n has the publishing id base + n.
+// A forwarder publishes to one stream or partition. Line n has the publishing id base + n.
 type forwarder struct {
 	*client.ReliablePublisher
 	stream string
@@ -220,7 +220,7 @@ type forwarder struct {
 	newest atomic.Uint64 // the id of the last line that came here
 }
 
-// declared returns the outlets, or nil before the first line is read.
+// declared returns the forwarders, or nil before the first line is read.
 func (p *publishRun) declared() []*forwarder {
 	if forwarders := p.forwarders.Load(); forwarders != nil {
 		return *forwarders
@@ -228,7 +228,7 @@ func (p *publishRun) declared() []*forwarder {
 	return nil
 }
 
-// each calls do for every outlet, and returns the first error.
+// each calls do for every forwarder, and returns the first error.
 func (p *publishRun) each(do func(*forwarder) error) (first error) {
 	for _, out := range p.declared() {
 		first = cmp.Or(first, do(out))

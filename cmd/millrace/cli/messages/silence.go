@@ -23,8 +23,8 @@ func (r *reader) wasSilent() bool {
 	return !arrived && r.from.Load().Outage() == nil
 }
 
-// hasAllDue reports whether the node has sent all that was due at the start. It believes the silence
-// of a broker that does not tell.
+// hasAllDue reports whether the node has sent all messages that existed at the start. If a broker doesn't
+// report its progress, silence counts as yes.
 func (r *reader) hasAllDue(ctx context.Context) bool {
 	conn := r.from.Load().Conn()
 	if conn == nil {

@@ -25,7 +25,7 @@ type tableColumn struct {
 	width int
 }
 
-// printTable never cuts a cell, so names can be copied. On a terminal that is too narrow, a long
+// printTable never truncates a cell, so names can be copied. On a terminal that is too narrow, a long
 // cell ends its line, and the rest of its row follows on the next one.
 func (l *Listing) printTable(w io.Writer, wide bool) error {
 	columns := l.tableColumns(wide)
@@ -72,7 +72,7 @@ func (l *Listing) tableColumns(wide bool) (columns []*tableColumn) {
 	return columns
 }
 
-// narrow shrinks the widest column to its next shorter cell, until the table fits into room.
+// narrow shrinks the widest column to its next shorter cell, until the table fits the available width.
 func narrow(columns []*tableColumn, space int) {
 	for {
 		total := -gap

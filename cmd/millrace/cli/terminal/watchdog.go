@@ -23,8 +23,8 @@ const (
 	reportAfter = 3 * time.Second
 )
 
-// Start starts the watchdog. If the wait exceeds Limit, it cancels the returned context with an
-// *Problem as the cause. The caller must call end.
+// Start starts the watchdog. If the wait exceeds Limit, it cancels the returned context with a *Problem
+// as the cause. The caller must call end.
 func (w *Watchdog) Start(ctx context.Context) (watched context.Context, end func()) {
 	watched, cancel := context.WithCancelCause(ctx)
 	var done sync.WaitGroup
