@@ -28,7 +28,7 @@ const messageBytes = 1000
 func (s *source) keepInMemory(mb int) {
 	var shm syscall.Statfs_t
 	if err := syscall.Statfs("/dev/shm", &shm); err != nil || shm.Bavail*uint64(shm.Bsize) < uint64(mb)*1.1e6 {
-		s.t.Fatalf("/dev/shm has no room for %d MB; set MIRROR_MB to smaller sizes", mb)
+		s.t.Fatalf("/dev/shm has no space for %d MB; set MIRROR_MB to smaller sizes", mb)
 	}
 	dir, streams := must(os.MkdirTemp("/dev/shm", "millrace-test-")), filepath.Join(s.dir, "rabbit@localhost", "stream")
 	s.t.Cleanup(func() { os.RemoveAll(dir) })

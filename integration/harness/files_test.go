@@ -12,8 +12,8 @@ func TestFiles_damage(t *testing.T) {
 		damage func(path string) error
 		want   string
 	}{
-		{"cut", func(p string) error { return Truncate(p, 2) }, "abcd"},
-		{"cut more than there is", func(p string) error { return Truncate(p, 9) }, ""},
+		{"truncate", func(p string) error { return Truncate(p, 2) }, "abcd"},
+		{"truncate more than there is", func(p string) error { return Truncate(p, 9) }, ""},
 		{"zero", func(p string) error { return Zero(p, 2) }, "abcd\x00\x00"},
 		{"extend", func(p string) error { return Extend(p, []byte("gh")) }, "abcdefgh"},
 		{"flip", func(p string) error { return Flip(p, 9) }, "a`cdef"}, // b is 0x62: bit 1 off

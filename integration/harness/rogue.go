@@ -16,7 +16,7 @@ import (
 // Rogue is a fake peer. It performs the handshake of replication/PROTOCOL.md with any credentials,
 // and then hands the connection to the caller.
 type Rogue struct {
-	// Purpose is R for raft, L for a link, J for a knock.
+	// Purpose is R for raft, L for a link, J for a one-shot RPC ("knock" is its name on the wire).
 	Purpose byte
 	// Cluster, From and To are what its hello says.
 	Cluster, From, To string

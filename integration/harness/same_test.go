@@ -144,7 +144,7 @@ func TestSame_findsWhatIsPlanted(t *testing.T) {
 		{name: "a stored offset", change: func(p *planted) { p.offset = 99 }, want: "stored offsets"},
 		{name: "a bit of a sealed segment", damage: func(s []string) error { return Flip(s[1], 8*400) }, want: "damaged"},
 		{name: "a segment lost", damage: func(s []string) error { return os.Remove(s[1]) }, want: "damaged"},
-		{name: "the end cut", damage: func(s []string) error { return Truncate(s[len(s)-1], 10) }, want: "differ"},
+		{name: "the end truncated", damage: func(s []string) error { return Truncate(s[len(s)-1], 10) }, want: "differ"},
 		{name: "the newest segment lost", damage: func(s []string) error { return os.Remove(s[len(s)-1]) }, want: "differ"},
 	}
 	good := disk(t, writeReplica(t, asOthers()))

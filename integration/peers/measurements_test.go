@@ -68,7 +68,7 @@ func (all measurements) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// A goal judges Millrace's rounds of a figure, perhaps against a peer's.
+// A goal judges Millrace's rounds of a metric, perhaps against a peer's.
 type goal struct {
 	text func(metric) string
 	met  func(ours, theirs []float64) bool

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The run's figures stand between these lines of the page.
+// The run's results stand between these lines of the page.
 const (
 	pagePath  = "../../docs/performance.md"
 	pageBegin = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
@@ -30,7 +30,7 @@ func headlineTable(results []*result) string {
 	return text
 }
 
-// pageWith returns the page with new figures.
+// pageWith returns the page with new results.
 func pageWith(t *testing.T, measurements string) []byte {
 	page, err := os.ReadFile(pagePath)
 	check(t, err)
@@ -42,7 +42,7 @@ func pageWith(t *testing.T, measurements string) []byte {
 	return []byte(before + pageBegin + goalColumn.ReplaceAllString(measurements, "$1") + pageEnd + after)
 }
 
-// goalColumn matches a line of the table of all figures. The goals are for contributors, so the page lacks that column.
+// goalColumn matches a line of the table of all results. The goals are for contributors, so the page lacks that column.
 var goalColumn = regexp.MustCompile(`(?m)^((?:\|[^|\n]*){6}\|)[^|\n]*\|$`)
 
 func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {

@@ -81,7 +81,7 @@ func (r *round) play(l load) {
 	l.round(r)
 }
 
-// measure runs work and records its figures, the CPU time of the broker and the machine's stalls.
+// measure runs work and records its metrics, the CPU time of the broker and the machine's stalls.
 func (r *round) measure(work work) {
 	r.t.Helper()
 	if r.startProfiler != nil {

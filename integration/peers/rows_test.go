@@ -15,7 +15,7 @@ type row struct {
 	lines    []line
 }
 
-// A line of the table compares one figure with a peer's. The peer and the goal are optional.
+// A line of the table compares one metric with a peer's. The peer and the goal are optional.
 type line struct {
 	metric metric
 	peer   *subject
@@ -113,7 +113,7 @@ var extraRows = []row{
 		{rate, natsSync1, noGoal}}},
 }
 
-// A headline is one of the few figures with which the page opens. It repeats the first line of a
+// A headline is one of the few metrics with which the page opens. It repeats the first line of a
 // row that has RabbitMQ as its peer.
 type headline struct{ id, text string }
 

@@ -156,7 +156,7 @@ func (run *run) measureRow(t *testing.T, result *result) {
 }
 
 // measureRound adds one round to the result. It repeats a frozen round, and keeps the attempt with
-// the fewest stalls. The figures play no part in that choice.
+// the fewest stalls. The results play no part in that choice.
 func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool) {
 	limit := rateTolerance
 	if result.load.latency {
@@ -198,7 +198,7 @@ func (run *run) save(t *testing.T) string {
 	return text
 }
 
-// page returns the part of docs/performance.md that has the figures.
+// page returns the part of docs/performance.md that has the results.
 func (run *run) page() string {
 	text := "\n" + headlineTable(run.results) + "\n## All figures\n\n"
 	text += fmt.Sprintf("These are medians of %d rounds on %d cores, from one run of %v.", *rounds, runtime.NumCPU(), time.Since(run.begin).Round(time.Second))

@@ -33,7 +33,7 @@ func (r row) subjects() []*subject {
 	return list
 }
 
-// values returns a figure of each round that has it.
+// values returns a metric of each round that has it.
 func (r *result) values(s *subject, f metric) (values []float64) {
 	for _, round := range r.rounds[s] {
 		if value, ok := round[f]; ok {
@@ -43,7 +43,7 @@ func (r *result) values(s *subject, f metric) (values []float64) {
 	return values
 }
 
-// cell returns the median of a figure as text. It says so if rounds are missing.
+// cell returns the median of a metric as text. It says so if rounds are missing.
 func (r *result) cell(s *subject, f metric) string {
 	values := r.values(s, f)
 	switch {

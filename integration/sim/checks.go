@@ -107,7 +107,7 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.Log, p *protocol.Replica) {
 	w := ck.w
 	tail := log.Tail().LSN
-	w.log("run", "%s s%d tail %v durable before %d promise %d aside %v", n.id, s.index, log.Tail(), g.durable, p.Promise(), p.NonVoting())
+	w.log("run", "%s s%d tail %v durable before %d promise %d non-voting %v", n.id, s.index, log.Tail(), g.durable, p.Promise(), p.NonVoting())
 	if p.Promise() < g.promise {
 		w.violate("I2", "%s has promised epoch %d of %s, and now knows of %d", n.id, g.promise, s, p.Promise())
 	}
@@ -192,7 +192,7 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 	tail, start := log.Tail().LSN, log.LogStart().LSN
 	if seen := chunk.LSN(len(g.epochs)); tail < seen {
 		w.stats.Truncations++
-		w.log("cut", "%s s%d %d to %d", n.id, s.index, seen, tail)
+		w.log("truncate", "%s s%d %d to %d", n.id, s.index, seen, tail)
 		w.reach(markTruncatedTail)
 		if p := g.run; !p.NonVoting() || w.faults.corruptible != n {
 			ck.checkKept(n, s, g, tail, g.durable)
@@ -334,7 +334,7 @@ func (ck *checker) heldBeforeRemoval(m protocol.Member, s *stream, e chunk.Epoch
 
 // rottedSince reports whether bit rot destroyed a chunk after the node had synced and
 // acknowledged it in the leader's current session. The commit is still sound. The node has
-// set its replica aside, so the next leader needs a majority of the others, and one of them
+// made its replica non-voting, so the next leader needs a majority of the others, and one of them
 // has the chunk. Acknowledgements from other sessions do not count.
 func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
 	n := ck.w.node(id)

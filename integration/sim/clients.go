@@ -222,7 +222,7 @@ func (p *publisher) askSequence(c *connection) {
 		w.reach(markSequenceLater)
 	}
 	done := false
-	w.after(2*second, func() { // the client loses patience
+	w.after(2*second, func() { // the client times out
 		if !done && p.stream == s {
 			done = true
 			p.asking = false
@@ -409,7 +409,7 @@ type consumer struct {
 	asking    bool
 }
 
-// leaderEpoch names a leader's reign at one life of a node.
+// leaderEpoch identifies an epoch that a node leads, between two of its restarts.
 type leaderEpoch struct {
 	node  *node
 	life  int

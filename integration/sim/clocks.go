@@ -50,7 +50,7 @@ func machineTime(wall time.Time, monotonic time.Duration) time.Time {
 	return *(*time.Time)(unsafe.Pointer(&x))
 }
 
-// year1885 is where package time begins to count seconds beside a steady clock.
+// year1885 is where package time begins to count seconds beside a monotonic clock.
 var year1885 = time.Date(1885, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
 
 // Nodes ask each other for their clocks, as package node does.

@@ -26,7 +26,7 @@ type metaTermState struct {
 	reconciler planner.Reconciler
 }
 
-// begin starts the reign of a new leader, maybe before the last one has heard.
+// begin starts the term of a new metadata leader, possibly before the previous leader has learned of it.
 func (m *metadata) begin(n *node) {
 	if old := m.termState; old != nil && old.lives() {
 		m.w.reach(markTwoCoordinators)
@@ -50,86 +50,88 @@ func (m *metadata) begin(n *node) {
 	}
 }
 
-func (r *metaTermState) lives() bool { return !r.over && r.n.lives(r.life) && r.m.w.failure == nil }
+func (ts *metaTermState) lives() bool {
+	return !ts.over && ts.n.lives(ts.life) && ts.m.w.failure == nil
+}
 
-func (r *metaTermState) tick() protocol.Tick {
-	return protocol.Tick((r.m.w.now-r.start)/millisecond) + 1
+func (ts *metaTermState) tick() protocol.Tick {
+	return protocol.Tick((ts.m.w.now-ts.start)/millisecond) + 1
 }
 
 // sweep has all streams looked at, now and again.
-func (r *metaTermState) sweep() {
-	if !r.lives() {
+func (ts *metaTermState) sweep() {
+	if !ts.lives() {
 		return
 	}
-	r.touchAll()
-	r.m.w.after(int64(planner.SweepEvery)*millisecond, r.sweep)
+	ts.touchAll()
+	ts.m.w.after(int64(planner.SweepEvery)*millisecond, ts.sweep)
 }
 
-func (r *metaTermState) touchAll() {
-	r.plan.Sweep(r.n.view)
-	r.soon()
+func (ts *metaTermState) touchAll() {
+	ts.plan.Sweep(ts.n.view)
+	ts.soon()
 }
 
 // changed hears of changes in this node's view.
-func (r *metaTermState) changed(changes []catalog.Change) {
-	if streams := planner.Affected(r.n.view, changes); len(streams) > 0 {
-		r.plan.Touch(streams...)
-		r.soon()
+func (ts *metaTermState) changed(changes []catalog.Change) {
+	if streams := planner.Affected(ts.n.view, changes); len(streams) > 0 {
+		ts.plan.Touch(streams...)
+		ts.soon()
 	}
 }
 
 // soon has a round come.
-func (r *metaTermState) soon() {
-	if r.due || !r.lives() {
+func (ts *metaTermState) soon() {
+	if ts.due || !ts.lives() {
 		return
 	}
-	r.due = true
-	r.m.w.after(r.m.w.between(100*microsecond, 2*millisecond), r.round)
+	ts.due = true
+	ts.m.w.after(ts.m.w.between(100*microsecond, 2*millisecond), ts.round)
 }
 
 // round looks once at all that has changed.
-func (r *metaTermState) round() {
-	r.due = false
-	if r.busy || !r.lives() {
+func (ts *metaTermState) round() {
+	ts.due = false
+	if ts.busy || !ts.lives() {
 		return // its end brings another
 	}
-	w := r.m.w
-	steps, _ := r.plan.Round(r.n.view, r.tick())
+	w := ts.m.w
+	steps, _ := ts.plan.Round(ts.n.view, ts.tick())
 	for _, f := range steps.Fences {
 		for _, q := range f.Requests {
-			r.fence(w.node(f.Node), q)
+			ts.fence(w.node(f.Node), q)
 		}
 	}
 	for _, i := range steps.Installs {
 		for k := range i.Assignments {
-			r.install(w.node(i.Node), &i.Assignments[k])
+			ts.install(w.node(i.Node), &i.Assignments[k])
 		}
 	}
 	for _, h := range steps.Handovers {
-		r.handover(w.node(h.From), h)
+		ts.handover(w.node(h.From), h)
 	}
-	if wake := r.plan.WakeAt(); wake != 0 {
-		w.after(max(r.start+int64(wake-1)*millisecond-w.now, 0)+millisecond, r.soon)
+	if wake := ts.plan.WakeAt(); wake != 0 {
+		w.after(max(ts.start+int64(wake-1)*millisecond-w.now, 0)+millisecond, ts.soon)
 	}
 	if commands := planner.Commands(&steps); len(commands) > 0 {
-		r.propose(commands)
+		ts.propose(commands)
 	}
 }
 
 // propose sends the commands of a round, one after the other.
-func (r *metaTermState) propose(commands []planner.Command) {
-	if r.busy = len(commands) > 0; !r.busy {
-		r.soon()
+func (ts *metaTermState) propose(commands []planner.Command) {
+	if ts.busy = len(commands) > 0; !ts.busy {
+		ts.soon()
 		return
 	}
 	if len(commands[0].Streams) > 1 {
-		r.m.w.reach(markMetaBatch)
+		ts.m.w.reach(markMetaBatch)
 	}
-	r.m.call(r.n, commands[0].Body, r.lives, func(result catalog.Result) {
-		if r.plan.CommandAnswered(commands[0], result) {
-			r.m.w.reach(markMetaStale)
+	ts.m.call(ts.n, commands[0].Body, ts.lives, func(result catalog.Result) {
+		if ts.plan.CommandAnswered(commands[0], result) {
+			ts.m.w.reach(markMetaStale)
 		}
-		r.propose(commands[1:])
+		ts.propose(commands[1:])
 	})
 }
 
@@ -139,55 +141,55 @@ const waitTimeout = 600 * millisecond
 // ask carries a question to a node and one answer back, through delays and losses.
 // If no answer comes in time, take gets an error. A question does not outlive the
 // connection, but may arrive twice. Only the answer to a fence has a report.
-func (r *metaTermState) ask(n *node, question func(answer func(planner.FenceAnswer)), take func(planner.FenceAnswer)) {
-	w := r.m.w
+func (ts *metaTermState) ask(n *node, question func(answer func(planner.FenceAnswer)), take func(planner.FenceAnswer)) {
+	w := ts.m.w
 	answered := false
 	reply := func(after int64, a planner.FenceAnswer) {
 		w.after(after, func() {
-			if !answered && r.lives() {
+			if !answered && ts.lives() {
 				answered = true
 				take(a)
-				r.soon()
+				ts.soon()
 			}
 		})
 	}
-	if !w.reaches(r.n, n) {
-		reply(r.m.delay(), planner.FenceAnswer{Err: errors.New("no link")})
+	if !w.reaches(ts.n, n) {
+		reply(ts.m.delay(), planner.FenceAnswer{Err: errors.New("no link")})
 		return
 	}
 	reply(waitTimeout, planner.FenceAnswer{Err: errors.New("late")})
-	if r.m.lost() {
+	if ts.m.lost() {
 		w.reach(markFenceLost)
 		return
 	}
 	life := n.life
 	deliver := func() {
-		if !n.lives(life) || n != r.n && !w.reaches(r.n, n) {
+		if !n.lives(life) || n != ts.n && !w.reaches(ts.n, n) {
 			return
 		}
 		question(func(a planner.FenceAnswer) {
 			if !n.lives(life) {
 				return
 			}
-			if r.m.lost() {
+			if ts.m.lost() {
 				w.reach(markFenceLost)
 				return
 			}
-			reply(r.m.delay(), a)
+			reply(ts.m.delay(), a)
 		})
 		if n.dead {
 			n.die()
 		}
 	}
-	w.after(r.m.delay(), deliver)
+	w.after(ts.m.delay(), deliver)
 	if !w.calm && w.chance(w.opts.twicePerMille) {
-		w.after(r.m.delay()+w.between(0, second), deliver)
+		w.after(ts.m.delay()+w.between(0, second), deliver)
 	}
 }
 
-func (r *metaTermState) fence(n *node, q planner.FenceRequest) {
-	s := r.m.w.streamOf(q.Stream.Incarnation)
-	r.ask(n, func(answer func(planner.FenceAnswer)) {
+func (ts *metaTermState) fence(n *node, q planner.FenceRequest) {
+	s := ts.m.w.streamOf(q.Stream.Incarnation)
+	ts.ask(n, func(answer func(planner.FenceAnswer)) {
 		if err := n.host.startFenced(q.Stream); err != nil {
 			answer(planner.FenceAnswer{Err: err})
 			return
@@ -197,29 +199,29 @@ func (r *metaTermState) fence(n *node, q planner.FenceRequest) {
 		}
 		n.repl.BeginFence(n.host.local.Fence(q), func(f replication.FenceResult) {
 			if f.Err == nil {
-				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.NonVoting)
-				r.m.w.checker.checkReport(n, s, &f.Report)
+				ts.m.w.log("report", "%s s%d e%d tail %v commit %d start %d non-voting %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.NonVoting)
+				ts.m.w.checker.checkReport(n, s, &f.Report)
 			}
 			answer(planner.FenceAnswer{Report: f.Report, Err: f.Err})
 		})
-	}, func(a planner.FenceAnswer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
+	}, func(a planner.FenceAnswer) { ts.plan.FenceAnswered(n.id, q, a, ts.tick()) })
 }
 
-func (r *metaTermState) install(n *node, i *planner.Installation) {
-	s := r.m.w.streamOf(i.Stream)
-	r.ask(n, func(answer func(planner.FenceAnswer)) {
+func (ts *metaTermState) install(n *node, i *planner.Installation) {
+	s := ts.m.w.streamOf(i.Stream)
+	ts.ask(n, func(answer func(planner.FenceAnswer)) {
 		local, inheritance := &n.host.local, i.Inheritance
 		for _, pending := range inheritance.Pending {
 			if len(pending) > 0 {
-				r.m.w.reach(markInherited)
+				ts.m.w.reach(markInherited)
 			}
 		}
 		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(planner.FenceAnswer{Err: local.InstallOutcome(i, err)}) })
 	}, func(a planner.FenceAnswer) {
-		if _, ok := r.n.view.Incarnation(s.inc); ok && errors.Is(a.Err, planner.ErrVoid) {
-			r.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, a.Err)
+		if _, ok := ts.n.view.Incarnation(s.inc); ok && errors.Is(a.Err, planner.ErrVoid) {
+			ts.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, a.Err)
 		}
-		r.plan.InstallAnswered(r.n.view, i.Assignment, a.Err, r.tick())
+		ts.plan.InstallAnswered(ts.n.view, i.Assignment, a.Err, ts.tick())
 	})
 }
 
@@ -228,38 +230,38 @@ func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 	return ok && replica.ElectionState().Leads == e
 }
 
-func (r *metaTermState) handover(n *node, h planner.Handover) {
-	r.ask(n, func(answer func(planner.FenceAnswer)) {
+func (ts *metaTermState) handover(n *node, h planner.Handover) {
+	ts.ask(n, func(answer func(planner.FenceAnswer)) {
 		if !n.leadsEpoch(h.Stream, h.Epoch) {
 			answer(planner.FenceAnswer{Err: replication.ErrNotLeader})
 			return
 		}
 		n.repl.BeginHandover(h.Stream, h.To, func(err error) { answer(planner.FenceAnswer{Err: err}) })
 	}, func(a planner.FenceAnswer) {
-		if r.plan.HandoverAnswered(r.n.view, h, a.Err, r.tick()) {
-			r.m.w.reach(markHandover)
+		if ts.plan.HandoverAnswered(ts.n.view, h, a.Err, ts.tick()) {
+			ts.m.w.reach(markHandover)
 		}
 	})
 }
 
 // departed ends memberships of nodes that hold nothing any more, beside the
 // coordinator.
-func (r *metaTermState) departed() {
-	if !r.lives() {
+func (ts *metaTermState) departed() {
+	if !ts.lives() {
 		return
 	}
-	again := func() { r.m.w.after(r.m.w.between(100*millisecond, second), r.departed) }
-	nodes := catalog.Departed(r.n.view)
+	again := func() { ts.m.w.after(ts.m.w.between(100*millisecond, second), ts.departed) }
+	nodes := catalog.Departed(ts.n.view)
 	switch {
 	case len(nodes) == 0:
 		again()
-	case nodes[0] == r.n.id:
-		if r.m.w.raft.leads(r.n) { // the next leader removes it
-			r.m.w.raft.depose("it is to go")
+	case nodes[0] == ts.n.id:
+		if ts.m.w.raft.leads(ts.n) { // the next leader removes it
+			ts.m.w.raft.depose("it is to go")
 		}
 		again()
 	default:
-		r.m.call(r.n, &catalog.RemoveNode{ID: nodes[0]}, r.lives, func(catalog.Result) { again() })
+		ts.m.call(ts.n, &catalog.RemoveNode{ID: nodes[0]}, ts.lives, func(catalog.Result) { again() })
 	}
 }
 
@@ -282,8 +284,8 @@ func (n *node) see(node protocol.NodeID, p planner.Presence) {
 // seesUp is what a node takes for running.
 func (n *node) seesUp(node protocol.NodeID) bool { return !n.gone[node] }
 
-// reached is what a node can count on now; seesUp has patience with a node whose
-// link has only just broken or has yet to come.
+// reached reports whether a peer is usable right now. In contrast, seesUp allows a grace period for a
+// link that has just broken or is not up yet.
 func (n *node) reached(node protocol.NodeID) bool {
 	return node == n.id || n.seesUp(node) && n.linked[node]
 }

@@ -51,46 +51,46 @@ func (n *node) rack() string {
 }
 
 // reconcile gives streams their wanted replicas, now and again.
-func (r *metaTermState) reconcile() {
-	if !r.lives() {
+func (ts *metaTermState) reconcile() {
+	if !ts.lives() {
 		return
 	}
-	if r.m.w.opts.evens {
-		sizes := r.measure()
-		r.reconciler.SeeSizes(sizes)
-		r.plan.SetSizes(sizes)
+	if ts.m.w.opts.evens {
+		sizes := ts.measure()
+		ts.reconciler.SeeSizes(sizes)
+		ts.plan.SetSizes(sizes)
 	}
-	steps := r.reconciler.Next(r.n.view, r.n.seesUp, r.tick())
-	r.proposeReconciled(planner.Commands(&steps))
+	steps := ts.reconciler.Next(ts.n.view, ts.n.seesUp, ts.tick())
+	ts.proposeReconciled(planner.Commands(&steps))
 }
 
 // measure makes sizes up. While the faults last, one disk after the other is nearly full, so
 // replicas keep moving.
-func (r *metaTermState) measure() *planner.Sizes {
+func (ts *metaTermState) measure() *planner.Sizes {
 	const streamBytes, fullFor = 1 << 20, 700 * millisecond
-	w := r.m.w
+	w := ts.m.w
 	reports := map[protocol.NodeID]planner.Usage{}
 	for _, n := range w.nodes {
 		u := planner.Usage{FreeSpace: 100 * streamBytes}
 		if !w.calm && int(w.now/fullFor)%len(w.nodes) == n.index {
 			u.FreeSpace = 0
 		}
-		for _, i := range r.n.view.Held(n.id) {
+		for _, i := range ts.n.view.Held(n.id) {
 			u.Replicas = append(u.Replicas, planner.Size{Stream: i, Bytes: streamBytes})
 		}
-		if r.n.seesUp(n.id) {
+		if ts.n.seesUp(n.id) {
 			reports[n.id] = u
 		}
 	}
-	return planner.NewSizes(r.n.view.Version(), reports)
+	return planner.NewSizes(ts.n.view.Version(), reports)
 }
 
-func (r *metaTermState) proposeReconciled(commands []planner.Command) {
+func (ts *metaTermState) proposeReconciled(commands []planner.Command) {
 	if len(commands) == 0 {
-		r.m.w.after(reconcileEvery, r.reconcile)
+		ts.m.w.after(reconcileEvery, ts.reconcile)
 		return
 	}
-	r.m.call(r.n, commands[0].Body, r.lives, func(catalog.Result) { r.proposeReconciled(commands[1:]) })
+	ts.m.call(ts.n, commands[0].Body, ts.lives, func(catalog.Result) { ts.proposeReconciled(commands[1:]) })
 }
 
 // markReconciled notes why the cluster has added a replica by itself.

@@ -30,7 +30,7 @@ type ghost struct {
 	window  int
 	// takenIn is the epoch that a reference's last sequence was committed in.
 	takenIn map[string]chunk.Epoch
-	// lostBytes is the most that a replica ever had above where it was cut. Its
+	// lostBytes is the most that a replica ever had above the point at which its log was truncated. Its
 	// retention had counted that too.
 	lostBytes int64
 	parts     map[int]int               // of each publisher's last id
@@ -92,7 +92,7 @@ type replicaGhost struct {
 	// epochs are those of the chunks that were looked at, by LSN − 1; 0 for what
 	// is missing.
 	epochs []chunk.Epoch
-	// torn: the last life ended inside of a step, which may have cut the log.
+	// torn: the last life ended inside of a step, which may have truncated the log.
 	torn   bool
 	looked int
 	start  chunk.LSN // log start at the last look

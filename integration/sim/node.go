@@ -298,7 +298,7 @@ func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 			}
 		}
 		g.endRun()
-		g.torn = true // what failed may have been a cut
+		g.torn = true // what failed may have been a truncation
 	}
 	if errors.Is(err, replication.ErrUnavailable) {
 		n.w.violate("alarm", "%s stops %s: %v", n.id, s, err)

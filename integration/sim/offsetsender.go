@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// offsetSender stands in for the courier of broker/route during one life of a node. The real Outbox
+// offsetSender stands in for the offset sender of broker/route during one life of a node. The real Outbox
 // decides and the real replicas judge. Only the goroutine and the requests are replaced by events.
 type offsetSender struct {
 	n       *node
@@ -30,10 +30,12 @@ type askedLeader struct {
 
 const offsetSenderEvery = 5 * millisecond
 
-func (c *offsetSender) now() tracking.Nanos { return tracking.Nanos(c.n.w.now-c.n.began) * 1000 }
+func (sender *offsetSender) now() tracking.Nanos {
+	return tracking.Nanos(sender.n.w.now-sender.n.began) * 1000
+}
 
-func (c *offsetSender) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
-	s, exists := c.n.view.Incarnation(i)
+func (sender *offsetSender) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
+	s, exists := sender.n.view.Incarnation(i)
 	if !exists || !s.Led() {
 		return tracking.Leader{}, exists
 	}
@@ -41,64 +43,64 @@ func (c *offsetSender) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
 }
 
 // changed does what route.Router.StreamChanged does.
-func (c *offsetSender) changed(changes []catalog.Change) {
+func (sender *offsetSender) changed(changes []catalog.Change) {
 	for _, change := range changes {
 		switch before, after := change.Before, change.Stream; {
 		case before == nil:
 		case after == nil || after.Led():
-			c.outbox.Deposed(before.Incarnation, tracking.Leader{})
-		case before.Led() && !c.n.gone[before.Leader.Node]:
-			c.outbox.Deposed(before.Incarnation, tracking.Leader{Node: string(before.Leader.Node), Epoch: before.Epoch})
+			sender.outbox.Deposed(before.Incarnation, tracking.Leader{})
+		case before.Led() && !sender.n.gone[before.Leader.Node]:
+			sender.outbox.Deposed(before.Incarnation, tracking.Leader{Node: string(before.Leader.Node), Epoch: before.Epoch})
 		}
 	}
 }
 
 // store takes a client's store. A leader on this node gets it at once.
-func (c *offsetSender) store(s *stream, reference string, offset chunk.Offset) {
-	n := c.n
-	leader, _ := c.leaderOf(s.inc)
-	if r, ok := n.repl.Replica(s.inc); ok && leader.Node == string(n.id) && !c.outbox.Has(s.inc, reference) {
+func (sender *offsetSender) store(s *stream, reference string, offset chunk.Offset) {
+	n := sender.n
+	leader, _ := sender.leaderOf(s.inc)
+	if r, ok := n.repl.Replica(s.inc); ok && leader.Node == string(n.id) && !sender.outbox.Has(s.inc, reference) {
 		if r.StoreOffset(reference, offset) == nil {
 			_, p := r.Inspect()
 			s.bookmarks[reference].taken(offset, p.Promise())
 			return
 		}
 	}
-	if holds, _ := c.outbox.Waiting(s.inc, "", c.outbox.Serial()); !holds {
+	if holds, _ := sender.outbox.Waiting(s.inc, "", sender.outbox.Serial()); !holds {
 		first := leader.Epoch
 		if known, ok := n.view.Incarnation(s.inc); ok && first == 0 {
 			first = max(known.Epoch, 1) - 1 // the leader of known.Epoch is still to come
 		}
-		c.asked[s.inc] = askedLeader{epoch: first}
+		sender.asked[s.inc] = askedLeader{epoch: first}
 	}
-	c.outbox.Put(s.inc, leader, reference, offset, c.now())
-	c.send()
+	sender.outbox.Put(s.inc, leader, reference, offset, sender.now())
+	sender.send()
 }
 
-// send sends the parcels that are due, and looks again while stores are left.
-func (c *offsetSender) send() {
-	for _, p := range c.outbox.Next(c.now(), true, c.leaderOf) {
-		c.carry(&p)
+// send sends the batches that are due, and looks again while stores are left.
+func (sender *offsetSender) send() {
+	for _, p := range sender.outbox.Next(sender.now(), true, sender.leaderOf) {
+		sender.carry(&p)
 	}
-	if c.ticking || c.outbox.Len() == 0 {
+	if sender.ticking || sender.outbox.Len() == 0 {
 		return
 	}
-	c.ticking = true
-	c.n.w.after(offsetSenderEvery, func() {
-		if c.ticking = false; c.n.lives(c.life) {
-			c.send()
+	sender.ticking = true
+	sender.n.w.after(offsetSenderEvery, func() {
+		if sender.ticking = false; sender.n.lives(sender.life) {
+			sender.send()
 		}
 	})
 }
 
 var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 
-// carry takes a parcel to its leader, and the receipt back. A broken link loses either.
-func (c *offsetSender) carry(p *tracking.Batch) {
-	n, w := c.n, c.n.w
+// carry takes a batch to its leader, and the receipt back. A broken link loses either.
+func (sender *offsetSender) carry(p *tracking.Batch) {
+	n, w := sender.n, sender.n.w
 	to := w.node(protocol.NodeID(p.To.Node))
-	c.turnTo(w.streamOf(p.Stream), p.To.Epoch)
-	from, intact, delay := "", func() bool { return n.lives(c.life) }, func() int64 { return w.between(1, 100) }
+	sender.turnTo(w.streamOf(p.Stream), p.To.Epoch)
+	from, intact, delay := "", func() bool { return n.lives(sender.life) }, func() int64 { return w.between(1, 100) }
 	if l := w.link(n, to); l != nil {
 		number, wasUp := l.number, l.up
 		from = string(n.id)
@@ -111,27 +113,27 @@ func (c *offsetSender) carry(p *tracking.Batch) {
 			receipt = to.judge(from, p)
 		}
 		w.after(delay(), func() {
-			if !n.lives(c.life) {
+			if !n.lives(sender.life) {
 				return
 			}
 			if !intact() {
 				receipt = unanswered
 			}
-			w.log("parcel", "%s→%s s%d e%d late %v %v: %v", n.id, to.id, w.streamOf(p.Stream).index, p.To.Epoch, p.Late, p.Stores, receipt)
+			w.log("batch", "%s→%s s%d e%d late %v %v: %v", n.id, to.id, w.streamOf(p.Stream).index, p.To.Epoch, p.Late, p.Stores, receipt)
 			for _, i := range receipt.Overtaken {
-				if h := p.Stores[i]; c.asked[p.Stream].skipped && h.Cleared+1 < p.To.Epoch {
+				if h := p.Stores[i]; sender.asked[p.Stream].skipped && h.Cleared+1 < p.To.Epoch {
 					w.streamOf(p.Stream).bookmarks[h.Ref].inDoubt = h.Offset
 				}
 			}
-			c.outbox.Answered(p, receipt, c.now())
-			c.send()
+			sender.outbox.Answered(p, receipt, sender.now())
+			sender.send()
 		})
 	})
 }
 
-// turnTo notes that a parcel goes to the leader of an epoch.
-func (c *offsetSender) turnTo(s *stream, epoch chunk.Epoch) {
-	last := c.asked[s.inc].epoch
+// turnTo notes that a batch goes to the leader of an epoch.
+func (sender *offsetSender) turnTo(s *stream, epoch chunk.Epoch) {
+	last := sender.asked[s.inc].epoch
 	if epoch <= last {
 		return
 	}
@@ -139,10 +141,10 @@ func (c *offsetSender) turnTo(s *stream, epoch chunk.Epoch) {
 	for between := last + 1; between < epoch; between++ {
 		skipped = skipped || s.ghost.leaders[between] != nil
 	}
-	c.asked[s.inc] = askedLeader{epoch, skipped}
+	sender.asked[s.inc] = askedLeader{epoch, skipped}
 }
 
-// judge hands a parcel to the node's replica. from is empty for the node's own.
+// judge hands a batch to the node's replica. from is empty for the node's own.
 func (n *node) judge(from string, p *tracking.Batch) tracking.Receipt {
 	r, ok := n.repl.Replica(p.Stream)
 	if !ok {

@@ -177,7 +177,7 @@ func readResults(t *testing.T, name string, from, to uint64) (done map[uint64]bo
 	for line := range bytes.Lines(b) {
 		var r result
 		if json.Unmarshal(line, &r) != nil || r.Failure != "" || r.Seed < from || r.Seed > to || done[r.Seed] {
-			continue // a line may be cut where a run was interrupted
+			continue // a line may be truncated where a run was interrupted
 		}
 		done[r.Seed] = true
 		sum.add(&r.Counts)
@@ -197,7 +197,7 @@ func openResults(t *testing.T, name string) *os.File {
 	}
 	t.Cleanup(func() { _ = f.Close() })
 	if end, err := f.Seek(0, io.SeekEnd); err == nil && end > 0 {
-		_, _ = f.WriteString("\n") // the last line may be cut
+		_, _ = f.WriteString("\n") // the last line may be truncated
 	}
 	return f
 }

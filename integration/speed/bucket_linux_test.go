@@ -187,7 +187,7 @@ func (b *bucketBench) measureSlowReaders() {
 	const readers, length = 200, 12 * time.Second
 	b.chill()
 	idle, got := b.saving.Heap(), make([]atomic.Int64, readers)
-	figures := func() (fetched, delivered float64) {
+	stats := func() (fetched, delivered float64) {
 		fetched, err := b.saving.Metric("/metrics", "millrace_bucket_received_bytes_total")
 		check(b.t, err)
 		for i := range got {
@@ -206,9 +206,9 @@ func (b *bucketBench) measureSlowReaders() {
 		check(b.t, err)
 	}
 	time.Sleep(length / 3)
-	fetchedEarly, deliveredEarly := figures()
+	fetchedEarly, deliveredEarly := stats()
 	time.Sleep(length - length/3)
-	fetched, delivered := figures()
+	fetched, delivered := stats()
 	slowest := delivered
 	for i := range got {
 		slowest = min(slowest, float64(got[i].Load()))

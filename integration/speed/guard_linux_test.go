@@ -24,11 +24,11 @@ import (
 // and waking another core costs each virtual machine a different price. The guard removes such
 // influences one by one:
 //
-//   - Every figure is a ratio to the reference broker, measured a few milliseconds apart.
+//   - Every metric is a ratio to the reference broker, measured a few milliseconds apart.
 //   - The publisher waits for each burst's confirms, so the load and not the disk sets the chunks.
 //   - The files are in memory, so the disk's speed plays no part.
 //   - All processes share one core.
-//   - A figure fails only if it is over its limit in every attempt, each with new processes.
+//   - A metric fails only if it is over its limit in every attempt, each with new processes.
 //
 // CPU time shows added work, and elapsed time shows added waits. Neither shows an added sync while
 // the files are in memory, so one more scenario uses the disk. The disk adds the same time to both
@@ -98,7 +98,7 @@ var (
 
 const onDiskSuffix = " on disk"
 
-// ratios holds the measured values by the name of the figure. Lower is better.
+// ratios holds the measured values by the name of the metric. Lower is better.
 type ratios map[string][]float64
 
 func (r ratios) add(name string, ratio float64) { r[name] = append(r[name], ratio) }
@@ -147,7 +147,7 @@ func useOneCore(t *testing.T) {
 	runtime.GOMAXPROCS(1)
 }
 
-// attempt starts both brokers, adds the median of each figure to into, and returns the figures' names.
+// attempt starts both brokers, adds the median of each metric to into, and returns the metrics' names.
 func (s scenario) attempt(t *testing.T, into ratios) (names []string) {
 	if !t.Run(s.name, func(t *testing.T) {
 		for name, rounds := range s.measure(t) {
@@ -214,10 +214,10 @@ func touchFreeMemory(t *testing.T, length int) {
 	check(t, unix.Munmap(pages))
 }
 
-// baselines are the recorded ratios, by the name of the figure.
+// baselines are the recorded ratios, by the name of the metric.
 type baselines map[string]float64
 
-// absolute reports whether a figure is measured without the reference.
+// absolute reports whether a metric is measured without the reference.
 func absolute(name string) bool {
 	return countLimits[name] > 0 || strings.HasSuffix(name, syncsSuffix) || strings.HasSuffix(name, waitsSuffix)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // Added syncs and waits cost little CPU time, and a large burst hides them behind its other work.
-// They slow down a publisher that awaits each small frame. These two figures measure that publisher.
+// They slow down a publisher that awaits each small frame. These two metrics measure that publisher.
 // Both are at most about 1 on any machine, so they need neither the reference nor a baseline.
 const (
 	syncsSuffix = ", syncs per confirm"

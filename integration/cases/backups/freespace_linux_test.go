@@ -29,7 +29,7 @@ func TestRestore_staysAboveTheLowMark(t *testing.T) {
 	same(t, "the disk was low", strings.Contains(o.Log(), "the disk is getting low"), false)
 	same(t, "deleted streams", o.run("stream deleted -o name"), "precious\n")
 
-	// A repeat needs room for the rest only.
+	// A repeated run needs free space only for the remainder.
 	disk.Leave(rig.LowBelow + 4*rig.MiB)
 	same(t, "digests", o.report("restore", folder).digests(), saved.digests())
 }

@@ -319,7 +319,7 @@ func (o operator) contents() map[string]string {
 	}
 	for _, s := range o.streams() {
 		name := fmt.Sprintf("%q in %q", s.Name, s.VHost)
-		all["figures of "+name] = fmt.Sprint(s.Arguments, s.WantedReplicas, s.FirstOffset, s.NextOffset)
+		all["stats of "+name] = fmt.Sprint(s.Arguments, s.WantedReplicas, s.FirstOffset, s.NextOffset)
 		var limits admin.Retention
 		harness.Must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/retention", s.VHost, s.Name)), nil, &limits))
 		all["limits of "+name] = fmt.Sprint(limits.MaxBytes, limits.MaxAgeMS)

@@ -74,9 +74,9 @@ func TestBackup_readsADamagedSoleReplica(t *testing.T) {
 		lost  int // chunks
 		says  string
 	}{
-		"closed by a cut end": {func(s []string) error { return os.Truncate(s[len(s)-1], size+size/2) }, 1, "from offset 9 on may be missing"},
-		"a rotten chunk":      {func(s []string) error { return overwrite(s[0], size+size/2) }, 1, "1 offset from 1 to 1 could not be read"},
-		"a missing file":      {func(s []string) error { return os.Remove(s[0]) }, 3, "4 offsets from 0 to 3 could not be read"},
+		"closed by a truncated end": {func(s []string) error { return os.Truncate(s[len(s)-1], size+size/2) }, 1, "from offset 9 on may be missing"},
+		"a rotten chunk":            {func(s []string) error { return overwrite(s[0], size+size/2) }, 1, "1 offset from 1 to 1 could not be read"},
+		"a missing file":            {func(s []string) error { return os.Remove(s[0]) }, 3, "4 offsets from 0 to 3 could not be read"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -53,7 +53,7 @@ func (s *saver) fillSmall(stream string, parts int) {
 	}
 }
 
-// awaitHistory waits until a node's disk keeps to the local limit, and returns its figures.
+// awaitHistory waits until a node's disk keeps to the local limit, and returns its stats.
 func (s *saver) awaitHistory(n *harness.Node, stream string) (stats admin.Stream) {
 	s.T.Helper()
 	rig.Retry(s.T, rig.UsableWithin, func() error {
@@ -279,7 +279,7 @@ func (s *saver) dryRun(limit string) (r admin.Retention) {
 	return r
 }
 
-// awaitFirst waits until the stream begins at an offset, and checks its figures.
+// awaitFirst waits until the stream begins at an offset, and checks its stats.
 func (s *saver) awaitFirst(first uint64) {
 	s.T.Helper()
 	rig.Retry(s.T, rig.UsableWithin, func() error {

@@ -110,7 +110,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	})
 	s.run(0, "stream recover orders --yes", fmt.Sprintf("messages from offset %d on may be lost", parted))
 
-	// Only the last cut has the messages after the parts.
+	// Only the last restore point has the messages after the parts.
 	remedy := rig.AwaitProblem(t, s.Node, "bucket_halted")
 	s.awaitManifestHalt()
 	wantLines(t, cat(t, config, "orders").Want(8, "its saving was halted"), s.Next["orders"])
@@ -125,7 +125,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	s.run(0, "bucket verify --read")
 	last, _ := s.objectsOf(orders).LastRestorePoint()
 	if point, err := saving.ReadRestorePoint(t.Context(), s.folder(), last, nil); err != nil || int(point.LogFirst) != parted {
-		t.Errorf("the cut does not say that its log began at %d: %+v, %v", parted, point, err)
+		t.Errorf("the restore point does not say that its log began at %d: %+v, %v", parted, point, err)
 	}
 	if kept := s.objectsOf(orders).Parts; len(kept) != len(parts) {
 		t.Errorf("%d of %d parts are kept", len(kept), len(parts))

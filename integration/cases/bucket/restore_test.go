@@ -77,7 +77,7 @@ func (s *saver) storeOffset(stream string, offset int) {
 	var i chunk.Incarnation
 	harness.Must(s.T, i.UnmarshalText([]byte(s.Describe(stream).Incarnation)))
 	s.awaitSaved(stream)
-	rig.Eventually(s.T, "a cut with the stored offset", func() bool {
+	rig.Eventually(s.T, "a restore point with the stored offset", func() bool {
 		point, _ := s.objectsOf(i).LastRestorePoint()
 		c, err := saving.ReadRestorePoint(s.T.Context(), s.folder(), point, nil)
 		return err == nil && len(c.Offsets) == 1 && int(c.Offsets[0].Offset) == offset
@@ -225,7 +225,7 @@ func instant(t *testing.T) int64 {
 	return at
 }
 
-// restoresAnEarlierTime lets a wrong policy cut a busy and a quiet stream, and purges a third.
+// restoresAnEarlierTime lets a wrong policy delete messages of a busy and a quiet stream, and purges a third.
 func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	beforeSaving := instant(t)
 	s := startSaver(t, config, smallDisk...)
@@ -241,7 +241,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 		s.awaitSomeHistory(stream)
 	}
 	s.awaitManifest(3)
-	s.resend("busy", 320) // no cut has these yet
+	s.resend("busy", 320) // no restore point has these yet
 	s.resend("purged", 310)
 	until := fmt.Sprint(" --until @", instant(t))
 
@@ -249,7 +249,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	s.run(0, "stream delete purged --now --yes")
 	s.run(0, "policy set wrong . --max-bytes 64KB --yes")
 	for _, stream := range streams[:2] {
-		rig.Eventually(t, "the policy cuts "+stream, func() bool { return s.Describe(stream).FirstOffset > 0 })
+		rig.Eventually(t, "the policy deletes messages of "+stream, func() bool { return s.Describe(stream).FirstOffset > 0 })
 		s.storeOffset(stream, 299)
 	}
 	s.Create("purged")
@@ -306,7 +306,7 @@ func TestRestore_namesWhatIsMissing(t *testing.T) {
 	s.awaitManifest(2, `"unsaved"`)
 	s.Node.Kill()
 
-	// Earlier cuts may hold the same messages.
+	// Earlier restore points may hold the same messages.
 	folder := objects.Within(s.store, strings.Split(s.keys("")[0], "/")[0])
 	v, err := saving.ListStream(t.Context(), folder, orders)
 	harness.Must(t, err)
@@ -395,7 +395,7 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 		}
 		store.ServeHTTP(w, r)
 	})
-	// The stream has 48 MiB, and the node says that it has room for 44.
+	// The stream has 48 MiB, and the node says that it has 44 MiB free.
 	spaces := rig.GetJSON[[]backup.FreeSpace](t, target.Node, backup.Path+"room")
 	spaces[0].Bytes = 44 << 20
 	addr := target.proxy("room", func(w http.ResponseWriter) {

@@ -53,7 +53,7 @@ func folderStore(t *testing.T) objects.Config { return objects.Config{URL: "file
 type testStore struct {
 	objects.Config
 	server  *objectstest.Server // or nil
-	stopped *atomic.Bool        // cuts the way to a real S3 store; or nil
+	stopped *atomic.Bool        // blocks the connection to a real S3 store; or nil
 }
 
 // onBothStores runs a test with a fake S3 server, and with a folder.
@@ -169,7 +169,7 @@ func (s *saver) download(key string) []byte {
 	return data
 }
 
-// readRestorePoint gives visit each message of a cut and its parts once, from the bucket alone.
+// readRestorePoint gives visit each message of a restore point and its parts once, from the bucket alone.
 func (s *saver) readRestorePoint(o *layout.Objects, point layout.RestorePoint, visit func(offset uint64, body []byte)) *archive.Contents {
 	s.T.Helper()
 	next, folder := point.First, s.folder()
@@ -193,7 +193,7 @@ func (s *saver) readRestorePoint(o *layout.Objects, point layout.RestorePoint, v
 	return contents
 }
 
-// wantNumbered fails unless a cut has exactly the numbered messages from first up to next.
+// wantNumbered fails unless a restore point has exactly the numbered messages from first up to next.
 func (s *saver) wantNumbered(o *layout.Objects, point layout.RestorePoint, first, next int) *archive.Contents {
 	s.T.Helper()
 	contents := s.readRestorePoint(o, point, func(offset uint64, body []byte) {
@@ -208,7 +208,7 @@ func (s *saver) wantNumbered(o *layout.Objects, point layout.RestorePoint, first
 	return contents
 }
 
-// wantSaved is wantNumbered for the last cut and the whole stream.
+// wantSaved is wantNumbered for the last restore point and the whole stream.
 func (s *saver) wantSaved(stream string, i chunk.Incarnation) *archive.Contents {
 	s.T.Helper()
 	status, o := s.awaitSaved(stream), s.objectsOf(i)

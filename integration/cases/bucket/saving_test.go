@@ -46,9 +46,9 @@ func savesEverything(t *testing.T, config objects.Config) {
 	s.Next["orders"]++
 	s.awaitSaved("orders")
 	s.run(0, "tracking set orders billing 7")
-	rig.Eventually(t, "a cut with the stored offset", func() bool { return len(s.wantSaved("orders", orders).Offsets) == 1 })
+	rig.Eventually(t, "a restore point with the stored offset", func() bool { return len(s.wantSaved("orders", orders).Offsets) == 1 })
 	if got := s.wantSaved("orders", orders); got.Offsets[0].Offset != 7 || len(got.Sequences) != 1 || got.Arguments["max-age"] != "7D" {
-		t.Errorf("the cut has %+v", got)
+		t.Errorf("the restore point has %+v", got)
 	}
 	s.run(0, "bucket check", "ok")
 	s.run(0, "bucket status", "orders", "saved")
@@ -84,7 +84,7 @@ func savesEverything(t *testing.T, config objects.Config) {
 	}
 }
 
-// With a long interval, only the trim, the deletion and the stop themselves can cause a cut.
+// With a long interval, only the trim, the deletion and the stop themselves can cause a restore point.
 func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	t.Parallel()
 	config := folderStore(t)

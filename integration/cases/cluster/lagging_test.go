@@ -111,7 +111,7 @@ func TestLagging_readersKeepTheirPlace(t *testing.T) {
 	conn := c.Dial(n3)
 	defer conn.Close()
 	if stats, err := conn.Stats(t.Context(), "orders"); err != nil || stats["committed_offset"] != 1999 {
-		t.Errorf("the stream's figures are %v, %v", stats, err)
+		t.Errorf("the stream's stats are %v, %v", stats, err)
 	}
 	if got, err := conn.ResolveOffset(t.Context(), "orders", at); err != nil || got < 1900 || got > 1950 {
 		t.Errorf("offset 1950 is at %d, %v", got, err)
@@ -142,7 +142,7 @@ func TestLagging_aloneWithoutTheOthers(t *testing.T) {
 	defer conn.Close()
 	for what, ask := range map[string]func(stream string) error{
 		"metadata": func(stream string) error { _, err := conn.Leader(t.Context(), stream); return err },
-		"figures":  func(stream string) error { _, err := conn.Stats(t.Context(), stream); return err },
+		"stats":    func(stream string) error { _, err := conn.Stats(t.Context(), stream); return err },
 		"publisher": func(stream string) error {
 			_, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream})
 			return err

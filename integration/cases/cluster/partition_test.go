@@ -21,7 +21,7 @@ import (
 // hold the traffic between three nodes, and clients reach every node all the time.
 
 const (
-	// cutFor is longer than links, gossip and raft are patient.
+	// cutFor is longer than the timeouts of links, gossip and raft.
 	cutFor = 3 * time.Second
 	// cutGapMax is how long publishers may be without a confirm while a majority
 	// is connected. It holds the time that clients lose with a leader that has

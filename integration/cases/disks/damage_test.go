@@ -65,7 +65,7 @@ func (r *tail) wantTorn() (lost []uint64) {
 // tailMessages is how many chunks of messages a tail has behind its barrier.
 const tailMessages = 6
 
-// harmTails publishes to one stream for each cut, kills the node and damages the files. If
+// harmTails publishes to one stream for each truncation, kills the node and damages the files. If
 // marked is set, it first waits until durable marks cover all chunks. Otherwise some damage
 // must lie above its mark.
 func harmTails(t *testing.T, marked bool, truncations map[string]func(end []int64) int64, do func(file string, at int64) error) (n *harness.Node, other *damagedStream, all []*tail) {
@@ -155,7 +155,7 @@ func wantTails(n *harness.Node, other *damagedStream, all []*tail) {
 }
 
 // The unsealed file of a killed node is truncated at several places. Above the durable mark,
-// the stream keeps exactly the chunks before the cut and continues. Below the mark, the node
+// the stream keeps exactly the chunks before the truncation and continues. Below the mark, the node
 // reports damage and removes nothing.
 func TestDamage_tailTruncation(t *testing.T) {
 	t.Parallel()
@@ -389,7 +389,7 @@ func TestDamage_flips(t *testing.T) {
 		}
 		body, err := n.Get("/api/v1/streams/%2F/" + r.stream)
 		if err != nil || !bytes.Contains(body, []byte(`"damaged_segments":1`)) {
-			t.Errorf("%s: figures do not tell: %v, %s", r.stream, err, body)
+			t.Errorf("%s: the stats do not show the damage: %v, %s", r.stream, err, body)
 		}
 		body, err = n.Get("/api/v1/streams/%2F/" + r.stream + "/replicas")
 		if err != nil || !bytes.Contains(body, []byte(`"damaged_segments":1`)) {

@@ -57,7 +57,7 @@ func TestDamage_noSpaceAtStart(t *testing.T) {
 }
 
 // A new node's directory has no space. The node leaves no partial state, and starts normally when
-// there is room.
+// space is free.
 func TestDamage_noSpaceToBegin(t *testing.T) {
 	t.Parallel()
 	disk := rig.SmallDisk(t, "24m")

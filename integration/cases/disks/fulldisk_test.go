@@ -41,7 +41,7 @@ func TestFullDisk(t *testing.T) {
 	f.fill()
 	f.publishInVain()
 	f.changeMetadata()
-	// It may say that there was no room for its last notes, and must end.
+	// The node may report that it had no space for its last writes, but it must exit.
 	if code := n.Stop(); code != 0 && !strings.Contains(n.Log(), "stopped with an error") {
 		t.Errorf("stopped on a full disk with %d, and no word why", code)
 	}
@@ -154,7 +154,7 @@ func (f *fullDisk) publishInVain() {
 	}
 }
 
-// changeMetadata asks for more changes than the metadata's file has room for. The node must survive
+// changeMetadata asks for more changes than the metadata's file can hold. The node must survive
 // that; its answer does not matter.
 func (f *fullDisk) changeMetadata() {
 	f.t.Helper()

@@ -20,7 +20,7 @@ func level(d *rig.LowDisk) string {
 	return s.Disk.Level
 }
 
-// If streams exceed their limits, retention makes room before any publisher is stopped.
+// If streams exceed their limits, retention frees space before any publisher is stopped.
 func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 	t.Parallel()
 	d := rig.NewLowDisk(t, "--retention-interval", "1h")
@@ -43,7 +43,7 @@ func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 		t.Fatalf("retention has run: the first offset is %d", first)
 	}
 	d.Leave(rig.LowBelow - size/2)
-	rig.Eventually(t, "retention has made room", func() bool { return d.Describe("s").FirstOffset > 0 && level(d) == "ok" })
+	rig.Eventually(t, "retention has freed space", func() bool { return d.Describe("s").FirstOffset > 0 && level(d) == "ok" })
 	d.Publish("s", 1)
 	if log := d.Node.Log(); !strings.Contains(log, "retention runs now") || strings.Contains(log, "disk alarm") {
 		t.Error("the log does not tell of retention alone")

@@ -74,7 +74,7 @@ func wantHealthy(t *testing.T, n *harness.Node, streams ...*damagedStream) {
 	}
 }
 
-// After a power loss, the disk has no room for one stream's newest messages. Only that stream waits.
+// After a power loss, the disk has no space for one stream's newest messages. Only that stream waits.
 func TestSharedLog_streamWaitsForSpace(t *testing.T) {
 	t.Parallel()
 	disk := rig.SmallDisk(t, "64m")
@@ -103,7 +103,7 @@ func TestSharedLog_streamWaitsForItsFolder(t *testing.T) {
 	other := newDamagedStream(t, n, "other")
 	other.publish(1, 100)
 	orders := losePower(t, n, false, 5, "orders")[0]
-	log := filepath.Join(n.DataDir, "journal/WAL.0") // the start would get by with the room in there
+	log := filepath.Join(n.DataDir, "journal/WAL.0") // this file's space would be enough for the start
 	harness.Must(t, os.Truncate(log, int64(len(bytes.TrimRight(rig.ReadFile(t, log), "\x00"))+100)))
 	f := &fullDisk{t: t, node: n, disk: disk}
 	f.fill()

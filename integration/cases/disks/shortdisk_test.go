@@ -19,7 +19,7 @@ import (
 
 // The disks of the followers run low, one after the other. With one low disk the stream continues,
 // and every node shows which replica is behind. With two, publishers are stopped and told so, while
-// consumers continue. With room again, publishers continue and the replicas become equal.
+// consumers continue. Once space is free again, publishers continue and the replicas become equal.
 func TestOperators_lowDisks(t *testing.T) {
 	t.Parallel()
 	var disks, dirs []string

@@ -45,7 +45,7 @@ func (c *thousandTest) usage(most int) (all []rig.Usage) {
 	return all
 }
 
-// settle waits until the nodes are nearly idle. Any later work shows in the figure.
+// settle waits until the nodes are nearly idle. Any later work shows in the measurement.
 func (c *thousandTest) settle() {
 	c.t.Helper()
 	for end := time.Now().Add(settleMax); time.Now().Before(end); {

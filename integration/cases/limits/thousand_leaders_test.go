@@ -57,8 +57,8 @@ func (c *thousandTest) attend(by map[string]string) *leaderWatcher {
 	return a
 }
 
-func (a *leaderWatcher) leave() {
-	for _, conn := range a.conns {
+func (w *leaderWatcher) leave() {
+	for _, conn := range w.conns {
 		conn.Abort()
 	}
 }

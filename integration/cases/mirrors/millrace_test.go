@@ -183,7 +183,7 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	b.Run("tracking delete s kept --yes")
 	b.Expect(7, `"kept" has none here and 35 there`, "mirror promote dr --stream s")
 
-	// The source makes room for a mirror of its own, so its stream gets another name.
+	// The source frees the name for a mirror of its own, so its stream gets another name.
 	rabbit := harness.StartFakeRabbit(t)
 	rabbit.Replace("s")
 	a.Run("mirror create old --replace", rabbit.Flags...)

@@ -125,7 +125,7 @@ func TestHolding_neverReads(t *testing.T) {
 	took := time.Since(begin)
 	t.Logf("FIGURE client that reads nothing: cut after %.1f s; goal %.1f s", took.Seconds(), waitTimeout.Seconds())
 	if took < waitTimeout || took > waitTimeout*7/4 {
-		t.Errorf("cut after %v and not after %v", took, waitTimeout)
+		t.Errorf("disconnected after %v and not after %v", took, waitTimeout)
 	}
 	s.end(n)
 }

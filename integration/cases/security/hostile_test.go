@@ -257,23 +257,23 @@ func (h *hostileTest) strangers(n *harness.Node) {
 	long := bytes.Clone(hello)
 	binary.BigEndian.PutUint16(long[4:], 0xffff)
 	for what, b := range map[string][]byte{
-		"nothing":                 nil,
-		"one byte":                {'L'},
-		"random bytes":            h.bytes(4096),
-		"a megabyte of them":      h.bytes(1 << 20),
-		"HTTP":                    []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
-		"a client's handshake":    []byte("\x00\x00\x00\x0a\x00\x11\x00\x01\x00\x00\x00\x01\x00\x00"),
-		"a hello of 64 KiB":       append(long, h.bytes(1<<16)...),
-		"a hello of 64 KiB, cut":  long,
-		"half a hello":            hello[:len(hello)/2],
-		"a hello and the end":     hello,
-		"a hello and no proof":    append(bytes.Clone(hello), make([]byte, 32)...),
-		"a hello, random proof":   append(bytes.Clone(hello), h.bytes(32)...),
-		"TLS of an old version":   {0x16, 3, 1, 0, 5, 1, 0, 0, 1, 3},
-		"a TLS record of garbage": append([]byte{0x16, 3, 3, 0x40, 0}, h.bytes(1<<14)...),
-		"a TLS alert":             {0x15, 3, 3, 0, 2, 2, 40},
-		"lengths of 4 GiB":        bytes.Repeat([]byte{0xff}, 64),
-		"zeros":                   make([]byte, 64<<10),
+		"nothing":                      nil,
+		"one byte":                     {'L'},
+		"random bytes":                 h.bytes(4096),
+		"a megabyte of them":           h.bytes(1 << 20),
+		"HTTP":                         []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
+		"a client's handshake":         []byte("\x00\x00\x00\x0a\x00\x11\x00\x01\x00\x00\x00\x01\x00\x00"),
+		"a hello of 64 KiB":            append(long, h.bytes(1<<16)...),
+		"a hello of 64 KiB, truncated": long,
+		"half a hello":                 hello[:len(hello)/2],
+		"a hello and the end":          hello,
+		"a hello and no proof":         append(bytes.Clone(hello), make([]byte, 32)...),
+		"a hello, random proof":        append(bytes.Clone(hello), h.bytes(32)...),
+		"TLS of an old version":        {0x16, 3, 1, 0, 5, 1, 0, 0, 1, 3},
+		"a TLS record of garbage":      append([]byte{0x16, 3, 3, 0x40, 0}, h.bytes(1<<14)...),
+		"a TLS alert":                  {0x15, 3, 3, 0, 2, 2, 40},
+		"lengths of 4 GiB":             bytes.Repeat([]byte{0xff}, 64),
+		"zeros":                        make([]byte, 64<<10),
 	} {
 		h.throw(what, n.Peers, b)
 	}
@@ -348,7 +348,7 @@ func (h *hostileTest) wrongNames(n *harness.Node) {
 	oneShot.To = ""
 	conn, said, err := oneShot.Dial(n.Peers)
 	if err != nil {
-		h.T.Fatalf("a knock with good credentials: %v", err)
+		h.T.Fatalf("a one-shot RPC with good credentials: %v", err)
 	}
 	_ = conn.Close()
 	if h.Cluster.Secret != nil {

@@ -103,7 +103,7 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 			s.wantChunks(wire.OffsetLast, nil, want[len(want)-1])
 		})
 	}
-	t.Run("duplicates take no room and are confirmed", func(t *testing.T) {
+	t.Run("duplicates take no space and are confirmed", func(t *testing.T) {
 		s := newChunkedStream(t, n, "duplicates")
 		s.send(0, 10, "")
 		s.frame(10)

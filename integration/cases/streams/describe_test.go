@@ -144,7 +144,7 @@ func mismatch(d *rig.TrackingNode, s *admin.Stream) error {
 	return nil
 }
 
-// offline checks that the stopped node's files give the same figures.
+// offline checks that the stopped node's files give the same stats.
 func offline(d *rig.TrackingNode) {
 	d.T.Helper()
 	var segments []admin.Segment

@@ -28,7 +28,7 @@ func TestRetention_ageOfAQuietStream(t *testing.T) {
 	begin := time.Now()
 	r.Units("s", 1)
 	rig.Eventually(t, "the newest segment is gone", func() bool { first, _ := r.Stats("s"); return first > 19*rig.UnitMessages })
-	// Timestamps are cut to milliseconds.
+	// Timestamps are truncated to milliseconds.
 	if age := time.Since(begin); age+time.Millisecond < time.Second {
 		t.Errorf("the newest segment is gone after %s", age)
 	}
@@ -60,7 +60,7 @@ func TestRetention_takesNothingTooYoung(t *testing.T) {
 		r.Publish("s", 1)
 		first, _ := r.Stats("s")
 		now := time.Now()
-		// Timestamps are cut to milliseconds.
+		// Timestamps are truncated to milliseconds.
 		if first > 0 && now.Sub(sent[first-1])+time.Millisecond < limit {
 			t.Fatalf("message %d is gone after %s", first-1, now.Sub(sent[first-1]))
 		}

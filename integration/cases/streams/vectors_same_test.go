@@ -60,7 +60,7 @@ func sameChunk(got, want *wire.Deliver) string {
 	return problem
 }
 
-// sameStats wants every figure that RabbitMQ gives. More figures are harmless.
+// sameStats expects all stats that RabbitMQ reports. Additional ones are harmless.
 func sameStats(got, want *wire.StreamStatsResponse) string {
 	mine := map[string]int64{}
 	for s := range got.Stats.All() {

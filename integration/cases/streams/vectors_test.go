@@ -338,7 +338,7 @@ func (r *replay) next(name string, heartbeats bool) wire.Command {
 }
 
 // differs says how an answer differs from RabbitMQ's in shape or code. It ignores names, times and
-// figures.
+// stats.
 func (r *replay) differs(got, want wire.Command) string {
 	if fmt.Sprintf("%T", got) != fmt.Sprintf("%T", want) || got.Key() != want.Key() {
 		return "another command"

@@ -66,7 +66,7 @@ func (s *side) useChannel(ctx context.Context, conn *amqp091.Connection, step St
 	return err
 }
 
-// table gives integers 64 bits. The library would cut an int to 32.
+// table gives integers 64 bits. The library would truncate an int to 32.
 func table(o object) amqp091.Table {
 	t := maps.Clone(o)
 	for key, value := range o {

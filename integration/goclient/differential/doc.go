@@ -8,7 +8,7 @@
 //
 //   - Each program has its own virtual host, and each step its own connection. So a step never
 //     meets a cached permission, or a channel that an earlier step has closed.
-//   - A publisher waits for each confirm, so both brokers cut the same chunks.
+//   - A publisher waits for each confirm, so both brokers form the same chunks.
 //   - A consumer never waits for silence. A last message is published for it, and it reads up to that.
 //   - No limit is low enough to delete a message, and no two policies have the same priority.
 //

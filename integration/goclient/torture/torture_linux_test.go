@@ -40,7 +40,7 @@ var (
 )
 
 const (
-	// brokenTime leaves room for the start and the checks in a run of two minutes.
+	// brokenTime leaves time for the start and the checks in a run of two minutes.
 	brokenTime = 90 * time.Second
 	// recovery is how long a cluster may take to recover. A build without a defect gets five times
 	// as long, because the machine may be busy.

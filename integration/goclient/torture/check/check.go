@@ -100,8 +100,8 @@ type resultBuilder struct {
 type ops = []*history.Op
 
 // fail reports a violation at the end of the first operation. Later operations may be nil.
-func (v *resultBuilder) fail(involved ops, format string, args ...any) *history.Finding {
-	f := v.failAt(involved[0].End, format, args...)
+func (b *resultBuilder) fail(involved ops, format string, args ...any) *history.Finding {
+	f := b.failAt(involved[0].End, format, args...)
 	for _, op := range involved {
 		if op != nil {
 			f.Ops = append(f.Ops, *op)
@@ -110,12 +110,12 @@ func (v *resultBuilder) fail(involved ops, format string, args ...any) *history.
 	return f
 }
 
-func (v *resultBuilder) failAt(at time.Duration, format string, args ...any) *history.Finding {
-	if v.Found++; v.Found > findingsMax {
+func (b *resultBuilder) failAt(at time.Duration, format string, args ...any) *history.Finding {
+	if b.Found++; b.Found > findingsMax {
 		return &history.Finding{}
 	}
-	v.Findings = append(v.Findings, history.Finding{Checker: v.Checker, At: at, Text: v.prefix + fmt.Sprintf(format, args...)})
-	return &v.Findings[len(v.Findings)-1]
+	b.Findings = append(b.Findings, history.Finding{Checker: b.Checker, At: at, Text: b.prefix + fmt.Sprintf(format, args...)})
+	return &b.Findings[len(b.Findings)-1]
 }
 
 // groupBy splits a list by a key. The groups are in the order of their first elements.

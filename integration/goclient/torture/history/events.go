@@ -118,7 +118,7 @@ type Status struct {
 	Blocked  []string      `json:"blocked,omitempty"`  // the streams whose publishers wait
 }
 
-// Leader is a node's own claim that it leads a stream, with its figures. It is sampled about once
+// Leader is a node's own claim that it leads a stream, with its stats. It is sampled about once
 // a second. An empty Stream stands for the metadata.
 type Leader struct {
 	At       time.Duration `json:"at"`

@@ -19,7 +19,7 @@ import (
 )
 
 // census records which messages are on which disks. It reads the nodes' files, because a node that
-// is down or cut off can't be asked, and because the nodes' own figures are under test.
+// is down or cut off can't be asked, and because the nodes' own stats are under test.
 type census struct {
 	recorder *history.Recorder
 	nodes    *roster

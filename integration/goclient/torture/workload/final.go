@@ -57,7 +57,7 @@ func (w *Workload) Finish() {
 	}
 }
 
-// await retries until the attempt succeeds or the patience ends, and records how long that took.
+// await retries until the attempt succeeds or the timeout expires, and records how long that took.
 func (w *Workload) await(what string, attempt func() error) {
 	r := history.Recovery{What: what, Start: w.recorder.Now()}
 	for err := attempt(); err != nil; err = attempt() {

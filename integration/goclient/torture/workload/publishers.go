@@ -18,8 +18,8 @@ const (
 	batchMax      = 6 // messages
 	bulkBatchMax  = 100
 	red           = "red"
-	// patientTimeout is longer than any wait that the checkers allow.
-	patientTimeout = time.Minute
+	// longTimeout is longer than any wait that the checkers allow.
+	longTimeout = time.Minute
 	// restMax is longer than most of the operator's age limits.
 	restMax = 14 * time.Second
 )
@@ -75,10 +75,10 @@ func namedPublisher(producer uint32, declare declarer) behaviour {
 	return resendingPublisher(producer, declare, timeout)
 }
 
-// patientPublisher is a namedPublisher that waits until its node tells it something, as most
+// waitingPublisher is a namedPublisher that waits until its node tells it something, as most
 // applications do.
-func patientPublisher(producer uint32, declare declarer) behaviour {
-	return resendingPublisher(producer, declare, patientTimeout)
+func waitingPublisher(producer uint32, declare declarer) behaviour {
+	return resendingPublisher(producer, declare, longTimeout)
 }
 
 func resendingPublisher(producer uint32, declare declarer, timeout time.Duration) behaviour {

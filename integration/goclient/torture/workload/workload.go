@@ -144,8 +144,8 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(ledger, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(ledger, "forwarded publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(ledger, "unnamed publisher", 2*pace, unnamedPublisher(declareAt(anyNode)))
-	w.start(ledger, "patient publisher", 3*pace, patientPublisher(w.ids.Add(1), declareAt(theLeader)))
-	w.start(ledger, "patient forwarded publisher", 3*pace, patientPublisher(w.ids.Add(1), declareAt(anyNode)))
+	w.start(ledger, "patient publisher", 3*pace, waitingPublisher(w.ids.Add(1), declareAt(theLeader)))
+	w.start(ledger, "patient forwarded publisher", 3*pace, waitingPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(ledger, "filtering consumer", pace, consumer(red, stayMax))
 	w.start(ledger, "roaming consumer", pace, consumer("", stayMax/3))
 	w.start(ledger, "offset writer", pace, offsetWriter("single", theLeader, rising()))
@@ -173,7 +173,7 @@ func (w *Workload) startClients(pace time.Duration) {
 	}
 	if slices.Contains(streams, busy) {
 		w.start(busy, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
-		w.start(busy, "patient publisher", 2*pace, patientPublisher(w.ids.Add(1), declareAt(anyNode)))
+		w.start(busy, "patient publisher", 2*pace, waitingPublisher(w.ids.Add(1), declareAt(anyNode)))
 		w.start(steady, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 		w.start(idle, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	}
