@@ -26,12 +26,12 @@ var mixedRows = []row{
 	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, replays{
 		caps: caps{readBytes: diskReadBytes}, readers: 1, streamBytes: 900e6, span: 4 * time.Second,
 	}.load(), []line{
-		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal}, {againstAlone, rabbit1, atMost(1.5)}, {replayed, rabbit1, noGoal}}},
+		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, rabbit1, noGoal}}},
 	{"L2", "the same for a minute, with 8 replays of 4 GB in 1 GB of memory", millrace1, replays{
 		caps: caps{readBytes: diskReadBytes, memoryBytes: 1 << 30}, readers: 8, streamBytes: 4e9, span: 50 * time.Second, sharedSpan: 10 * time.Second,
 	}.load(), []line{
-		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal}, {againstAlone, rabbit1, atMost(2)},
-		{replayed, rabbit1, atLeast(0.8 * diskReadBytes / 1e6)}, {sharedP50, rabbit1, noGoal}, {sharedP99, rabbit1, noGoal}}},
+		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(2)},
+		{replayed, rabbit1, atLeast(0.8 * diskReadBytes / 1e6)}, {sharedP50, nil, noGoal}, {sharedP99, nil, noGoal}}},
 }
 
 var (

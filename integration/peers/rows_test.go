@@ -51,6 +51,9 @@ var (
 
 // pageRows are those of docs/performance.md, in the order of running. The letter of an id names its
 // group: K for bulk work, L for live traffic and many streams, and N for rows with no goal.
+//
+// L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
+// about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
 var pageRows = slices.Concat(mixedRows, peerRows)
 
 // peerRows that share a RabbitMQ are neighbours, because it starts slowly. Those with many streams
@@ -85,11 +88,11 @@ var peerRows = []row{
 	{"N6", "1,000 consumers store 20,000 offsets a second", millrace1, load{whole: survival}, []line{
 		{messagesLeft, rabbit1, noGoal}, {rate, rabbit1, noGoal}}},
 	{"L4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
-		{confirmP50, rabbit1, ratioAtMost(2)}, {confirmP99, rabbit1, ratioAtMost(2)}, {confirmP99, disk, noGoal}, {cpu, rabbit1, noGoal}}},
+		{confirmP50, nil, noGoal}, {confirmP99, disk, noGoal}, {cpu, rabbit1, noGoal}}},
 	{"L6", "1,000 streams, a message a second each", millrace1, load{round: quietStreams, cold: true, many: true}, []line{
 		{cpu, nats1, ratioAtMost(1.2)}, {cpu, rabbit1, noGoal}}},
 	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal}}},
+		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP99, nil, noGoal}}},
 }
 
 // releaseRows repeat the lines of K1 and K2 that show one busy stream to be as fast as in the last
@@ -122,6 +125,4 @@ var headlines = []headline{
 	{"K2", "the same on three nodes"},
 	{"N3", "messages of 100 B read"},
 	{"N4", "median time from publisher to consumer"},
-	{"L1", "median confirm, 1,000 messages a second beside a replay from the disk"},
-	{"L4", "median confirm, 10,000 messages a second over 1,000 streams"},
 }
