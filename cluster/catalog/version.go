@@ -18,9 +18,10 @@ const (
 	Release02 = 3
 	Release03 = 4
 	Release04 = 5
+	Release05 = 6
 
 	// Version is the newest version that this program knows.
-	Version = Release04
+	Version = Release05
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -33,6 +34,7 @@ var releases = []struct {
 	{Release02, "0.2.0"},
 	{Release03, "0.3.0"},
 	{Release04, "0.4.0"},
+	{Release05, "0.5.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

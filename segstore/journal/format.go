@@ -28,9 +28,11 @@ var (
 	Format3 = Format{3, [3]uint8{0, 3, 0}}
 	// Format4 may hold metadata that release 0.3 can't read.
 	Format4 = Format{4, [3]uint8{0, 4, 0}}
+	// Format5 may hold metadata that release 0.4 can't read.
+	Format5 = Format{5, [3]uint8{0, 5, 0}}
 
 	// Newest is the last format that this program reads.
-	Newest = Format4
+	Newest = Format5
 )
 
 func (f Format) check() error {
