@@ -86,6 +86,7 @@ step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade-0.1 make torture SEED=15 OLD=0.1
 step torture-upgrade-0.2 make torture SEED=16 OLD=0.2
 step torture-upgrade-0.3 make torture SEED=18 OLD=0.3
+step torture-upgrade-0.4 make torture SEED=19 OLD=0.4
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1

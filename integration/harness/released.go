@@ -23,8 +23,12 @@ var (
 	Release01 = newRelease("0.1", "de96cd3")
 	Release02 = newRelease("0.2", "70a901c")
 	Release03 = newRelease("0.3", "e69d44f7")
-	Releases  = []*Release{Release01, Release02, Release03}
+	Release04 = newRelease("0.4", "5b032507")
+	Releases  = []*Release{Release01, Release02, Release03, Release04}
 )
+
+// LastRelease is the newest of the releases.
+var LastRelease = Releases[len(Releases)-1]
 
 func newRelease(name, commit string) *Release {
 	return &Release{name, sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}

@@ -35,8 +35,8 @@ var (
 	millraceTLS = &subject{name: "Millrace with TLS", nodes: 3, start: startMillraceTLS}
 	withoutTLS  = &subject{name: "without TLS", nodes: 3, start: startMillrace}
 	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
-	released1   = &subject{name: "Millrace 0.3", nodes: 1, start: startReleased}
-	released3   = &subject{name: "Millrace 0.3", nodes: 3, start: startReleased}
+	released1   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleased}
+	released3   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startReleased}
 	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: useRabbit}
 	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: useRabbit}
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
@@ -75,9 +75,9 @@ func startMillrace(t *testing.T, _ *run, s *subject) *broker {
 
 func startReleased(t *testing.T, _ *run, s *subject) *broker {
 	if s.nodes == 1 {
-		return millraceOf(harness.Release03.Start(t))
+		return millraceOf(harness.LastRelease.Start(t))
 	}
-	return millraceOf(harness.Release03.StartCluster(t, s.nodes).Nodes...)
+	return millraceOf(harness.LastRelease.StartCluster(t, s.nodes).Nodes...)
 }
 
 func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {

@@ -91,10 +91,10 @@ func measureLocalReading(t *testing.T, chunks string, with burst, bursts int) {
 		b.fillCache(largeBurst)
 		return func() float64 { return float64(s.messages) / s.read().time }
 	}
-	nodes := []*harness.Node{harness.Start(t), harness.Release03.Start(t)}
+	nodes := []*harness.Node{harness.Start(t), harness.LastRelease.Start(t)}
 	const subscriptionsMax = 255
 	now, before, ratios := inTurn(min(15**relayRounds, subscriptionsMax), reading(nodes[0]), reading(nodes[1]))
-	printRatio(t, "local reading of "+chunks+" chunks, to release 0.3", ratios, "≥", 0.97, fmt.Sprintf("%.0f and %.0f messages/s", Median(now), Median(before)))
+	printRatio(t, "local reading of "+chunks+" chunks, to release "+harness.LastRelease.Name, ratios, "≥", 0.97, fmt.Sprintf("%.0f and %.0f messages/s", Median(now), Median(before)))
 	for _, n := range nodes {
 		n.Kill()
 	}

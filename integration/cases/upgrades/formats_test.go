@@ -60,7 +60,7 @@ func TestFormats_record(t *testing.T) {
 	if !*recordRelease {
 		t.Skip("needs -record-release")
 	}
-	release := harness.Releases[len(harness.Releases)-1]
+	release := harness.LastRelease
 	into := filepath.Join(releasesDir, release.Name)
 	if err := os.Mkdir(into, 0o755); err != nil { // the data of a release never changes
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func TestUpgrade_releasedData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := harness.Release03.Start(t, rig.TrackingSettings...)
+			n := harness.LastRelease.Start(t, rig.TrackingSettings...)
 			d := newReleasedData(t, n)
 			d.fill()
 			d.joinGroup() // and is in it at the end

@@ -30,7 +30,7 @@ func TestUpgrade_rolling(t *testing.T) {
 }
 
 func upgradeUnderLoad(t *testing.T, release *harness.Release) {
-	if release != harness.Releases[len(harness.Releases)-1] {
+	if release != harness.LastRelease {
 		harness.LongCase(t)
 	}
 	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
@@ -67,7 +67,11 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		first.Run(t, "stream", "delete", "early", "--yes").Want(0)
 		rig.RefusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
 	}
-	changeUnrecorded(t, first, last)
+	if catalog.KnownBy(release.Name+".0") < catalog.Release04 {
+		changeUnrecorded(t, first, last)
+	} else {
+		rig.WantCommand(t, first, "events meanwhile", 0, "created stream")
+	}
 	restart(first, "taken back", func() error { return first.TryDowngrade(release) })
 	for _, n := range c.Cluster.Nodes {
 		restart(n, "upgraded", n.TryUpgrade)
