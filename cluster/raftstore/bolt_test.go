@@ -11,11 +11,12 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// releasedEntry is what releases 0.1 to 0.3 write for the entry of the test.
+// releasedEntry is what releases 0.1 to 0.4 write for the entry of the test.
 const releasedEntry = "86aa417070656e6465644174af010000000edce5e80000000005ffffa444617461a464617461aa457874656e73696f6e73c0a5496e64657807a45465726d02a45479706504"
 
 func TestBolt_keepsTheFormatOfTheReleases(t *testing.T) {
-	s, err := openBolt(filepath.Join(t.TempDir(), File))
+	path := filepath.Join(t.TempDir(), File)
+	s, err := openBolt(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,31 +29,19 @@ func TestBolt_keepsTheFormatOfTheReleases(t *testing.T) {
 	if err := errors.Join(s.StoreLog(&entry), s.SetUint64([]byte("CurrentTerm"), 2), s.GetLog(7, &got)); err != nil || fmt.Sprint(got) != fmt.Sprint(entry) {
 		t.Fatalf("read %v: %v", got, err)
 	}
-	_ = s.View(func(tx *bbolt.Tx) error {
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	file, err := bbolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	_ = file.View(func(tx *bbolt.Tx) error {
 		value, term := tx.Bucket([]byte("logs")).Get([]byte("\x00\x00\x00\x00\x00\x00\x00\x07")), tx.Bucket([]byte("conf")).Get([]byte("CurrentTerm"))
 		if got := fmt.Sprintf("%x %x", value, term); got != releasedEntry+" 0000000000000002" {
 			t.Errorf("the file has %s", got)
 		}
 		return nil
 	})
-}
-
-func TestBolt_deletesExactlyTheRange(t *testing.T) {
-	s, err := openBolt(filepath.Join(t.TempDir(), File))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	var entries []*raft.Log
-	for i := range uint64(1000) {
-		entries = append(entries, &raft.Log{Index: i + 1})
-	}
-	if err := errors.Join(s.StoreLogs(entries), s.DeleteRange(1, 400), s.DeleteRange(601, 2000)); err != nil {
-		t.Fatal(err)
-	}
-	first, _ := s.FirstIndex()
-	last, _ := s.LastIndex()
-	if err := s.GetLog(400, new(raft.Log)); first != 401 || last != 600 || !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("the log has %d to %d, and a deleted entry gives %v", first, last, err)
-	}
 }

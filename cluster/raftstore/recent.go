@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/millrace/millrace/segstore/vfs"
 )
@@ -65,7 +66,7 @@ type recentLog struct {
 func openRecent(disk vfs.FS, folder string, db database) (*recentLog, error) {
 	l := &recentLog{db: db, fs: disk, path: filepath.Join(folder, RecentFile), allowed: func() bool { return false }}
 	var err error
-	if l.generation, err = db.GetUint64(generationKey); err != nil && !errors.Is(err, errNoKey) {
+	if l.generation, err = db.GetUint64(generationKey); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 		return nil, err
 	}
 	if l.generation == 0 {

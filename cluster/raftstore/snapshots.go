@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	boltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // errStoreDamaged reports that entries of the metadata are lost. Raft alone would start
@@ -105,7 +106,7 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored raft.LogStore,
 		log.Error("a snapshot of the metadata is damaged and not used", "snapshot", worst)
 	}
 	term, err := votes.GetUint64([]byte("CurrentTerm"))
-	if err != nil && !errors.Is(err, errNoKey) {
+	if err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 		return nil, fmt.Errorf("read raft's term: %w", err)
 	}
 	last, err := stored.LastIndex()

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	boltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/millrace/millrace/segstore/vfs"
@@ -34,7 +36,7 @@ type Store struct {
 	Logs      raft.LogStore
 	Snapshots raft.SnapshotStore
 	*FailStop // the votes
-	bolt      *boltStore
+	bolt      *boltdb.BoltStore
 	recent    *recentLog
 	// file is a second handle on bolt's file, for Found.
 	file vfs.File
@@ -66,6 +68,14 @@ func Open(dir string, log hclog.Logger, failed func(error)) (*Store, error) {
 		return nil, errors.Join(fmt.Errorf("open raft store: %s: %w", folder, err), s.Close())
 	}
 	return s, nil
+}
+
+func openBolt(path string) (*boltdb.BoltStore, error) {
+	return boltdb.New(boltdb.Options{
+		Path: path,
+		// The free list is rebuilt at open, which spares a page in each sync.
+		BoltOptions: &bbolt.Options{Timeout: openTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
+	})
 }
 
 // open opens the snapshots, and makes every write check that bolt's file still exists.
