@@ -3,6 +3,7 @@ package segstore
 import (
 	"sync"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -17,8 +18,8 @@ type cache struct {
 	mu    sync.Mutex
 	max   int64
 	used  int64
-	order ring[*cachedLog] // one entry for each chunk put, oldest first
-	old   int              // entries at the front of order that the last ExpireCache left
+	order ring.Queue[*cachedLog] // one entry for each chunk put, oldest first
+	old   int                    // entries at the front of order that the last ExpireCache left
 	stats CacheStats
 }
 
@@ -33,7 +34,7 @@ type CacheStats struct {
 // Invariant: chunks have consecutive LSNs, and order holds at least as many
 // entries for this log as it has chunks.
 type cachedLog struct {
-	chunks ring[*Chunk]
+	chunks ring.Queue[*Chunk]
 }
 
 // logCache is the cache as one log uses it.
@@ -54,11 +55,11 @@ func (c *cache) put(l *cachedLog, ch *Chunk) {
 	ch.Retain()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := l.chunks.len(); n > 0 && l.chunks.at(n-1).Header.LSN+1 != ch.Header.LSN {
+	if n := l.chunks.Len(); n > 0 && (*l.chunks.At(n - 1)).Header.LSN+1 != ch.Header.LSN {
 		c.drop(l, 0)
 	}
-	l.chunks.push(ch)
-	c.order.push(l)
+	l.chunks.Push(ch)
+	c.order.Push(l)
 	c.used += ch.memory()
 	c.stats.Chunks++
 	for c.used > c.max {
@@ -69,10 +70,10 @@ func (c *cache) put(l *cachedLog, ch *Chunk) {
 // evict lets the oldest chunk go. An entry whose log was truncated meanwhile evicts another chunk
 // of that log, or none.
 func (c *cache) evict() {
-	l := c.order.popFront()
+	l := c.order.Pop()
 	c.old = max(c.old-1, 0)
-	if l.chunks.len() > 0 {
-		c.forget(l.chunks.popFront())
+	if l.chunks.Len() > 0 {
+		c.forget(l.chunks.Pop())
 	}
 }
 
@@ -90,7 +91,7 @@ func (c *cache) expireOne() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.old == 0 {
-		c.old = c.order.len()
+		c.old = c.order.Len()
 		return false
 	}
 	c.evict()
@@ -107,10 +108,10 @@ func (c *cache) forget(ch *Chunk) {
 func (c *cache) get(l *cachedLog, lsn chunk.LSN) *Chunk {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := l.chunks.len(); n > 0 {
-		first := l.chunks.at(0).Header.LSN
+	if n := l.chunks.Len(); n > 0 {
+		first := (*l.chunks.At(0)).Header.LSN
 		if lsn >= first && lsn < first+chunk.LSN(n) {
-			ch := l.chunks.at(int(lsn - first))
+			ch := *l.chunks.At(int(lsn - first))
 			ch.Retain()
 			c.stats.Hits++
 			return ch
@@ -125,8 +126,8 @@ func (c *cache) truncate(l *cachedLog, above chunk.LSN) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	keep := 0
-	if n := l.chunks.len(); n > 0 {
-		if first := l.chunks.at(0).Header.LSN; above+1 > first {
+	if n := l.chunks.Len(); n > 0 {
+		if first := (*l.chunks.At(0)).Header.LSN; above+1 > first {
 			keep = min(n, int(above+1-first))
 		}
 	}
@@ -135,8 +136,8 @@ func (c *cache) truncate(l *cachedLog, above chunk.LSN) {
 
 // drop lets all but a log's first keep chunks go. mu is held.
 func (c *cache) drop(l *cachedLog, keep int) {
-	for l.chunks.len() > keep {
-		c.forget(l.chunks.popBack())
+	for l.chunks.Len() > keep {
+		c.forget(l.chunks.PopLast())
 	}
 }
 
@@ -146,45 +147,4 @@ func (c *cache) snapshot() CacheStats {
 	s := c.stats
 	s.Bytes, s.BytesMax = c.used, c.max
 	return s
-}
-
-// ring is a double-ended queue that allocates only to grow.
-type ring[T any] struct {
-	buf   []T // length a power of two, or 0
-	front int
-	n     int
-}
-
-func (r *ring[T]) len() int { return r.n }
-
-func (r *ring[T]) at(i int) T { return r.buf[(r.front+i)&(len(r.buf)-1)] }
-
-func (r *ring[T]) push(v T) {
-	if r.n == len(r.buf) {
-		grown := make([]T, max(16, 2*len(r.buf)))
-		for i := range r.n {
-			grown[i] = r.at(i)
-		}
-		r.buf, r.front = grown, 0
-	}
-	r.buf[(r.front+r.n)&(len(r.buf)-1)] = v
-	r.n++
-}
-
-func (r *ring[T]) popFront() T {
-	v := r.at(0)
-	var none T
-	r.buf[r.front] = none
-	r.front = (r.front + 1) & (len(r.buf) - 1)
-	r.n--
-	return v
-}
-
-func (r *ring[T]) popBack() T {
-	r.n--
-	at := (r.front + r.n) & (len(r.buf) - 1)
-	v := r.buf[at]
-	var none T
-	r.buf[at] = none
-	return v
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -32,7 +33,7 @@ type loader struct {
 	windowsMax int
 
 	mu     sync.Mutex // guards the fields below; never held during I/O
-	order  ring[window]
+	order  ring.Queue[window]
 	loaded map[window]bool
 }
 
@@ -75,12 +76,12 @@ func (l *loader) note(w window) (old window, full bool) {
 	defer l.mu.Unlock()
 	if !l.loaded[w] {
 		l.loaded[w] = true
-		l.order.push(w)
+		l.order.Push(w)
 	}
-	if l.order.len() <= l.windowsMax {
+	if l.order.Len() <= l.windowsMax {
 		return window{}, false
 	}
-	old = l.order.popFront()
+	old = l.order.Pop()
 	delete(l.loaded, old)
 	return old, true
 }

@@ -331,7 +331,7 @@ func TestCache_evictsTheOldest(t *testing.T) {
 	if s := c.snapshot(); s.Bytes != 0 || s.Chunks != 0 {
 		t.Errorf("%+v", s)
 	}
-	if !slices.Equal([]int{a.chunks.len(), b.chunks.len()}, []int{0, 0}) {
+	if !slices.Equal([]int{a.chunks.Len(), b.chunks.Len()}, []int{0, 0}) {
 		t.Error("chunks are left")
 	}
 }

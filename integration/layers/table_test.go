@@ -29,7 +29,7 @@ var layers = []layer{
 		reason: "the client must work with any broker of this protocol"},
 	{path: "tracking", may: []string{"segstore/chunk"},
 		reason: "stored offsets are folded from chunks, whoever stores or sends those"},
-	{path: "segstore", may: []string{"tracking", "internal/disks"},
+	{path: "segstore", may: []string{"tracking", "internal/disks", "internal/ring"},
 		reason: "a log must be recovered and inspected without leaders or clients"},
 	{path: "replication", may: []string{"segstore/...", "tracking", "internal/disks", "internal/fields", "internal/ring"},
 		reason: "replicas take their assignments as values, wherever those come from"},
