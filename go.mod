@@ -35,6 +35,8 @@ require (
 	golang.org/x/term v0.48.0
 )
 
+require golang.org/x/sync v0.25.0
+
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect

@@ -8,7 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
@@ -84,16 +85,15 @@ func routingOf(view *catalog.State, f *catalog.Feed, o *offer, notes []Mirror) *
 
 // each calls do for all indexes below n, some at a time.
 func each(n int, do func(int)) {
-	var all sync.WaitGroup
-	slots := make(chan struct{}, stepsAtOnce)
+	var all errgroup.Group
+	all.SetLimit(stepsAtOnce)
 	for i := range n {
-		slots <- struct{}{}
-		all.Go(func() {
+		all.Go(func() error {
 			do(i)
-			<-slots
+			return nil
 		})
 	}
-	all.Wait()
+	_ = all.Wait() // do returns no error
 }
 
 // adoption gives one stream of a source its mirror.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -58,16 +60,15 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []plan
 // fence starts this node's replicas where necessary, and fences them.
 func (f Fencer) fence(ctx context.Context, requests []planner.FenceRequest) []planner.FenceAnswer {
 	answers := make([]planner.FenceAnswer, len(requests))
-	var work sync.WaitGroup
-	slots := make(chan struct{}, opensMax)
+	var work errgroup.Group
+	work.SetLimit(opensMax)
 	for i, q := range requests {
-		slots <- struct{}{}
-		work.Go(func() {
+		work.Go(func() error {
 			answers[i].Err = f.Host.startFenced(q.Stream)
-			<-slots
+			return nil
 		})
 	}
-	work.Wait()
+	_ = work.Wait() // each answer has its own error
 	var fences []replication.FenceRequest
 	var of []int // each fence's index in answers
 	for i, q := range requests {

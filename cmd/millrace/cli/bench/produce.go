@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/wire"
@@ -76,15 +77,12 @@ func (r *Runner) run(ctx context.Context, producers []*producer, begin time.Time
 }
 
 // inParallel calls run for all workers at once, waits for them and returns the first failure.
-func inParallel[T any](workers []T, run func(T) error) (first error) {
-	failures := make(chan error, len(workers))
+func inParallel[T any](workers []T, run func(T) error) error {
+	var all errgroup.Group
 	for _, w := range workers {
-		go func() { failures <- run(w) }()
+		all.Go(func() error { return run(w) })
 	}
-	for range workers {
-		first = cmp.Or(first, <-failures)
-	}
-	return first
+	return all.Wait()
 }
 
 // producer publishes on a connection of its own.
