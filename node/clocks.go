@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -79,14 +80,14 @@ func (k *clocks) run(ctx context.Context) {
 	for {
 		k.askAll()
 		k.compare()
-		wait := clocksEvery
+		pause := clocksEvery
 		if k.enough() {
 			backoff = clocksEveryFirst
 		} else {
-			wait = min(backoff, clocksEvery)
-			backoff = 2 * wait
+			pause = min(backoff, clocksEvery)
+			backoff = 2 * pause
 		}
-		if !sleep(ctx, wait) {
+		if !wait.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -206,7 +207,7 @@ func (k *clocks) start(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
 	defer cancel()
 	for !k.enough() {
-		if !sleep(ctx, 5*time.Millisecond) {
+		if !wait.Sleep(ctx, 5*time.Millisecond) {
 			k.log.Warn("too few nodes have reported their time; retention by age waits for more", "clocks", len(k.now())+1, "members", len(k.others())+1)
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -78,7 +79,7 @@ func (n *Node) importDefinitions(ctx context.Context) error {
 	}
 	if !done(ctx) {
 		n.tasks.run(func(ctx context.Context) {
-			for finished := false; !finished && sleep(ctx, importAgainAfter); {
+			for finished := false; !finished && wait.Sleep(ctx, importAgainAfter); {
 				finished = done(ctx)
 			}
 		})
@@ -90,7 +91,7 @@ func (n *Node) importDefinitions(ctx context.Context) error {
 func (n *Node) awaitFounders(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, foundersTimeout)
 	defer cancel()
-	for running := true; running; running = sleep(ctx, foundersEvery) {
+	for running := true; running; running = wait.Sleep(ctx, foundersEvery) {
 		up := 0
 		for member := range n.cluster.View().Nodes() {
 			if n.cluster.Up(member.ID) {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -94,7 +95,7 @@ const freeSpaceCheckEvery = 250 * time.Millisecond
 // watchFreeSpace tells the other nodes whether the disk has enough free space for more replicas, until
 // ctx ends.
 func (s *storage) watchFreeSpace(ctx context.Context) {
-	for was := false; sleep(ctx, freeSpaceCheckEvery); {
+	for was := false; wait.Sleep(ctx, freeSpaceCheckEvery); {
 		disk, _ := s.replicas.Disk() // without limits it is all zero, which is not tight
 		tight := disks.IsTight(disk.Free, disk.Total, disk.Limits.Low)
 		if tight == was {

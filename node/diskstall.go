@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -74,7 +75,7 @@ func (n *Node) withdraw(on bool) {
 
 func (w *stallWatch) run(ctx context.Context, probe chan<- struct{}) {
 	judge, began := disks.Judge{StallAfterMS: w.stallAfter.Milliseconds()}, time.Now()
-	for before := disks.Sound; sleep(ctx, disks.ReadEveryMS*time.Millisecond); {
+	for before := disks.Sound; wait.Sleep(ctx, disks.ReadEveryMS*time.Millisecond); {
 		waiting, synced, fastest := w.times.Read()
 		now := judge.Observe(time.Since(began).Milliseconds(), disks.Reading{WaitingMS: waiting.Milliseconds(), Synced: synced, FastestMS: fastest.Milliseconds()})
 		if own := now | before&disks.Withdrawn; w.cluster.Withdraws(own) && !disks.Needed(own, w.cluster.Holdings()) {

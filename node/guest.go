@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -94,7 +95,7 @@ func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, 
 		level = hclog.Warn
 	}
 	var logged time.Time
-	for running := true; running; running = sleep(ctx, guestCheckEvery) {
+	for running := true; running; running = wait.Sleep(ctx, guestCheckEvery) {
 		if user, exists := c.View().User(guest); exists && user.Hash != checked { // checking a password is expensive
 			if checked = user.Hash; prover.Proves(checked, []byte(guest)) {
 				g.proven.Store(checked)

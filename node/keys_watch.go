@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -38,7 +39,7 @@ func (n *Node) watchKeys(ctx context.Context) {
 		return
 	}
 	var shakes handshakes
-	for running := true; running; running = sleep(ctx, keysCheckEvery) {
+	for running := true; running; running = wait.Sleep(ctx, keysCheckEvery) {
 		report := admin.JudgeCertificates(describeKeys(n.certificates, n.network.keys), time.Now())
 		if n.certificates != nil {
 			report.Unloadable = n.certificates.status().Error

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // memoryAlarm stops publishers before the node runs out of memory. Above its limit, Go
@@ -44,7 +45,7 @@ func (m *memoryAlarm) setLimit(bytes int64) {
 
 // follow keeps the limit at the node's share of what the machine has, until ctx ends.
 func (m *memoryAlarm) follow(ctx context.Context, root fs.FS, log hclog.Logger) {
-	for sleep(ctx, machineCheckEvery) {
+	for wait.Sleep(ctx, machineCheckEvery) {
 		// Without any bound, the files could not be read this time.
 		if found := machineMemory(root); found.Bytes > 0 && found.share() != m.limit.Load() {
 			m.setLimit(found.share())
@@ -79,7 +80,7 @@ func (m *memoryAlarm) problem() string {
 
 // watch measures the memory until ctx ends.
 func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hclog.Logger) {
-	for sleep(ctx, memoryCheckEvery) {
+	for wait.Sleep(ctx, memoryCheckEvery) {
 		if m.on.Load() {
 			runtime.GC() // without publishers, nothing else would trigger a collection
 		}
@@ -100,7 +101,7 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 // returnMemory expires cached chunks and gives unused memory back to the system, until ctx ends.
 func (n *Node) returnMemory(ctx context.Context) {
 	var watch idleWatch
-	for sleep(ctx, idleInterval) {
+	for wait.Sleep(ctx, idleInterval) {
 		clients := n.broker.Stats()
 		if watch.Due(idleSample{
 			ClientBytes:   clients.SentBytes + clients.ReceivedBytes,

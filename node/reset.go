@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // A password is reset through two files in the data directory, because the right to write
@@ -75,7 +76,7 @@ func ResetPassword(ctx context.Context, dir, user, hash string) (promoted bool, 
 	}
 	defer turn.Close()
 	for errors.Is(syscall.Flock(int(turn.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
-		if !sleep(ctx, resetAnswerEvery) {
+		if !wait.Sleep(ctx, resetAnswerEvery) {
 			return false, ErrResetUnanswered
 		}
 	}
@@ -83,7 +84,7 @@ func ResetPassword(ctx context.Context, dir, user, hash string) (promoted bool, 
 	if err := writeReset(dir, resetRequestFile, request); err != nil {
 		return false, err
 	}
-	for sleep(ctx, resetAnswerEvery) {
+	for wait.Sleep(ctx, resetAnswerEvery) {
 		var answer resetAnswer
 		if readReset(dir, resetAnswerFile, &answer) != nil || answer.ID != request.ID {
 			continue
@@ -161,7 +162,7 @@ func takeResetRequest(dir string) (request resetRequest, err error) {
 // serveResets answers requests until ctx ends.
 func serveResets(ctx context.Context, dir string, c *cluster.Cluster, log hclog.Logger) {
 	refused := "" // a file that can't be removed is logged once
-	for sleep(ctx, resetRequestEvery) {
+	for wait.Sleep(ctx, resetRequestEvery) {
 		request, err := takeResetRequest(dir)
 		if err != nil {
 			if !errors.Is(err, fs.ErrNotExist) && err.Error() != refused {

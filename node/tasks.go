@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -55,14 +54,4 @@ func (t *tasks) fail(err error) {
 func (t *tasks) wait() {
 	t.setFailed(errors.New("the node was stopped"))
 	t.group.Wait()
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/nettest"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -226,7 +227,7 @@ func TestTogether_strangersCertificate(t *testing.T) {
 	defer cancel()
 	go func() { // the stranger would keep asking for ever
 		defer cancel()
-		for !strings.Contains(readiness(two.HTTPAddr), "certificate") && sleep(ctx, 10*time.Millisecond) {
+		for !strings.Contains(readiness(two.HTTPAddr), "certificate") && wait.Sleep(ctx, 10*time.Millisecond) {
 		}
 	}()
 	n, err := Start(ctx, two, "test", hclog.NewNullLogger())

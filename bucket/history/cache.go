@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -168,7 +169,7 @@ func (c *cache) reserve(bytes int) (*segstore.Chunk, error) {
 	}
 	defer func() { <-c.turn }()
 	for !c.evictFor(int64(segstore.BlockBytes(bytes)) + blockOverhead) {
-		if !sleep(c.context, memoryPollEvery) {
+		if !wait.Sleep(c.context, memoryPollEvery) {
 			return nil, c.context.Err()
 		}
 	}

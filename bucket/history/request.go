@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -113,7 +114,7 @@ func (r *request) persist() (*block, error) {
 			alone := service.catchUp(ctx) != nil
 			asked = alone || denied
 		}
-		sleep(ctx, pause)
+		wait.Sleep(ctx, pause)
 		pause = min(2*pause, pauseMax)
 	}
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -75,7 +76,7 @@ func New(ctx context.Context, c Config) *Service {
 
 // Run frees unused memory until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	for sleep(ctx, unusedFor/4) {
+	for wait.Sleep(ctx, unusedFor/4) {
 		s.cache.expire()
 	}
 }
@@ -213,14 +214,4 @@ func Empty(s *catalog.Stream, b *catalog.Bucket) bool {
 
 func markOf(o chunk.Offset, t chunk.Timestamp, totals catalog.Totals) retention.Mark {
 	return retention.Mark{Offset: o, Time: t, Bytes: totals.Bytes, Messages: totals.Messages}
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // claimer renews the cluster's claim while this node leads the metadata. It lists the claims,
@@ -40,7 +41,7 @@ func (c *claimer) run(ctx context.Context) {
 		if _, err := c.config.current(ctx); err == nil {
 			break
 		}
-		if !sleep(ctx, c.config.tick()) {
+		if !wait.Sleep(ctx, c.config.tick()) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -82,7 +83,7 @@ func (n *node) consume(i chunk.Incarnation, pause time.Duration) error {
 	h, start, woken := n.history(i, current.Epoch), m.offsetAt(m.start), make(chan struct{}, 1)
 	r := segstore.NewReader(beforeLog{h.Open(), h, start}, 0)
 	defer r.Close()
-	r.Wake = func() { signal(woken) }
+	r.Wake = func() { wait.Signal(woken) }
 	for due := chunk.Offset(0); due < start; {
 		began := time.Now()
 		v, ok, err := r.Next(0)

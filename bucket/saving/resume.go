@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -357,7 +358,7 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 	}
 	err = s.config.do(ctx, end)
 	s.upkeep.forget()
-	signal(s.claimer.wake)
+	wait.Signal(s.claimer.wake)
 	return changes, err
 }
 

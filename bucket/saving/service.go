@@ -31,6 +31,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -222,7 +223,7 @@ func (s *Service) Claimed() bool {
 func (s *Service) report(ctx context.Context) {
 	c := s.config
 	own := catalog.BucketMember{Node: c.Metadata.Node(), URL: c.URL, KeepMillis: c.KeepDeleted.Milliseconds()}
-	for sleep(ctx, c.tick()) {
+	for wait.Sleep(ctx, c.tick()) {
 		b := c.Metadata.View().Bucket()
 		if b == nil {
 			s.ticksOff.Add(1)
@@ -303,24 +304,6 @@ func (f *failure) lasting(d time.Duration) error {
 		return nil
 	}
 	return f.err
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// signal wakes the reader of a channel of capacity 1.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // random never returns 0.

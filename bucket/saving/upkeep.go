@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -59,8 +60,8 @@ func (u *upkeep) claimed(claim catalog.Claim) {
 		u.written = written{}
 	}
 	u.claim = claim
-	signal(u.manifestDue)
-	signal(u.sweepDue)
+	wait.Signal(u.manifestDue)
+	wait.Signal(u.sweepDue)
 }
 
 // forget makes the next claim write a manifest and sweep.
@@ -126,7 +127,7 @@ func (u *upkeep) selectStreams(ctx context.Context) error {
 	}
 	for batch := range slices.Chunk(selected, selectedMax) {
 		err := u.config.do(ctx, &catalog.SaveStreams{Cluster: view.Bucket().Cluster, Streams: batch})
-		if err != nil || time.Since(began) > u.config.Interval/2 || len(batch) < selectedMax || !sleep(ctx, selectPause) {
+		if err != nil || time.Since(began) > u.config.Interval/2 || len(batch) < selectedMax || !wait.Sleep(ctx, selectPause) {
 			return err
 		}
 	}

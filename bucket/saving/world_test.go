@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/objects/objectstest"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -373,22 +374,22 @@ func (n *node) call(ctx context.Context, what string, late time.Duration, effect
 	switch fate := luck >> 48 % 5; {
 	case !faulty:
 	case fate == 0:
-		sleep(ctx, delay)
+		wait.Sleep(ctx, delay)
 		return errFault
 	case fate == 1: // the answer is lost
 		time.Sleep(delay)
 		_ = effect()
 		return errFault
 	case fate == 2: // it hangs
-		sleep(ctx, 30*time.Second)
+		wait.Sleep(ctx, 30*time.Second)
 		return errFault
 	case fate == 3: // it arrives after the caller has given up
 		n.group.Go(func() {
-			if sleep(n.t.Context(), time.Duration(luck>>4%uint64(late))) {
+			if wait.Sleep(n.t.Context(), time.Duration(luck>>4%uint64(late))) {
 				_ = effect()
 			}
 		})
-		sleep(ctx, delay)
+		wait.Sleep(ctx, delay)
 		return errFault
 	default: // it is slow
 		delay *= 100

@@ -1,5 +1,5 @@
-// Package wait lets a connection wait without outliving its client.
+// Package wait lets a goroutine wait without outliving its connection or context.
 //
-// Waiter ends a wait when the broker stops or the socket closes. Broadcast wakes many
-// goroutines, and Signal wakes one. The package does not know what they wait for.
+// Waiter ends a wait when the broker stops or the socket closes, and Sleep when a context ends.
+// Broadcast wakes many goroutines, and Signal wakes one. The package does not know what they wait for.
 package wait

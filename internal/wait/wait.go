@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -53,6 +54,16 @@ func (w *Waiter) Pause(ready <-chan struct{}, timeout <-chan time.Time) error {
 		return err
 	}
 	return nil
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // Signal puts a token into a channel of capacity one, unless one is there already.
