@@ -146,9 +146,6 @@ func (g *Gossip) Listen(ctx context.Context, id identity.Identity) error {
 	return nil
 }
 
-// Listens tells whether Listen has succeeded.
-func (g *Gossip) Listens() bool { return g.list != nil }
-
 // bind starts memberlist on the configured address, behind a guard.
 func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 	at, err := net.ResolveTCPAddr("tcp", g.config.Addr)
