@@ -92,8 +92,8 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
-step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long
-step crash-short go test ./segstore -run '^Test(Crash|Faults)_' -count 1 -timeout 0 -v -crash.full # CI walks a sample
+step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long -exhaustive
+step crash-short go test ./segstore -count 1 -timeout 0 -v -exhaustive # CI takes a sample
 step race scripts/race.sh -short=false -count 1
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh

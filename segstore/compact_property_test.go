@@ -211,6 +211,9 @@ func TestCompact_anyInput(t *testing.T) {
 	rolls := map[plan.RollKind]int{}
 	var pieces uint64
 	for seed := uint64(0); seed < 25; seed += uint64(stride()) {
+		if !testing.Short() && !Sampled(int(seed)) {
+			continue
+		}
 		w := newTwins(t, seed)
 		for step := range 200 {
 			w.step()
@@ -233,7 +236,9 @@ func TestCompact_anyInput(t *testing.T) {
 		must(t, w.plain.store.Close())
 	}
 	t.Logf("rolls %v, %d pieces of compaction", rolls, pieces)
-	if !testing.Short() && (rolls[plan.RollSize] < 50 || rolls[plan.RollControl] < 150 || rolls[plan.RollAge] < 20 || pieces < 80) {
+	each := SampleEach()
+	few := rolls[plan.RollSize] < 50/each || rolls[plan.RollControl] < 150/each || rolls[plan.RollAge] < 20/each || int(pieces) < 80/each
+	if few && !testing.Short() {
 		t.Errorf("too little happened: rolls %v, %d pieces of compaction", rolls, pieces)
 	}
 }

@@ -155,7 +155,7 @@ func faultScripts() (scripts []script) {
 	switch {
 	case *crashLong:
 		single, double = 1, 1
-	case *crashFull:
+	case *segstore.Exhaustive:
 		single, double = 1, 97
 	}
 	for n := 0; n < scriptsUpTo(2); n++ {
@@ -172,17 +172,21 @@ func faultScripts() (scripts []script) {
 // on without help.
 func TestFaults_everyOperationOfEveryStep(t *testing.T) {
 	segstore.OnlyComputes(t)
-	if cases := strikeAll(t, faultScripts()); cases < 1000 {
+	if cases := strikeAll(t, faultScripts()); cases < 1000/segstore.SampleEach() {
 		t.Errorf("only %d faults were struck", cases)
 	}
 }
 
-// strikeAll lets each operation of each script's last step fail in every way, and counts the faults.
+// strikeAll lets each sampled operation of each script's last step fail in every way, and counts the faults.
 func strikeAll(t *testing.T, scripts []script) (cases int) {
+	n := 0
 	for _, s := range scripts {
 		for _, fault := range diskFaults {
 			for _, kill := range []bool{false, true} {
 				for after := 0; ; after++ {
+					if n++; !segstore.Sampled(n) {
+						continue
+					}
 					struck, err := s.faultAt(fault.Fault, after, kill)
 					if err != nil {
 						t.Fatalf("%v\n  steps %s\n  %s at operation %d of the last one, killed after it: %v",

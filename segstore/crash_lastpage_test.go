@@ -34,12 +34,12 @@ func TestCrash_lastPageWrittenAgain(t *testing.T) {
 	segstore.OnlyComputes(t)
 	synctest.Test(t, func(t *testing.T) {
 		scripts := parseScripts(t, evictedScripts)
-		all, err := walk{statesMax: 16, statesMaxDeep: 1, deepEach: 64, goOnEach: 8, killsEach: 1, rotEach: 8}.walkAll(scripts)
+		all, err := walk{statesMax: 16, statesMaxDeep: 1, deepEach: 64, goOnEach: 8, killsEach: 1, rotEach: 8}.walkAll(segstore.Sample(scripts))
 		if err != nil {
 			t.Fatal(err)
 		}
 		fmt.Printf("FIGURE crash states with a last page that is written again: %s\n", all)
-		if cases := strikeAll(t, scripts); all.states < 500 || cases < 300 {
+		if cases := strikeAll(t, scripts); all.states < 500/segstore.SampleEach() || cases < 300/segstore.SampleEach() {
 			t.Errorf("only %d states and %d faults", all.states, cases)
 		}
 	})

@@ -83,7 +83,7 @@ func sharedScripts(t *testing.T, each int) (scripts []script) {
 			t.Fatalf("set-up %s leaves no record in the shared log: idle %v, %v", setup, idle, err)
 		}
 		for _, first := range letters {
-			if n++; n%each == 0 || *crashLong || *crashFull {
+			if n++; n%each == 0 || *crashLong || *segstore.Exhaustive {
 				scripts = append(scripts, script{setup, string(first)})
 			}
 			for _, second := range letters {
@@ -100,12 +100,12 @@ func sharedScripts(t *testing.T, each int) (scripts []script) {
 func TestCrash_sharedLog(t *testing.T) {
 	segstore.OnlyComputes(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
-	all, err := walk{statesMax: 4, statesMaxDeep: 1, deepEach: 64, goOnEach: 8, killsEach: 8, rotEach: 8}.walkAll(sharedScripts(t, 4))
+	all, err := walk{statesMax: 4, statesMaxDeep: 1, deepEach: 64, goOnEach: 8, killsEach: 8, rotEach: 8}.walkAll(segstore.Sample(sharedScripts(t, 4)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	fmt.Printf("FIGURE crash states with the shared log: %s\n", all)
-	if all.states < 2000 {
+	if all.states < 2000/segstore.SampleEach() {
 		t.Errorf("only %d states", all.states)
 	}
 }
@@ -116,11 +116,11 @@ func TestFaults_sharedLog(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	var some []script
 	for i, s := range sharedScripts(t, 1000) {
-		if i%2 == 1 || *crashLong || *crashFull {
+		if i%2 == 1 || *crashLong || *segstore.Exhaustive {
 			some = append(some, s)
 		}
 	}
-	if cases := strikeAll(t, some); cases < 1000 {
+	if cases := strikeAll(t, some); cases < 1000/segstore.SampleEach() {
 		t.Errorf("only %d faults were struck", cases)
 	}
 }

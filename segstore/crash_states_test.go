@@ -14,7 +14,6 @@ import (
 
 var (
 	crashReplay = flag.String("crash.replay", "", "visit the one place that a violation named")
-	crashFull   = flag.Bool("crash.full", false, "walk all short scripts, not only some")
 	crashLong   = flag.Bool("crash.long", false, "walk all scripts of -crash.from to -crash.to, and each wider")
 	crashFrom   = flag.Int("crash.from", 0, "first script of a long walk")
 	crashTo     = flag.Int("crash.to", 0, "script behind the last one of a long walk, 0 for all")
@@ -25,9 +24,8 @@ const (
 	// statesMin is the least that a full walk over the short scripts must see,
 	// all different.
 	statesMin = 50_000
-	// sampleEach: where neither -crash.full nor -crash.long asks for more, each
-	// how many scripts are walked.
-	sampleEach = 11
+	// scriptStride thins out the short scripts before the sample is taken, because they are many.
+	scriptStride = 7
 )
 
 // setups are what scripts start from: an empty log, a little one, one of two
@@ -104,8 +102,8 @@ func TestCrash_everyState(t *testing.T) {
 		walkLong(t, how)
 	default:
 		scripts := shortScripts(t)
-		each := sampleEach
-		if *crashFull {
+		each := scriptStride
+		if *segstore.Exhaustive {
 			each = 1
 		}
 		var some []script
@@ -113,12 +111,12 @@ func TestCrash_everyState(t *testing.T) {
 			some = append(some, scripts[n])
 		}
 		begin := time.Now()
-		all, err := how.walkAll(some)
+		all, err := how.walkAll(segstore.Sample(some))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Log(all.String(), time.Since(begin).Round(time.Millisecond))
-		if all.states < statesMin/each {
+		if all.states < statesMin/each/segstore.SampleEach() {
 			t.Errorf("only %d states", all.states)
 		}
 		if each == 1 {
@@ -134,7 +132,7 @@ var holeScripts = []string{"eash:bs", "ehasc:rbs", "ehbrbs:t", "ehbrbs:m", "ehbr
 func TestCrash_everyStateWithHoles(t *testing.T) {
 	segstore.OnlyComputes(t)
 	var scripts []script
-	for _, text := range holeScripts {
+	for _, text := range segstore.Sample(holeScripts) {
 		s, err := parseScript(text)
 		if err != nil {
 			t.Fatal(err)

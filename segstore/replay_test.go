@@ -97,6 +97,9 @@ func TestReplay_survivesAnotherPowerLoss(t *testing.T) {
 		t.Fatalf("only %d states", len(states))
 	}
 	for i := 0; i < len(states); i += stride() {
+		if !testing.Short() && !Sampled(i) {
+			continue
+		}
 		wantManyReplayed(t, states[i])
 	}
 }

@@ -98,6 +98,9 @@ func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
 			one := &oneFile{content: append([]byte(nil), content...)}
 			i := 0
 			for bit := w; bit < 8*len(content); bit += workers {
+				if !Sampled(bit) {
+					continue
+				}
 				at := int64(bit / 8)
 				for i < len(chunks) && at >= chunks[i].to {
 					i++
@@ -127,7 +130,7 @@ func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
 	}
 	work.Wait()
 	t.Logf("FIGURE flipped bits: each of %d bits of a sealed segment of 16 KiB found and named, in %d ms",
-		8*len(content), time.Since(begin).Milliseconds())
+		8*len(content)/SampleEach(), time.Since(begin).Milliseconds())
 }
 
 // The same bits, met by the scrub: it marks the segment, and names the chunks
@@ -144,6 +147,9 @@ func TestScrubber_everyBitOf16KiB(t *testing.T) {
 	one := &oneFile{content: content}
 	i := 0
 	for bit := range 8 * len(content) {
+		if !Sampled(bit) {
+			continue
+		}
 		at := int64(bit / 8)
 		for i < len(chunks) && at >= chunks[i].to {
 			i++

@@ -91,7 +91,7 @@ func notice(root, overlay, test string) (string, error) {
 		if seen, err := failure(failed, "segstore", "."); err == nil {
 			return seen, nil
 		}
-		if seen, err := failure(failed, "segstore", "-run", "^TestCrash_|^TestFaults_", ".", "-args", "-crash.full"); err == nil {
+		if seen, err := failure(failed, "segstore", ".", "-args", "-exhaustive"); err == nil {
 			return seen, nil
 		}
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
