@@ -15,6 +15,9 @@ import (
 // A cut delays data instead of dropping it, as TCP does across an outage. The data arrives late and
 // in order, unless the sender gives up first. Gossip bypasses the proxies and so never sees a cut.
 type Network struct {
+	// Link carries the traffic between all nodes.
+	Link Link
+
 	mu   sync.Mutex // guards all below
 	cond *sync.Cond // on mu; signals a change of cut or over
 	cut  map[direction]bool
@@ -115,7 +118,8 @@ func (w *Network) proxy(t testing.TB, node, addr string) string {
 
 // pass serves one connection to a node.
 func (w *Network) pass(in net.Conn, node, addr string) {
-	defer in.Close()
+	toDialer := w.Link.writer(in, &w.Link.toClient)
+	defer toDialer.Close()
 	hello, from, err := readHello(in)
 	if err != nil || !w.await(direction{from, node}) {
 		return
@@ -124,25 +128,21 @@ func (w *Network) pass(in net.Conn, node, addr string) {
 	if err != nil {
 		return
 	}
-	defer out.Close()
-	if _, err := out.Write(hello); err != nil {
-		return
-	}
-	back := make(chan struct{})
 	go func() {
-		defer close(back)
-		w.pump(out, in, direction{node, from})
+		toNode := w.Link.writer(out, &w.Link.toServer)
+		defer toNode.Close() // nodes never half-close
+		if _, err := toNode.Write(hello); err == nil {
+			w.pump(in, toNode, direction{from, node})
+		}
 	}()
-	w.pump(in, out, direction{from, node})
-	<-back
+	w.pump(out, toDialer, direction{node, from})
 }
 
 // pump copies one direction until EOF, which a cut delays too. If the receiver has gone, pump
 // discards the data. The sender must learn of that only through the opposite direction, which may
 // be cut.
-func (w *Network) pump(from, to net.Conn, d direction) {
-	defer to.Close() // nodes never half-close
-	buf := make([]byte, 64<<10)
+func (w *Network) pump(from io.Reader, to io.Writer, d direction) {
+	buf := make([]byte, packetBytesMax)
 	for taken := true; ; {
 		n, err := from.Read(buf)
 		if !w.await(d) || err != nil {
