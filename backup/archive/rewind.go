@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // rewinder works out the state of a stream at an earlier time.
@@ -101,4 +102,31 @@ func (c *Contents) RewindOffsets() {
 			c.Offsets[i].Offset = min(o.Offset, c.Next-1)
 		}
 	}
+}
+
+// Lower moves each of the newest stored offsets back to an earlier one of the same consumer, but not before
+// the stream's first message. A consumer without an earlier offset goes back to that message.
+//
+// A consumer may publish its results to another stream before it stores its offset. If that stream
+// returns to an earlier time than the offset does, the results are lost and nobody repeats the work.
+func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
+	resumed := make(map[string]chunk.Offset, len(earlier))
+	for _, o := range earlier {
+		resumed[o.Reference] = o.resumesAt()
+	}
+	lowered := slices.Clone(newest)
+	for i, o := range lowered {
+		if at := max(resumed[o.Reference], first); at < o.resumesAt() {
+			lowered[i].Offset = tracking.Before(at)
+		}
+	}
+	return lowered
+}
+
+// resumesAt returns the offset that the consumer reads next.
+func (o Offset) resumesAt() chunk.Offset {
+	if o.AtStart() {
+		return 0
+	}
+	return max(o.Offset, o.Offset+1) // operators may store the highest number
 }

@@ -140,7 +140,7 @@ func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) 
 				c.First, c.Next = d.Header.BaseOffset, d.Header.BaseOffset
 			}
 			h := d.Header
-			if h.BaseOffset > c.Next && h.BaseOffset%1e12 == 0 { // a reader is not told of a hole, but the disks must state it
+			if h.BaseOffset > c.Next && h.BaseOffset >= chunk.HoleEndMin { // a reader is not told of a hole, but the disks must state it
 				h.Hole = h.BaseOffset - c.Next
 			}
 			c.add(&h)

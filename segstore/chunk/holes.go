@@ -70,6 +70,42 @@ func (list Holes) Leave(next, shown Offset) (_ Holes, ok bool) {
 	return list.With(Hole{next, to}), true
 }
 
+// The end of a new hole comes from the time. The surviving copy can't provide it, because a second restore
+// of one backup knows nothing about the offsets that were assigned after the first. The end rises faster
+// than a stream does on average, so it is above the offsets of every earlier copy.
+const (
+	// HoleEndMin is the end of a hole at holeClockStart, and the lowest one.
+	HoleEndMin Offset = 1e12
+	// holeClockStart is 2025-01-01T00:00:00Z.
+	holeClockStart Timestamp = 1_735_689_600_000
+	// holeOffsetsPerMilli is four million messages a second. It reaches exactOffsetMax in 2096.
+	holeOffsetsPerMilli = 4000
+	// holeStep is added as often as needed if a stream is ahead of the time, such as one with a high
+	// initial offset. A fixed step keeps the end rising with the time.
+	holeStep Offset = 1e14
+	// exactOffsetMax is the highest integer that JavaScript and many JSON parsers keep exact.
+	exactOffsetMax Offset = 1<<53 - 1
+)
+
+// Skip returns the holes for a log that ends at next and must skip every offset that a lost copy may have
+// assigned until now. shown is the highest end offset that the lost copy is known to have had. ok is false
+// if the offsets are used up.
+func (list Holes) Skip(next, shown Offset, now Timestamp) (_ Holes, ok bool) {
+	highest := max(next, shown, list.End())
+	if highest > CopiedOffsetMax-holeStep {
+		return list, false
+	}
+	millis := Offset(max(now, holeClockStart) - holeClockStart)
+	to := HoleEndMin + min(millis, exactOffsetMax/holeOffsetsPerMilli)*holeOffsetsPerMilli
+	if to <= highest {
+		to += ((highest-to)/holeStep + 1) * holeStep
+	}
+	if to > exactOffsetMax && highest < exactOffsetMax {
+		to = highest + HoleEndMin // a wrong clock or a step must not use up the exact offsets
+	}
+	return list.With(Hole{next, to}), true
+}
+
 // With returns the holes before h, and h.
 func (list Holes) With(h Hole) Holes {
 	kept := list.Before(h.From)

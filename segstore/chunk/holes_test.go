@@ -45,3 +45,34 @@ func TestHoles_check(t *testing.T) {
 		}
 	}
 }
+
+// A second restore of one state continues above all that was published after the first.
+func TestHoles_skipRisesWithTheTime(t *testing.T) {
+	const now, year = holeClockStart + 6e10, 365 * 86_400_000
+	recent, _ := Holes{}.Skip(900, 0, now-1000)
+	for name, row := range map[string]struct {
+		list        Holes
+		next, shown Offset
+		at          Timestamp
+	}{
+		"an empty stream":             {at: now},
+		"just after another hole":     {list: recent, next: recent.End() + 5, at: now},
+		"a copy that lags behind one": {list: recent, next: 800, at: now},
+		"a clock that is behind":      {list: recent, next: 900, at: now - year},
+		"a high initial offset":       {next: 1.8e15, at: now},
+		"a source that was far ahead": {next: 900, shown: 1.8e15, at: now},
+		"in sixty years":              {next: 900, at: now + 60*year},
+	} {
+		first, _ := row.list.Skip(row.next, row.shown, row.at)
+		second, ok := row.list.Skip(row.next, row.shown, row.at+1000)
+		rises := first.End() > max(row.next, row.shown, row.list.End()) && second.End() >= first.End()+4e6
+		if !ok || !rises || second.End() >= 1<<53 || second.Check() != nil || second[len(second)-1].From != row.next {
+			t.Errorf("%s: %v, and a second later %v", name, first, second)
+		}
+	}
+	for _, wrong := range []Timestamp{-1, 0, now + 500*year, 1<<63 - 1} {
+		if got, _ := recent.Skip(900, 0, wrong); got.End() <= recent.End() || got.End() >= 1<<53 {
+			t.Errorf("at %d: %v", wrong, got)
+		}
+	}
+}

@@ -46,3 +46,8 @@ func (m *Until) Set(text string) error {
 	m.text = text
 	return nil
 }
+
+// AddNoGap adds --no-gap to a command that may shorten streams.
+func AddNoGap(cmd *cobra.Command, noGap *bool) {
+	cmd.Flags().BoolVar(noGap, "no-gap", false, "reuse the offsets of lost messages; consumers that have read those then skip new ones")
+}
