@@ -41,7 +41,7 @@ func (l *Link) Carried() (toServer, toClient int64) {
 // Proxy returns a loopback address that leads to target over the link.
 func (l *Link) Proxy(t testing.TB, target string) (addr string) {
 	t.Helper()
-	return "localhost:" + strconv.Itoa(l.balancer(t, net.ListenConfig{}, func() []string { return []string{target} }))
+	return "localhost:" + strconv.Itoa(l.balancer(t, net.ListenConfig{}, plainTargets(func() []string { return []string{target} })))
 }
 
 // Join copies between two connections until either ends, and closes both.

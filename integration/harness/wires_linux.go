@@ -60,6 +60,7 @@ type line struct {
 	mu        sync.Mutex // guards all below
 	cut       bool
 	is        Behaviour
+	latency   time.Duration // of the healthy line
 	random    *rand.Rand
 	free      time.Time // when the queued frames will all have been sent
 	disturbed int       // frames that met a cut or a Behaviour
@@ -147,7 +148,7 @@ func (l *line) take(now time.Time, frame []byte) {
 		due = l.free
 	}
 	select {
-	case l.frames <- underway{due.Add(l.is.Delay), frame}:
+	case l.frames <- underway{due.Add(l.latency + l.is.Delay), frame}:
 	default: // too many are under way
 	}
 }
@@ -181,6 +182,15 @@ func (w *Wires) CutBoth(a, b *Node) {
 
 // Shape sets the loss, delay and bandwidth from one node to another.
 func (w *Wires) Shape(from, to *Node, as Behaviour) { w.change(from, to, func(l *line) { l.is = as }) }
+
+// SetLatency delays the frames on all lines. It is no fault, so Heal keeps it.
+func (w *Wires) SetLatency(latency time.Duration) {
+	for _, l := range w.lines {
+		l.mu.Lock()
+		l.latency = latency
+		l.mu.Unlock()
+	}
+}
 
 // Disturbed counts the frames that have met a cut or a Behaviour.
 func (w *Wires) Disturbed() (frames int) {
