@@ -28,8 +28,8 @@ clients: ## test the official Go client, then install and test the others: all, 
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
 	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'
-torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, BINARY, OLD, BROKEN, CHECK and OUT
-	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
+torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, BINARY, OLD, BROKEN, CHECK and OUT
+	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, QUICK=1, SEEDS=1..10000, RESULTS=file to go on)

@@ -82,6 +82,10 @@ for run in {1..6}; do # three nodes and five take turns
 done
 step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1
 step torture-bucket-5 make torture SEED=32 TIME=5m OPERATOR=1 BUCKET=1 # five nodes
+step pipeline-1 make torture SEED=41 TIME=5m OPERATOR=1 PIPELINE=1
+step pipeline-2 make torture SEED=42 TIME=5m OPERATOR=1 PIPELINE=1 # five nodes
+step pipeline-3 make torture SEED=43 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1
+step pipeline-4 make torture SEED=44 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1 # five nodes
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade-0.1 make torture SEED=15 OLD=0.1
 step torture-upgrade-0.2 make torture SEED=16 OLD=0.2

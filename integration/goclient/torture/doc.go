@@ -2,6 +2,6 @@
 //
 // `make torture` runs TestTorture, and docs/reliability.md explains the options. The test builds the
 // binaries and starts itself again in a sandbox. There, package faults breaks a cluster while
-// package workload uses it and package operator runs commands. All three write a history. The outer
-// process then passes the history to the packages check and report.
+// the packages workload and pipeline use it and package operator runs commands. All write one history.
+// The outer process then passes the history to the packages check and report.
 package torture

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/goclient/torture/operator"
+	"github.com/millrace/millrace/integration/goclient/torture/pipeline"
 	"github.com/millrace/millrace/integration/goclient/torture/workload"
 	"github.com/millrace/millrace/integration/harness"
 )
@@ -38,8 +39,9 @@ type job struct {
 	Dir    string // gets the history, the logs and the report
 	Defect string
 	// Streams is the least number of streams.
-	Streams int
-	Bucket  bool
+	Streams  int
+	Bucket   bool
+	Pipeline bool
 }
 
 // run records a history. A run that ends early is no error here, because its history may say why.
@@ -83,7 +85,7 @@ func runInside(t *testing.T, spec string) {
 			t.Error(err)
 		}
 	}()
-	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped(), Operator: j.Plan.Operator, Bucket: j.Bucket}
+	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped(), Operator: j.Plan.Operator, Bucket: j.Bucket, Pipeline: j.Pipeline}
 	for i := range j.Plan.Nodes {
 		run.Nodes = append(run.Nodes, fmt.Sprint("n", i+1))
 	}
@@ -101,7 +103,14 @@ func runInside(t *testing.T, spec string) {
 		bucket = t.TempDir()
 		args = append(workload.BucketArgs(bucket), args...)
 	}
+	front := pipeline.NewBalancer(t)
+	if j.Pipeline {
+		args = append(front.NodeArgs(), args...)
+	}
 	injector := faults.Start(t, j.Plan, recorder, j.Dir, args...)
+	if j.Pipeline {
+		front.Route(injector.Cluster.Nodes...)
+	}
 	clients := workload.Start(t, injector.Cluster, recorder, j.Plan.Seed)
 	defer func() {
 		if t.Failed() || j.Defect != "" { // the cluster may never recover
@@ -112,18 +121,27 @@ func runInside(t *testing.T, spec string) {
 	if j.Bucket {
 		clients.WatchParts(bucket)
 	}
-	announce := clients.SetNodes
+	listeners := []func(members []*harness.Node){clients.SetNodes}
 	if j.Plan.Operator {
 		o := operator.Start(t, j.Plan.Program, j.Plan.Seed, recorder, injector.Cluster.Nodes, operated, bucket)
 		defer o.Stop()
 		injector.Employ(o, operated)
-		announce = func(members []*harness.Node) {
-			clients.SetNodes(members)
-			o.SetNodes(members)
-		}
+		listeners = append(listeners, o.SetNodes)
 	}
 	everywhere, all := workload.Streams()
-	injector.Run(everywhere, all, announce)
+	if j.Pipeline {
+		listeners = append(listeners, func(members []*harness.Node) { front.Route(members...) })
+		all = append(all, pipeline.Streams...)
+		p := pipeline.Start(t, front, injector.Cluster.Nodes[0], recorder)
+		defer p.Finish()
+		stopRestarts := p.RestartAtRandom(j.Plan.Seed)
+		defer stopRestarts()
+	}
+	injector.Run(everywhere, all, func(members []*harness.Node) {
+		for _, tell := range listeners {
+			tell(members)
+		}
+	})
 }
 
 // initScript is process 1 of a sandbox with root. When it ends, the kernel kills the nodes and

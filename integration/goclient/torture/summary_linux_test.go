@@ -59,6 +59,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if h.Run.Bucket {
 		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h))
 	}
+	if h.Run.Pipeline {
+		fmt.Printf("FIGURE pipeline: seed %d, %s\n", h.Run.Seed, check.Pipeline(h.Steps))
+	}
 	if h.Run.Operator {
 		printCommands(h)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/millrace/millrace/integration/defects"
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
+	"github.com/millrace/millrace/integration/goclient/torture/pipeline"
 	"github.com/millrace/millrace/integration/harness"
 )
 
@@ -32,6 +33,7 @@ var (
 	rounds  = flag.String("FAULTS", "", "cause only these faults, such as kill-leader,cut-leader+power-loss")
 	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
 	saved   = flag.Bool("BUCKET", false, "save all streams to a folder, and keep only their newest messages on the disks")
+	piped   = flag.Bool("PIPELINE", false, "run an application behind one address, with a delay on every link")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this release, commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")
@@ -104,7 +106,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 	if err != nil {
 		return "", err
 	}
-	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams, Bucket: *saved}
+	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams, Bucket: *saved, Pipeline: *piped}
 	if err := j.run(ctx); err != nil {
 		return "", err
 	}
@@ -127,6 +129,12 @@ func makePlan(ctx context.Context) (plan faults.Plan, err error) {
 	}
 	if *old != "" && *saved {
 		return plan, errors.New("older releases have no bucket, so OLD can't be used with BUCKET")
+	}
+	if *old != "" && *piped {
+		return plan, errors.New("older releases don't keep the pipeline's rule, so OLD can't be used with PIPELINE")
+	}
+	if *piped {
+		plan.Latency = pipeline.Latency
 	}
 	if *old != "" {
 		if plan.Old, err = oldProgram(*old); err != nil {

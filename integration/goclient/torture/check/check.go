@@ -1,6 +1,6 @@
 // Package check judges whether the cluster kept its promises in a history.
 //
-// It has the checkers V1 to V31 of integration/INVARIANTS.md. They read only the history. A checker
+// It has the checkers V1 to V32 of integration/INVARIANTS.md. They read only the history. A checker
 // reports what no correct cluster could have done, so it gives the cluster the benefit of every
 // doubt. It also counts what it has judged, and fails if that is nothing.
 //
@@ -23,7 +23,7 @@ const (
 	never       = time.Duration(1 << 62)
 )
 
-// checkers holds V1 to V31 in order. A checker judges either each stream or the whole history.
+// checkers holds V1 to V32 in order. A checker judges either each stream or the whole history.
 var checkers = []struct {
 	claim, unit string
 	stream      func(*resultBuilder, *stream)
@@ -60,10 +60,14 @@ var checkers = []struct {
 	{"a command leaves every confirmed message on a majority", "censuses", majorityHolds, nil},
 	{"status names a stream whose publisher waits", "answers", statusNamesTheStream, nil},
 	{"the operator's commands take effect during faults", "commands", nil, operatorWorked},
+	{"every confirmed order reaches every sink that wants it", "invoices due", nil, ordersArrive},
 }
 
 // ofOperator are the checkers that a run without the operator leaves out.
 var ofOperator = []string{"V28", "V29", "V31"}
+
+// ofPipeline is the checker that a run without the pipeline leaves out.
+const ofPipeline = "V32"
 
 // All runs every checker.
 func All(h *history.History) (verdicts []history.CheckResult) {
@@ -74,6 +78,9 @@ func All(h *history.History) (verdicts []history.CheckResult) {
 	for i, c := range checkers {
 		v := &resultBuilder{CheckResult: history.CheckResult{Checker: fmt.Sprint("V", i+1), Claim: c.claim, Unit: c.unit}}
 		if !h.Run.Operator && slices.Contains(ofOperator, v.Checker) {
+			continue
+		}
+		if !h.Run.Pipeline && v.Checker == ofPipeline {
 			continue
 		}
 		if c.whole != nil {

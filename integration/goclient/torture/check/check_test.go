@@ -45,7 +45,7 @@ func TestCheckers(t *testing.T) {
 }
 
 func TestEmptyHistoryFails(t *testing.T) {
-	for _, v := range All(&history.History{Run: history.Run{Operator: true}}) {
+	for _, v := range All(&history.History{Run: history.Run{Operator: true, Pipeline: true}}) {
 		if len(v.Findings) == 0 {
 			t.Errorf("%s passes without judging anything", v.Checker)
 		}
@@ -85,7 +85,7 @@ func parse(t *testing.T, script, skip string) *history.History {
 		end, err := time.ParseDuration(cmp.Or(last, first) + "s")
 		must(err)
 		sampled := kind == "leader" || kind == "usage" || kind == "status"
-		if !strings.Contains("stream fault leader status exit usage recovery replica command pause census", kind) {
+		if !strings.Contains("stream fault leader status exit usage recovery replica command pause census step", kind) {
 			kind = "op"
 		}
 		for at := start; at == start || sampled && at <= end; at += time.Second {
@@ -102,6 +102,7 @@ func parse(t *testing.T, script, skip string) *history.History {
 	must(err)
 	h.Streams = h.Streams[len(h.Streams)-1:]
 	h.Run.Operator = true
+	h.Run.Pipeline = true
 	return h
 }
 

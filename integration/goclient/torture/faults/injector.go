@@ -81,9 +81,13 @@ func Start(t testing.TB, plan Plan, recorder *history.Recorder, logs string, arg
 	}
 	if plan.Root {
 		in.Cluster, in.wires = harness.PrepareInNamespaces(t, count, !in.keys.certificates, args...)
+		in.wires.SetLatency(plan.Latency)
 		in.network = in.wires
 	} else {
-		in.Cluster, in.network = harness.PreparePartitionable(t, count, args...)
+		var proxies *harness.Network
+		in.Cluster, proxies = harness.PreparePartitionable(t, count, args...)
+		proxies.Link.SetRoundTrip(2 * plan.Latency)
+		in.network = proxies
 	}
 	steps, err := in.keys.rotation()
 	in.must(err)

@@ -36,6 +36,8 @@ type Plan struct {
 	Root bool
 	// Operator is set if the random operator takes part.
 	Operator bool
+	// Latency is the one-way delay between healthy nodes.
+	Latency time.Duration
 }
 
 // Validate reports a mistake in the plan.

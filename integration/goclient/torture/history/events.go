@@ -195,6 +195,8 @@ type Run struct {
 	Operator bool `json:"operator,omitempty"`
 	// Bucket is set if old messages leave the disks for a bucket.
 	Bucket bool `json:"bucket,omitempty"`
+	// Pipeline is set if the pipeline runs.
+	Pipeline bool `json:"pipeline,omitempty"`
 }
 
 // Finding is a violation that a checker has found.

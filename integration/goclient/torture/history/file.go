@@ -31,6 +31,7 @@ type Event struct {
 	Pause    *Pause    `json:"pause,omitempty"`
 	Census   *Census   `json:"census,omitempty"`
 	Part     *Part     `json:"part,omitempty"`
+	Step     *Step     `json:"step,omitempty"`
 }
 
 // History holds the events of a run, in the order in which they were recorded.
@@ -49,6 +50,7 @@ type History struct {
 	Pauses     []*Pause
 	Censuses   []*Census
 	Parts      []*Part
+	Steps      []*Step
 }
 
 // Read loads the history in a run's folder.
@@ -80,6 +82,7 @@ func Read(dir string) (*History, error) {
 		collect(&h.Pauses, e.Pause)
 		collect(&h.Censuses, e.Census)
 		collect(&h.Parts, e.Part)
+		collect(&h.Steps, e.Step)
 	}
 	return h, nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/wire"
@@ -114,7 +115,8 @@ func withoutReplica(run behaviour) behaviour {
 }
 
 func (s *session) dial(to target) (*client.Conn, error) {
-	conn, err := s.dialNode(s.nextNode(), timeout)
+	asked := s.nextNode()
+	conn, err := s.dialNode(asked, timeout)
 	if err != nil || to == anyNode {
 		return conn, err
 	}
@@ -123,12 +125,19 @@ func (s *session) dial(to target) (*client.Conn, error) {
 		return nil, err
 	}
 	conn.Abort()
-	for _, n := range *s.nodes.Load() {
-		if n.stream == addr {
-			return s.dialNode(n, timeout)
+	nodes := *s.nodes.Load()
+	leader := slices.IndexFunc(nodes, func(n node) bool { return n.stream == addr })
+	if leader < 0 { // the nodes may advertise a balancer
+		var stream admin.Stream
+		if err := asked.get("/api/v1/streams/%2F/"+s.stream.Name, &stream); err != nil {
+			return nil, err
 		}
+		leader = slices.IndexFunc(nodes, func(n node) bool { return n.name == stream.Leader })
 	}
-	return nil, client.ErrNoLeader
+	if leader < 0 {
+		return nil, client.ErrNoLeader
+	}
+	return s.dialNode(nodes[leader], timeout)
 }
 
 func (s *session) dialNode(n node, timeout time.Duration) (*client.Conn, error) {

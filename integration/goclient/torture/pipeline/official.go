@@ -1,0 +1,159 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+)
+
+// These programs use RabbitMQ's Go client. Each function is one session of a reconnect loop. The
+// library's package ha waits up to 15 s before each attempt, which is longer than the time between
+// two faults.
+
+// officialSession ends with the first error of any of the library's callbacks.
+type officialSession struct {
+	env  *stream.Environment
+	ctx  context.Context
+	fail context.CancelCauseFunc
+	mu   sync.Mutex // is held by step
+}
+
+func (a *app) withSession(ctx context.Context, use func(*officialSession) error) error {
+	env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri("rabbitmq-stream://guest:guest@" + a.Stream).
+		SetRequestedHeartbeat(heartbeat).SetRPCTimeout(heartbeat))
+	if err != nil {
+		return err
+	}
+	defer env.Close()
+	s := &officialSession{env: env}
+	s.ctx, s.fail = context.WithCancelCause(ctx)
+	s.fail(use(s))
+	return context.Cause(s.ctx)
+}
+
+// step runs the work of one callback at a time. After a failure it runs none, so that no offset
+// passes the failed message.
+func (s *officialSession) step(work func() error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return
+	}
+	if err := work(); err != nil {
+		s.fail(err)
+	}
+}
+
+// producer returns a function that publishes a document under its region, and waits for the confirm.
+func (s *officialSession) producer(name string) (publish func(body []byte) error, err error) {
+	region := func(m message.StreamMessage) string { return decode[document](m.GetData()[0]).Region }
+	producer, err := s.env.NewProducer(name, stream.NewProducerOptions().SetFilter(stream.NewProducerFilter(region)))
+	if err != nil {
+		return nil, err
+	}
+	confirms := producer.NotifyPublishConfirmation()
+	return func(body []byte) error {
+		if err := producer.BatchSend([]message.StreamMessage{amqp.NewMessage(body)}); err != nil {
+			return err
+		}
+		select {
+		case list := <-confirms:
+			if len(list) == 1 && list[0].IsConfirmed() {
+				return nil
+			}
+		case <-s.ctx.Done():
+		}
+		return errNotConfirmed
+	}, nil
+}
+
+func untilClosed[T any](ctx context.Context, closed <-chan T) error {
+	select {
+	case <-closed:
+	case <-ctx.Done():
+	}
+	return errConsumerGone
+}
+
+func officialPublisher(ctx context.Context, a *app) error {
+	return a.withSession(ctx, func(s *officialSession) (err error) {
+		publish := make([]func([]byte) error, len(partitions))
+		for i, partition := range partitions {
+			if publish[i], err = s.producer(partition); err != nil {
+				return err
+			}
+		}
+		return a.publishOrders(ctx, func(n int, body []byte) error { return publish[n%len(publish)](body) })
+	})
+}
+
+func officialWorker(ctx context.Context, a *app) error {
+	return a.withSession(ctx, func(s *officialSession) error {
+		publish, err := s.producer(invoices)
+		if err != nil {
+			return err
+		}
+		handle := func(c stream.ConsumerContext, m *amqp.Message) {
+			offset := c.Consumer.GetOffset()
+			s.step(func() error {
+				if err := publish(invoiceFor(m.GetData(), c.Consumer.GetStreamName())); err != nil {
+					return err
+				}
+				return c.Consumer.StoreCustomOffset(offset)
+			})
+		}
+		group, err := s.env.NewSuperStreamConsumer(orders, handle, stream.NewSuperStreamConsumerOptions().
+			SetConsumerName(billing).SetManualCommit().SetSingleActiveConsumer(stream.NewSingleActiveConsumer(s.afterStored)))
+		if err != nil {
+			return err
+		}
+		return untilClosed(s.ctx, group.NotifyPartitionClose(len(partitions)))
+	})
+}
+
+// afterStored tells where a worker continues when it gets a partition.
+func (s *officialSession) afterStored(partition string, active bool) stream.OffsetSpecification {
+	start := stream.OffsetSpecification{}.First()
+	s.step(func() error {
+		if !active {
+			return nil
+		}
+		stored, err := s.env.QueryOffset(billing, partition)
+		if errors.Is(err, stream.OffsetNotFoundError) {
+			return nil
+		}
+		start = start.Offset(stored + 1)
+		return err
+	})
+	return start
+}
+
+// fileSink keeps its offset in a file, which no command of the cluster can rewind.
+func fileSink(ctx context.Context, a *app) error {
+	file := filepath.Join(a.Dir, a.name)
+	start := stream.OffsetSpecification{}.First()
+	if text, err := os.ReadFile(file); err == nil {
+		start = start.Offset(decode[int64](text) + 1)
+	}
+	return a.withSession(ctx, func(s *officialSession) error {
+		reader, err := s.env.NewConsumer(invoices, func(c stream.ConsumerContext, m *amqp.Message) {
+			s.step(func() error {
+				a.process(m.GetData())
+				if err := os.WriteFile(file+".new", encode(c.Consumer.GetOffset()), 0o600); err != nil {
+					return err
+				}
+				return os.Rename(file+".new", file)
+			})
+		}, stream.NewConsumerOptions().SetOffset(start).SetManualCommit())
+		if err != nil {
+			return err
+		}
+		return untilClosed(s.ctx, reader.NotifyClose())
+	})
+}
