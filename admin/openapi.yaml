@@ -517,6 +517,8 @@ paths:
                     next_offset: {type: integer, description: After a promotion the end of the copy.}
                     continues_at: {type: integer, description: After a promotion the offset of the stream's first own message.}
                     warning: {type: string, description: Why a forced promotion leaves no hole.}
+                    rewound: {type: array, items: {type: string}, description: The consumers that a forced promotion has set back to the mirror's checkpoint.}
+                    ahead_base64: {type: array, items: {type: string}, description: The names in base64 of the consumers that may still be ahead of another stream. Rewind them.}
                     error: {type: string}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/switch:

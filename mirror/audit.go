@@ -165,8 +165,7 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 // unfollowed notes a virtual host of the source that no feed follows.
 func (a *audit) unfollowed(name string, section *definitions.File) {
 	for other := range a.here.Feeds() {
-		sameSource := slices.ContainsFunc(other.Source.HTTP, func(url string) bool { return slices.Contains(a.feed.Source.HTTP, url) })
-		if sameSource && (other.All || other.Source.VHost == name) {
+		if sameSource(other, a.feed) && (other.All || other.Source.VHost == name) {
 			return
 		}
 	}

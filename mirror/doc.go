@@ -25,4 +25,6 @@
 //     chunk, it must not begin after what the worker has read. Otherwise the mirror halts.
 //  4. A stream takes chunks from its worker or from publishers, never from both.
 //  5. A feed shortens the limits of an existing mirror only after the mirror was level (caught up) with that source.
+//  6. A forced promotion keeps a stored offset only if all other mirrors of the source have caught up since
+//     it arrived. Otherwise it rewinds the consumer, or names it (checkpoint.go).
 package mirror

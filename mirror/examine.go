@@ -81,7 +81,7 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 		return nil, errNothing
 	}
 	p.inspect(answers)
-	if q.Force && q.DryRun {
+	if q.Force {
 		p.askLeaders(comparePath)
 	}
 	return p, r.Context().Err()

@@ -18,6 +18,7 @@ type holeRequest struct {
 	Undo bool
 	// Next is the end of the mirror, and Shown the highest end that its source has shown.
 	Next, Shown chunk.Offset
+	Now         chunk.Timestamp
 }
 
 // holePlan says how a promoted stream continues.
@@ -39,7 +40,7 @@ func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holeP
 	case view.Agreed() < catalog.Release04:
 		plan.Warning = "it has no hole, because that needs version 0.4.0 on all nodes" + reusesOffsets
 	default:
-		if holes, ok = s.Holes.Leave(q.Next, q.Shown); !ok {
+		if holes, ok = s.Holes.Skip(q.Next, q.Shown, q.Now); !ok {
 			holes = s.Holes.Reached(q.Next)
 			plan.Warning = "it has no hole, because its offsets are too high for one" + reusesOffsets
 		}

@@ -15,7 +15,7 @@ func TestAdopted_aDivergedMirrorPassesItsSource(t *testing.T) {
 			t.Errorf("a mirror that ends at %d gets %v", next, got)
 		}
 	}
-	if got, _ := adopted(nil, source, 950).Leave(950, 0); !slices.Equal(got, chunk.Holes{{From: 950, To: 2e12}}) {
+	if got, _ := adopted(nil, source, 950).Skip(950, 0, 0); len(got) != 1 || got[0].From != 950 || got.End() <= source.End() {
 		t.Errorf("its forced promotion leaves %v", got)
 	}
 }

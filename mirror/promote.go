@@ -27,6 +27,9 @@ type mirrorState struct {
 	ContinuesAt chunk.Offset // see holePlan
 	Warning     string
 	Lift        bool // the promotion lifts max-age
+	// Rewound and Ahead are those of the Outcome.
+	Rewound []string `json:",omitempty"`
+	Ahead   [][]byte `json:",omitempty"`
 	// Inspection travels only with that step. Release 0.3 neither sends nor returns it.
 	Inspection *inspection `json:",omitempty"`
 }
@@ -90,6 +93,8 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
 		o.Warning = m.Warning
 		o.Error = m.Error
+		o.Rewound = m.Rewound
+		o.Ahead = m.Ahead
 		if m.Error == "" && !q.DryRun {
 			r.Log("mirror promoted", "stream", stream.Name, "vhost", stream.VHost, "next_offset", m.Next, "continues_at", o.ContinuesAt, "force", q.Force)
 		}
@@ -223,6 +228,12 @@ func (w *worker) awaitLevel(ctx context.Context, m mirrorState) (mirrorState, er
 	return m, w.compare(ctx)
 }
 
+// serveComparison first advances the checkpoints, so that a forced promotion rewinds no further than it must.
+func (s *Service) serveComparison(r *admin.Request) (any, error) {
+	s.advanceCheckpoints(r.Context())
+	return s.atLeader((*worker).compareFor)(r)
+}
+
 func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, error) {
 	if !m.Force {
 		if err := w.compare(ctx); err != nil {
@@ -230,6 +241,9 @@ func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, er
 		}
 	}
 	m, err := w.settle(ctx, m)
+	if err == nil {
+		err = w.rewind(ctx, &m, false)
+	}
 	w.planHole(&m)
 	return m, err
 }
@@ -238,7 +252,9 @@ func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, er
 func (w *worker) planHole(m *mirrorState) *chunk.Holes {
 	s := *w.stream
 	s.Holes = w.holes()
-	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{m.Force, m.NoHole, m.Undo, m.Next, w.seen().end})
+	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{
+		Force: m.Force, NoHole: m.NoHole, Undo: m.Undo, Next: m.Next, Shown: w.seen().end, Now: chunk.Timestamp(time.Now().UnixMilli()),
+	})
 	m.ContinuesAt = plan.ContinuesAt
 	m.Warning = plan.Warning
 	return plan.Holes
@@ -255,6 +271,9 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 	m, err := w.settle(ctx, compared)
 	if err == nil && !m.Force {
 		err = m.since(compared)
+	}
+	if err == nil {
+		err = w.rewind(ctx, &m, true)
 	}
 	if err == nil {
 		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Holes: w.planHole(&m), LiftMaxAge: m.Lift})

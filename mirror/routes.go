@@ -29,6 +29,7 @@ const (
 	comparePath    = ownPath + "/compare"
 	levelPath      = ownPath + "/level"
 	referencesPath = ownPath + "/references"
+	lagsPath       = ownPath + "/lags"
 	auditPath      = ownPath + "/audit"
 	promotePath    = ownPath + "/promote"
 )
@@ -78,6 +79,10 @@ type Outcome struct {
 	ContinuesAt uint64 `json:"continues_at,omitempty"`
 	Warning     string `json:"warning,omitempty"` // why a forced promotion leaves no hole
 	Error       string `json:"error,omitempty"`   // why the stream is unchanged, or may be
+	// Rewound names the consumers that a forced promotion has set back to the mirror's checkpoint. Those in Ahead
+	// may still have passed messages whose results another stream has lost.
+	Rewound []string `json:"rewound,omitempty"`
+	Ahead   [][]byte `json:"ahead_base64,omitempty"` // a name may hold any bytes
 }
 
 func (s *Service) extend(server *admin.Server) {
@@ -95,13 +100,14 @@ func (s *Service) extend(server *admin.Server) {
 	)
 	server.ExtendPeers(
 		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
+		admin.NewRoute("GET", lagsPath, admin.Monitor, func(*admin.Request) (any, error) { return s.ownLags(), nil }),
 		change(readPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
 			return struct{}{}, s.readFeed(asCluster(r), q.Feed, false)
 		})),
 		change(acceptPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
 			return struct{}{}, s.readFeed(asCluster(r), q.Feed, true)
 		})),
-		change(comparePath, s.atLeader((*worker).compareFor)),
+		change(comparePath, s.serveComparison),
 		change(levelPath, s.atLeader((*worker).awaitLevel)),
 		change(referencesPath, s.serveInspection),
 		change(auditPath, s.serveAudit),

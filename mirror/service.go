@@ -27,6 +27,8 @@ type Service struct {
 	memory memory
 	tasks  sync.WaitGroup
 
+	departures departures
+
 	mu      sync.Mutex // guards the maps, and the readings in feeds
 	workers map[chunk.Incarnation]*worker
 	feeds   map[feedID]*feedState
@@ -80,6 +82,7 @@ func (s *Service) Run(ctx context.Context) {
 			}
 		}
 	})()
+	s.tasks.Go(func() { s.runCheckpoints(ctx) })
 	var last *catalog.State
 	for tick := time.Tick(time.Second); ; {
 		if view := s.parts.Cluster.View(); view != last {
@@ -285,10 +288,15 @@ func (s *Service) currentFeed(ctx context.Context, name string) (*catalog.Feed, 
 	return nil, fmt.Errorf("%w: %q", catalog.ErrFeedMissing, name)
 }
 
+func (s *Service) allWorkers() []*worker {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.workers))
+}
+
 // own returns what this node knows: the mirrors that it leads, and its readings.
 func (s *Service) own() (p part) {
 	s.mu.Lock()
-	workers := slices.Collect(maps.Values(s.workers))
 	for id, state := range s.feeds {
 		p.Notes = append(p.Notes, state.notes...)
 		if len(state.leftOut)+len(state.waiting) > 0 {
@@ -299,7 +307,7 @@ func (s *Service) own() (p part) {
 		}
 	}
 	s.mu.Unlock()
-	for _, w := range workers {
+	for _, w := range s.allWorkers() {
 		p.Mirrors = append(p.Mirrors, w.status())
 	}
 	return p

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -39,6 +40,9 @@ type worker struct {
 	hurry  chan struct{} // asks for a comparison now
 	// writing is held while the mirror changes. A promotion holds it to keep the mirror as it is.
 	writing chan struct{}
+	// writing also guards checkpoint, which is nil until it is read from the log.
+	checkpoint *checkpoint
+	settled    atomic.Bool // no watermark can improve the checkpoint
 
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
 	// consumer of the mirror has stored. The worker changes it under mu.
@@ -103,6 +107,10 @@ func (w *worker) run(ctx context.Context) {
 			w.mu.Lock()
 			clear(w.offsets) // the replica may have lost its pending offsets
 			w.mu.Unlock()
+			if release, err := w.freeze(ctx); err == nil {
+				w.forgetCheckpoint()
+				release()
+			}
 		}
 		before := w.seen().failure
 		if before == nil {
@@ -240,7 +248,7 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 		err = t.committing.awaitAll(ctx)
 	}
 	if err == nil && (len(stores.Offsets) > 0 || position != 0) {
-		err = w.apply(stores, 0).await(ctx)
+		err = w.storeOffsets(ctx, stores)
 	}
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func (e *editor) list() *Tracked {
 	list.Offsets = all[:0]
 	for _, o := range all {
 		switch {
-		case o.Ref == positionReference:
+		case reservedForMirror(o.Ref):
 		case o.Offset == tracking.AtStart:
 			list.Starts = append(list.Starts, o)
 		default:
@@ -160,7 +160,7 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 				continue
 			}
 			writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
-		case c.Reference == positionReference, !e.pacing.change(c):
+		case reservedForMirror(c.Reference), !e.pacing.change(c):
 			continue
 		}
 		changed = append(changed, c.Reference)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -14,6 +15,15 @@ import (
 // store it, and lists leave it out.
 const positionReference = "\x00mirror"
 
+// checkpointPrefix starts the references that hold a mirror's checkpoint. They are hidden like the position.
+const checkpointPrefix = positionReference + "/"
+
+// reservedForMirror reports whether a reference holds a mirror's position or a part of its checkpoint.
+func reservedForMirror[T string | []byte](reference T) bool {
+	n := len(checkpointPrefix)
+	return string(reference) == positionReference || len(reference) >= n && string(reference[:n]) == checkpointPrefix
+}
+
 // mirrorTrailerMax leaves space for a hole.
 const mirrorTrailerMax = chunk.TrailerLengthMax - chunk.HoleLength
 
@@ -25,6 +35,8 @@ type MirrorEnd struct {
 	Offsets   []tracking.Reference
 	Starts    []tracking.Reference // see Tracked
 	Sequences []TrackedSequence
+	// Checkpoint holds the entries of MirrorBatch.Checkpoint.
+	Checkpoint map[string]chunk.Offset
 }
 
 // MirrorBatch continues a mirror. Its parts are applied in the order of the fields.
@@ -32,6 +44,9 @@ type MirrorBatch struct {
 	// Epoch and Next say where the caller believes the log to end.
 	Epoch chunk.Epoch
 	Next  chunk.Offset
+	// Checkpoint changes offsets that only the caller sees, and that a promotion deletes. A batch that has
+	// nothing else needs no Next.
+	Checkpoint []TrackingChange
 	// Offsets and Position may refer only to committed messages, because pending offsets can
 	// survive an election that drops the uncommitted chunks (F5). A Position of 0 changes nothing.
 	Offsets  []TrackingChange
@@ -59,9 +74,32 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 		}
 		r.pacing.flush()
 		position, _, _ := r.pacing.lookup(positionReference)
-		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Starts, tracked.Sequences}
+		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Starts, tracked.Sequences, r.pacing.checkpoint()}
 		r.requests.awaitTail(func(err error) { answer(end, err) })
 	})
+}
+
+func (p *pacing) checkpoint() map[string]chunk.Offset {
+	entries := map[string]chunk.Offset{}
+	for _, r := range p.pending.References(p.core.run.log.Tracking()) {
+		if key, ok := strings.CutPrefix(r.Ref, checkpointPrefix); ok {
+			entries[key] = r.Offset
+		}
+	}
+	return entries
+}
+
+// reservedOffsets counts the stored offsets that belong to no consumer.
+func (p *pacing) reservedOffsets() (count int) {
+	if !p.core.stream.Settings.Mirror {
+		return 0
+	}
+	for reference := range p.core.run.log.Tracking().Offsets() {
+		if reservedForMirror(reference) {
+			count++
+		}
+	}
+	return count
 }
 
 // SetSourceFirst lets the limits of a mirror delete the messages before the first one of its source.
@@ -99,6 +137,10 @@ func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 
 func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 }
 
+func (b *MirrorBatch) onlyCheckpoint() bool {
+	return len(b.Checkpoint) > 0 && !b.writes() && len(b.Offsets) == 0 && b.Position == 0
+}
+
 func (b *MirrorBatch) check() error {
 	for i := range b.Chunks {
 		c := &b.Chunks[i]
@@ -113,6 +155,11 @@ func (b *MirrorBatch) check() error {
 	}
 	for _, o := range b.Offsets {
 		if err := checkReference(o.Reference); err != nil {
+			return err
+		}
+	}
+	for _, o := range b.Checkpoint {
+		if err := checkReference(checkpointPrefix + o.Reference); err != nil {
 			return err
 		}
 	}
@@ -152,6 +199,7 @@ func (m copier) apply(batch *MirrorBatch) error {
 		return ErrNotLeader
 	case !c.stream.Settings.Mirror:
 		return fmt.Errorf("%w: the stream is no mirror", ErrMirrorBatch)
+	case batch.onlyCheckpoint():
 	case c.run.log.Next() != batch.Next || !m.assembly.idle():
 		return fmt.Errorf("%w: the log does not end at %d", ErrMirrorBatch, batch.Next)
 	case !batch.writes():
@@ -177,8 +225,12 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 	p := m.pacing
 	p.takeStores() // clients' earlier stores go first
 	before := p.pending.Version()
+	for _, entry := range batch.Checkpoint {
+		entry.Reference = checkpointPrefix + entry.Reference
+		p.change(&entry)
+	}
 	for i := range batch.Offsets {
-		if batch.Offsets[i].Reference != positionReference {
+		if !reservedForMirror(batch.Offsets[i].Reference) {
 			p.change(&batch.Offsets[i])
 		}
 	}
@@ -241,7 +293,7 @@ func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 
 // promoted runs when a mirror becomes an ordinary stream. Its stored offsets have the times of
 // copied messages. They are written again with the present time, so that they don't look abandoned
-// to this leader or a later one. The position goes last, because it tells that this is still to do.
+// to this leader or a later one. The checkpoint and the position go last, because they tell that this is still to do.
 func (p *pacing) promoted() {
 	if !p.accepts() {
 		return
@@ -249,9 +301,14 @@ func (p *pacing) promoted() {
 	c, state := p.core, p.core.run.log.Tracking()
 	p.flush() // makes space for all references
 	for _, r := range p.pending.References(state) {
-		if ref := []byte(r.Ref); r.Ref != positionReference {
+		if ref := []byte(r.Ref); !reservedForMirror(ref) {
 			p.pacer.Forget(state, ref, c.stamp, c.monotonic) // an unchanged value would not be written
 			p.pacer.Store(state, ref, r.Offset, c.stamp, c.monotonic)
+		}
+	}
+	for _, r := range p.pending.References(state) {
+		if strings.HasPrefix(r.Ref, checkpointPrefix) {
+			p.pacer.Forget(state, []byte(r.Ref), c.stamp, c.monotonic)
 		}
 	}
 	p.pacer.Forget(state, []byte(positionReference), c.stamp, c.monotonic)
@@ -260,7 +317,10 @@ func (p *pacing) promoted() {
 
 // finishPromotion lets a new leader do what the promotion has left undone.
 func (p *pacing) finishPromotion() {
-	if _, has, _ := p.lookup(positionReference); has && !p.core.stream.Settings.Mirror {
+	if p.core.run == nil || p.core.stream.Settings.Mirror {
+		return
+	}
+	if _, has, _ := p.lookup(positionReference); has || len(p.checkpoint()) > 0 {
 		p.promoted()
 	}
 }

@@ -127,7 +127,7 @@ func TestMirror_takesChunksFromOneSideOnly(t *testing.T) {
 	f.wantRecords("m", "own")
 }
 
-// After a power loss, the sequences are those of the messages, and the position has its offsets.
+// After a power loss, the sequences are those of the messages, the position has its offsets, and those have their checkpoint.
 func TestMirror_survivesCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type crash struct {
@@ -154,7 +154,8 @@ func TestMirror_survivesCrashes(t *testing.T) {
 			committed = n
 			mu.Unlock()
 			next := chunk.Offset(2 * n)
-			f.must(f.mirror(MirrorBatch{Epoch: 1, Next: next, Position: next, Offsets: []TrackingChange{{Reference: "c", Offset: next - 1}}}))
+			f.must(f.mirror(MirrorBatch{Epoch: 1, Next: next, Position: next, Offsets: []TrackingChange{{Reference: "c", Offset: next - 1}},
+				Checkpoint: []TrackingChange{{Reference: "k", Offset: next}}}))
 			if n%2 == 0 {
 				f.mirrorEnd()
 			}
@@ -170,7 +171,7 @@ func TestMirror_survivesCrashes(t *testing.T) {
 			stored, _, err := g.replica.QueryOffset("c")
 			g.must(err)
 			if n := uint64(end.Next / 2); n < c.committed || sequences["p"] != n || sequences["corrected"] > n || uint64(end.Timestamp) != n ||
-				end.Position > end.Next || stored != max(end.Position, 1)-1 {
+				end.Position > end.Next || stored != max(end.Position, 1)-1 || end.Checkpoint["k"] < stored {
 				t.Errorf("crash %d after %d messages leaves %+v and the offset %d", i, c.committed, end, stored)
 			}
 			g.stop()
@@ -200,5 +201,21 @@ func TestMirror_promotionOutlastsTheLeader(t *testing.T) {
 		if end := g.mirrorEnd(); end.Position != 0 || len(end.Offsets) != 1 || end.Offsets[0].Offset != 1 || end.Offsets[0].Updated <= 1 {
 			t.Errorf("leads %v: the next leader has %+v", leads, end)
 		}
+	}
+}
+
+func TestMirror_hidesItsCheckpointAndDropsItWhenPromoted(t *testing.T) {
+	f := newMirror(t, vfstest.NewMem())
+	f.must(f.mirror(MirrorBatch{Epoch: 1, Checkpoint: []TrackingChange{{Reference: "k", Offset: 7}}}))
+	f.must(f.replica.StoreOffset(checkpointPrefix+"k", 99))
+	if end := f.mirrorEnd(); end.Checkpoint["k"] != 7 || len(end.Offsets) != 0 {
+		t.Fatalf("the mirror has %+v", end)
+	}
+	if err := f.mirror(MirrorBatch{Epoch: 1, Checkpoint: []TrackingChange{{Reference: string(make([]byte, 256))}}}); !errors.Is(err, ErrMirrorBatch) {
+		t.Errorf("a key that is too long gets %v", err)
+	}
+	f.replica.SetSettings(Settings{})
+	if end := f.mirrorEnd(); len(end.Checkpoint)+len(end.Offsets) != 0 {
+		t.Errorf("the promoted stream has %+v", end)
 	}
 }

@@ -113,7 +113,7 @@ func (p *pacing) takeStores() {
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
 	for _, s := range p.stored {
-		if string(s.reference) != positionReference && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
+		if !reservedForMirror(s.reference) && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
 			p.urgent = true
 		}
 	}
@@ -314,9 +314,7 @@ const evictionsEvery = time.Minute
 func (p *pacing) updateStats() {
 	c := p.core
 	stats := c.run.log.Tracking().Stats()
-	if _, has := c.run.log.Tracking().Offset([]byte(positionReference)); has {
-		stats.Offsets--
-	}
+	stats.Offsets -= p.reservedOffsets()
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
 	evictions := stats.OffsetsEvicted + stats.PublishersEvicted
 	if evictions < p.evictions {

@@ -1,6 +1,7 @@
 package goclient
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -78,7 +79,8 @@ func TestFailover_runningConsumersMissNoNewMessage(t *testing.T) {
 	a.Kill()
 	b.Restart()
 	b.Await("orders", mirror.Unreachable, 900)
-	b.Run("mirror promote dr --force")
+	var promoted []mirror.Outcome
+	harness.Must(t, json.Unmarshal([]byte(b.Run("mirror promote dr --force -o json")), &promoted))
 	b.Stop()
 	b.AddArgs("--stream-addr=" + a.Stream)
 	b.Restart()
@@ -89,7 +91,7 @@ func TestFailover_runningConsumersMissNoNewMessage(t *testing.T) {
 	harness.Must(t, err)
 	publish(b, 200)
 	awaitAll()
-	if d := <-deliveries; string(d.Body) != sent[1000] || d.Headers["x-stream-offset"] != int64(1e12) {
+	if d := <-deliveries; string(d.Body) != sent[1000] || d.Headers["x-stream-offset"] != int64(promoted[0].ContinuesAt) {
 		t.Errorf("an AMQP consumer continues with %q at %v", d.Body, d.Headers)
 	}
 	if count := channel.declare("orders").Messages; count != 1100 {

@@ -63,6 +63,7 @@ func (q *auditFlags) print(p *mirror.Promotion, done string) error {
 	}
 	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Right("NEXT").Named("next_offset"),
 		output.Right("CONTINUES AT").Named("continues_at"), output.Left("RESULT"))
+	var rows []promotedStream
 	for _, o := range p.Streams {
 		if o.Error != "" {
 			out.Add(o, o.Stream, o.VHost, output.Unknown, output.Unknown, o.Error)
@@ -71,10 +72,49 @@ func (q *auditFlags) print(p *mirror.Promotion, done string) error {
 		if o.Warning != "" {
 			_, _ = terminal.Fprintf(q.Terminal.Err, "warning: %q: %s\n", o.Stream, o.Warning)
 		}
+		row := describePromoted(o)
+		rows = append(rows, row)
 		// Offsets have no commas here, because they are copied into other commands and programs.
-		out.Add(o, o.Stream, o.VHost, strconv.FormatUint(o.Next, 10), strconv.FormatUint(max(o.Next, o.ContinuesAt), 10), done)
+		out.Add(row, o.Stream, o.VHost, strconv.FormatUint(o.Next, 10), strconv.FormatUint(max(o.Next, o.ContinuesAt), 10), done)
 	}
-	return q.conclude(out, p.Streams, done)
+	return cmp.Or(q.conclude(out, p.Streams, done), q.adviseConsumers(rows))
+}
+
+// promotedStream is one row of a promotion in JSON.
+type promotedStream struct {
+	mirror.Outcome
+	ConsumersAhead []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
+}
+
+func describePromoted(o mirror.Outcome) promotedStream {
+	row := promotedStream{Outcome: o}
+	row.Ahead = nil
+	for _, name := range o.Ahead {
+		row.ConsumersAhead = append(row.ConsumersAhead, output.Ahead(o.VHost, o.Stream, string(name)))
+	}
+	return row
+}
+
+// adviseConsumers says what a forced promotion means for consumers.
+func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
+	if !q.request.Force || len(rows) == 0 {
+		return nil
+	}
+	var rewound int
+	var ahead []output.ConsumerAhead
+	for _, row := range rows {
+		rewound += len(row.Rewound)
+		ahead = append(ahead, row.ConsumersAhead...)
+	}
+	verb := "rewound"
+	if q.request.DryRun {
+		verb = "would be rewound"
+	}
+	if rewound > 0 {
+		fmt.Fprintf(q.prose(), "%s %s to the last point that all running mirrors had reached\n", output.Plural(rewound, "stored offset"), verb)
+	}
+	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers)
+	return output.PrintAhead(q.prose(), ahead)
 }
 
 // prose returns where text for people goes.
@@ -133,7 +173,9 @@ NEXT is the end of the copy, and CONTINUES AT the offset of the first own messag
 A feed ends with its last mirror.
 
 --force never refuses. If the source is gone, it reports from the last comparison. New messages follow
-a hole of at least 10^11 offsets, so that running consumers miss none. Undoing a demotion leaves no hole.
+an offset gap, so that running consumers miss none. Undoing a demotion leaves no gap. Stored offsets go
+back to the last point that all running mirrors had reached, so that no worker skips a message whose
+result is lost. Stop running consumers first, unless they use Millrace's Go client.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "only the report",
@@ -143,7 +185,8 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
 	cmd.Flags().BoolVar(&q.request.Force, "force", false, "promote whatever the report says")
-	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "continue at NEXT; consumers that have read further on the source then skip new messages")
+	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "the same as --no-gap")
+	command.AddNoGap(cmd, &q.request.NoHole)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = strings.Join(args, "")
 		if q.request.Feed == "" && !q.request.Force {

@@ -11,13 +11,22 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/mirror"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// afterHole is where a young stream continues after its first forced promotion.
-const afterHole uint64 = 1e12
+// promoteWithHole promotes one stream that ends at next, and returns where it continues.
+func promoteWithHole(s rig.Site, line string, next uint64) uint64 {
+	s.T.Helper()
+	got := promoteOne(s, line)
+	if got[0] != next || got[1] <= max(next, uint64(chunk.HoleEndMin)) {
+		s.T.Fatalf("mirror promote %s gives the hole %v, want one from %d on", line, got, next)
+	}
+	return got[1]
+}
 
 // promoteOne returns the end of a stream's copy, and where the stream continues.
 func promoteOne(s rig.Site, line string) []uint64 {
@@ -78,8 +87,9 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	cluster := harness.StartCluster(t, 3)
 	b := rig.Site{T: t, Node: cluster.Nodes[0]}
 	mirrorOfThree(b, "s")
-	same(t, "the dry run", promoteOne(b, "old --force --dry-run"), []uint64{3, afterHole})
-	same(t, "the promotion", promoteOne(b, "old --force"), []uint64{3, afterHole})
+	earlier := promoteWithHole(b, "old --force --dry-run", 3)
+	afterHole := promoteWithHole(b, "old --force", 3)
+	same(t, "a later promotion of the same state continues higher", afterHole > earlier, true)
 	b.Run("tracking set s behind 0")
 	b.Run("tracking set s inside 7")
 	b.Run("stream delete s --yes")
@@ -89,7 +99,7 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	b.Node = cluster.Others(leader)[0]
 	rig.Eventually(t, "another node leads", func() bool { return describe(b, "s").Leads })
 	b.Node = cluster.Named(describe(b, "s").Leader)
-	b.Expect(0, "continues at 1,000,000,000,000", "stream describe s")
+	b.Expect(0, "continues at "+output.Count(afterHole), "stream describe s")
 	same(t, "the lags before the first message", lags(b, "s"), []int{2, 0})
 
 	conn := b.Connect()
@@ -114,14 +124,15 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	b, c := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy", "narrow")
-	same(t, "with --no-hole", promoteOne(b, "old --stream narrow --force --no-hole"), []int{3, 3})
+	same(t, "with --no-gap", promoteOne(b, "old --stream narrow --force --no-gap"), []int{3, 3})
 	b.Run("stream demote narrow")
 	same(t, "an undone demotion", promoteOne(b, "--force"), []int{3, 3})
-	b.Run("mirror promote old --force")
+	afterIdle := promoteWithHole(b, "old --force --stream idle", 3)
+	afterHole := promoteWithHole(b, "old --force", 3)
 	publish(t, b.Connect(), "busy", "own", 1)
 
 	folder := t.TempDir()
-	for name, want := range map[string][]uint64{"idle": {afterHole + 1, 4}, "busy": {afterHole + 2, 5}} {
+	for name, want := range map[string][]uint64{"idle": {afterIdle + 1, 4}, "busy": {afterHole + 2, 5}} {
 		b.Run("stream export", name, filepath.Join(folder, name))
 		c.Run("stream import", filepath.Join(folder, name), name+".copy")
 		publish(t, c.Connect(), name+".copy", "q", 1)
@@ -134,9 +145,9 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	c.Await("busy", mirror.Level, afterHole+1)
 	c.Expect(0, "10 offsets copied, 0 behind", "mirror status dr")
 	b.Run("stream demote idle busy narrow")
-	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterHole})
+	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterIdle})
 	c.Run("mirror delete dr")
-	same(t, "a second disaster", promoteOne(c, "--stream busy --force"), []uint64{afterHole + 1, 2 * afterHole})
+	promoteWithHole(c, "--stream busy --force", afterHole+1) // a second disaster
 	same(t, "a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
 	publish(t, b.Connect(), "idle", "own", 1)
 	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
@@ -151,6 +162,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	mixed, old := rig.Site{T: t, Node: cluster.Nodes[0]}, rig.Site{T: t, Node: cluster.Nodes[1]}
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy")
+	afterHole := promoteWithHole(b, "old --force --stream busy", 3)
 	b.Run("mirror promote old --force")
 	publish(t, b.Connect(), "busy", "own", 1)
 

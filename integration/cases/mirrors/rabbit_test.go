@@ -194,13 +194,14 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	}
 	site.Run("mirror create old", source.Flags...)
 	site.Run("mirror status old --wait")
+	awaitCheckpoint(site, "old")
 	source.SetDown(true)
 	site.Expect(7, "can't be read", "mirror promote old --stream cut")
-	site.Run("mirror promote old --stream cut --force")
+	afterHole := promoteWithHole(site, "old --stream cut --force", 1)
 	conn := site.Connect()
 	same(t, "tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
 	publish(t, conn, "cut", "p", 101)
-	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, 1e12+1)), []int{0, 1e12})
+	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, afterHole+1)), []uint64{0, afterHole})
 
 	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
 	source.SetDown(false)

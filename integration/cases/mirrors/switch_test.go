@@ -290,13 +290,16 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	w := newSwitchWorld(t)
 	w.interrupt("command", "/api/v1/streams", 1)
 	w.b.Run("mirror switch dr --undo")
-	if text := w.a.Run("stream describe one --vhost one -o json"); strings.Contains(text, "continues_at") || strings.Contains(text, "1000000000") {
+	if text := w.a.Run("stream describe one --vhost one -o json"); strings.Contains(text, "continues_at") || strings.Contains(text, "skipped_offsets") {
 		t.Errorf("the undo has left a hole:\n%s", text)
 	}
 	w.a.Run("stream create closed --vhost one")
 	w.a.Run("stream demote closed --vhost one")
 	w.finish()
 	w.b.Kill()
-	w.a.Expect(0, "1000000000000", "mirror promote --force --vhost one --stream closed")
-	w.a.Expect(0, "1000000000000", "mirror promote --force --vhost one --stream one")
+	for _, name := range []string{"closed", "one"} {
+		if hole := promoteOne(w.a, "--force --vhost one --stream "+name); hole[1] <= hole[0] {
+			t.Errorf("%s continues at %d, without a hole", name, hole[1])
+		}
+	}
 }

@@ -1,0 +1,90 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// awaitCheckpoint waits until a forced promotion would leave the offsets of a feed as they are.
+func awaitCheckpoint(s rig.Site, feed string) {
+	rig.Eventually(s.T, "the checkpoint has the newest offsets", func() bool {
+		return !strings.Contains(s.Run("mirror promote --force --dry-run", feed), "would be rewound")
+	})
+}
+
+func awaitOffset(s rig.Site, reference string, want uint64) {
+	conn := s.Connect()
+	rig.Eventually(s.T, "the offset is copied", func() bool {
+		got, err := conn.QueryOffset(s.T.Context(), reference, "orders")
+		return err == nil && got == want
+	})
+}
+
+// A worker's offset has reached the standby, and its invoices have not. The promotion rewinds the worker, also
+// after the invoices were promoted alone, and after the death of the mirror's leader.
+func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3)
+	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: cluster.Nodes[0]}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	a.Run("stream create orders")
+	a.Run("stream create invoices")
+	conn, way := a.Connect(), wayTo(a)
+	for id := range uint64(5) {
+		publish(t, conn, "orders", "", id)
+	}
+	a.Run("tracking set orders worker 1")
+	b.Run("mirror create dr", way.flag)
+	awaitOffset(b, "worker", 1)
+	awaitCheckpoint(b, "dr")
+
+	invoices := describe(a, "invoices").Incarnation
+	way.set(func(r *http.Request) bool { return r.URL.Query().Get("incarnation") != invoices })
+	publish(t, conn, "invoices", "", 1)
+	a.Run("tracking set orders worker 4 --yes")
+	a.Run("tracking set orders newer 3")
+	awaitOffset(b, "newer", 3)
+	a.Kill()
+	same(t, "the end of the invoices", promoteOne(b, "dr --force --stream invoices")[0], 0)
+	b.Expect(0, "2 stored offsets would be rewound", "mirror promote dr --force --dry-run")
+
+	leader := cluster.Leader("orders")
+	leader.Kill()
+	b.Node = cluster.Others(leader)[0]
+	b.Await("orders", mirror.Unreachable, 5)
+	b.Expect(0, "stop running consumers first", "mirror promote dr --force")
+	same(t, "the offsets", rig.Tracking(t, b.Connect(), "orders", "worker", "newer"), "worker stored 1")
+}
+
+// A mirror that has stopped holds no checkpoint back. The promotion names the consumers, and its command rewinds them.
+func TestPromote_namesConsumersThatMayBeAheadOfAStoppedMirror(t *testing.T) {
+	t.Parallel()
+	source, b := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("orders", user(7, "a"), user(8, "b"))
+	source.Replace("invoices", user(0, "a"))
+	b.Run("mirror create dr", source.Flags...)
+	b.Await("invoices", mirror.Level, 1)
+	b.Stop()
+	source.Replace("invoices", user(5, "c"))
+	source.Append("orders", delta(9, 8))
+	b.Restart()
+	b.Await("invoices", mirror.Overtaken, 1)
+	awaitOffset(b, "c", 8)
+	awaitCheckpoint(b, "dr")
+
+	var rows []struct {
+		Ahead []struct{ Reference, Rewind string } `json:"consumers_ahead"`
+	}
+	harness.Must(t, json.Unmarshal([]byte(b.Run("mirror promote dr --force --stream orders -o json")), &rows))
+	same(t, "the consumers that may be ahead", len(rows[0].Ahead), 1)
+	b.Run(strings.TrimPrefix(rows[0].Ahead[0].Rewind, "millrace "))
+	awaitOffset(b, "c", 6)
+}

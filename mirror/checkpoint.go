@@ -1,0 +1,244 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// An application reads orders, publishes invoices, and then stores its offset. Mirrors copy independently, so
+// that offset can arrive before the invoices. If the source is lost in between, the application would resume
+// after orders that have no invoice. So each mirror keeps a checkpoint: the newest stored offsets after which all
+// other mirrors have caught up (watermark.go). A forced promotion rewinds to it.
+//
+// The checkpoint is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
+// names that have changed since, under their digests. An entry is written before the change that it undoes.
+
+// completeKey is present in a stored checkpoint if rewinding to it leaves no consumer ahead of any mirror.
+const completeKey = "complete"
+
+// checkpoint decides which entries a mirror's log holds. It does no I/O. All its maps are by digest.
+type checkpoint struct {
+	stored   storedOffsets // the entries in the log
+	safe     storedOffsets // the offsets at the checkpoint
+	complete bool
+	// candidate is the next checkpoint. It stays fixed until the watermark passes it, because the watermark
+	// never passes the latest offsets of a busy consumer.
+	candidate, latest offsetsAt
+}
+
+// offsetsAt holds offsets that the source had stored before a time on this node's clock.
+type offsetsAt struct {
+	offsets storedOffsets
+	at      time.Time
+}
+
+func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
+	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{storedOffsets{}, now}}
+	for _, o := range slices.Concat(end.Offsets, end.Starts) {
+		c.latest.offsets[digestOf(o.Ref)] = o.Offset
+	}
+	c.safe = maps.Clone(c.latest.offsets)
+	maps.Copy(c.safe, c.stored)
+	_, marked := c.stored[completeKey]
+	c.complete = marked || len(c.latest.offsets) == 0
+	return c
+}
+
+// observe takes offsets that have arrived from the source.
+func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time) {
+	for _, change := range changes {
+		key := digestOf(change.Reference)
+		if change.Forget {
+			delete(c.latest.offsets, key)
+		} else {
+			c.latest.offsets[key] = change.Offset
+			c.latest.at = now
+		}
+	}
+}
+
+// settled reports whether no watermark can improve the checkpoint.
+func (c *checkpoint) settled() bool {
+	_, marked := c.stored[completeKey]
+	return len(c.latest.offsets) == 0 || marked && len(c.stored) == 1
+}
+
+// advance moves the checkpoint to the newest offsets that the watermark has passed.
+func (c *checkpoint) advance(w watermark) {
+	if c.candidate.offsets == nil || !w.at.Before(c.latest.at) {
+		c.candidate = offsetsAt{maps.Clone(c.latest.offsets), c.latest.at}
+	}
+	if !w.at.Before(c.candidate.at) {
+		c.safe = c.candidate.offsets
+		c.complete = !w.partial
+		c.candidate = offsetsAt{maps.Clone(c.latest.offsets), c.latest.at}
+	}
+}
+
+// entries returns what the log must hold. They count towards the stream's limit of stored offsets, and must
+// never evict a real one. So a stream with too many consumer names has no checkpoint.
+func (c *checkpoint) entries(offsetsMax int) storedOffsets {
+	const reserved = 2 // completeKey and the mirror's position
+	entries := storedOffsets{}
+	if n := len(c.latest.offsets); n == 0 || 2*n+reserved > offsetsMax {
+		return entries
+	}
+	for key, offset := range c.latest.offsets {
+		if safe, ok := c.safe[key]; !ok {
+			entries[key] = tracking.AtStart
+		} else if safe != offset {
+			entries[key] = safe
+		}
+	}
+	if c.complete {
+		entries[completeKey] = 0
+	}
+	return entries
+}
+
+// takeChanges returns what to write. A crash may keep only the first changes, so completeKey is the first entry
+// to go and the last to come.
+func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.TrackingChange) {
+	entries := c.entries(offsetsMax)
+	_, was := c.stored[completeKey]
+	_, is := entries[completeKey]
+	if was && !is {
+		changes = append(changes, replication.TrackingChange{Reference: completeKey, Forget: true})
+	}
+	for key := range c.stored {
+		if _, kept := entries[key]; !kept && key != completeKey {
+			changes = append(changes, replication.TrackingChange{Reference: key, Forget: true})
+		}
+	}
+	for key, offset := range entries {
+		old, ok := c.stored[key]
+		if unchanged := ok && old == offset; !unchanged && key != completeKey {
+			changes = append(changes, replication.TrackingChange{Reference: key, Offset: offset})
+		}
+	}
+	if is && !was {
+		changes = append(changes, replication.TrackingChange{Reference: completeKey})
+	}
+	c.stored = entries
+	return changes
+}
+
+// planRewind returns the changes that take a mirror back to its checkpoint, and the consumers that may still be
+// ahead of another stream. No consumer moves forward, or further back than the stream's first offset.
+func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
+	var newest, earlier []archive.Offset
+	for _, o := range end.Offsets {
+		safe, changed := end.Checkpoint[digestOf(o.Ref)]
+		if !changed {
+			safe = o.Offset
+		}
+		newest = append(newest, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+		earlier = append(earlier, archive.Offset{Reference: o.Ref, Offset: safe})
+	}
+	_, complete := end.Checkpoint[completeKey]
+	for i, o := range archive.Lower(newest, earlier, first) {
+		if o != newest[i] {
+			changes = append(changes, replication.TrackingChange{Reference: o.Reference, Offset: o.Offset})
+		}
+		if !complete && !o.AtStart() && o.Offset >= first {
+			ahead = append(ahead, []byte(o.Reference))
+		}
+	}
+	return changes, ahead
+}
+
+// storeOffsets applies a batch of offsets with its changes to the checkpoint. The mirror must be frozen.
+func (w *worker) storeOffsets(ctx context.Context, batch *replication.MirrorBatch) error {
+	if err := w.readCheckpoint(ctx); err != nil {
+		return err
+	}
+	w.checkpoint.observe(batch.Offsets, time.Now())
+	if w.parts.Cluster.View().Agreed() >= catalog.Release05 { // an older leader would list the entries as consumers
+		batch.Checkpoint = w.checkpoint.takeChanges(w.parts.Config.Tracking.StoredOffsets)
+	}
+	w.settled.Store(w.checkpoint.settled())
+	if len(batch.Offsets)+len(batch.Checkpoint) == 0 && batch.Position == 0 {
+		return nil
+	}
+	err := w.apply(batch, 0).await(ctx)
+	if err != nil {
+		w.forgetCheckpoint()
+	}
+	return err
+}
+
+// forgetCheckpoint is for a log that may lack the last changes. The mirror must be frozen.
+func (w *worker) forgetCheckpoint() {
+	w.checkpoint = nil
+	w.settled.Store(false)
+}
+
+// readCheckpoint loads the checkpoint unless the worker has it. The mirror must be frozen.
+func (w *worker) readCheckpoint(ctx context.Context) error {
+	if w.checkpoint != nil {
+		return nil
+	}
+	replica, err := w.replica()
+	if err != nil {
+		return err
+	}
+	end, err := readEnd(ctx, replica)
+	if err == nil {
+		w.checkpoint = loadCheckpoint(end, time.Now())
+	}
+	return err
+}
+
+// advanceCheckpoint does nothing if the mirror is busy until ctx ends. An old checkpoint only causes more repeats.
+func (w *worker) advanceCheckpoint(ctx context.Context, mark watermark) {
+	release, err := w.freeze(ctx)
+	if err != nil {
+		return
+	}
+	defer release()
+	if w.readCheckpoint(ctx) == nil {
+		w.checkpoint.advance(mark)
+		_ = w.storeOffsets(context.WithoutCancel(ctx), &replication.MirrorBatch{Epoch: w.stream.Epoch}) // the next round tries again
+	}
+}
+
+// rewind records in m what a forced promotion does to the consumers. With commit it also does that, and the
+// mirror must be frozen. A demoted stream has its own offsets, which are never ahead.
+func (w *worker) rewind(ctx context.Context, m *mirrorState, commit bool) error {
+	if !m.Force || w.stream.Mirror.Demoted {
+		return nil
+	}
+	replica, err := w.replica()
+	if err != nil {
+		return err
+	}
+	point, err := await(ctx, replica.BeginRestorePoint)
+	if err != nil {
+		return err
+	}
+	end, err := readEnd(ctx, replica)
+	if err != nil {
+		return err
+	}
+	changes, ahead := planRewind(end, point.First)
+	m.Ahead = ahead
+	m.Rewound = nil
+	for _, c := range changes {
+		m.Rewound = append(m.Rewound, c.Reference)
+	}
+	if !commit || len(changes) == 0 {
+		return nil
+	}
+	_, err = await(ctx, func(done func(*struct{}, error)) {
+		replica.BeginChangeTracking(changes, func(_ []string, err error) { done(nil, err) })
+	})
+	return err
+}

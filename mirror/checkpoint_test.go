@@ -1,0 +1,99 @@
+package mirror
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+func atSecond(n int) time.Time { return time.Unix(int64(n), 0) }
+
+// checkpointLog is a mirror that begins at offset 5, and has the consumer "c".
+type checkpointLog struct {
+	*checkpoint
+	end   replication.MirrorEnd
+	limit int
+}
+
+func (l *checkpointLog) restart(second int) {
+	end := l.end
+	end.Checkpoint = maps.Clone(end.Checkpoint)
+	l.checkpoint = loadCheckpoint(&end, atSecond(second))
+}
+
+func (l *checkpointLog) write() {
+	for _, c := range l.takeChanges(l.limit) {
+		if l.end.Checkpoint[c.Reference] = c.Offset; c.Forget {
+			delete(l.end.Checkpoint, c.Reference)
+		}
+	}
+}
+
+func (l *checkpointLog) store(offset chunk.Offset, second int) {
+	l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset}}, atSecond(second))
+	l.write()
+	l.end.Offsets = []tracking.Reference{{Ref: "c", Offset: offset}}
+}
+
+func (l *checkpointLog) pass(second int, partial bool) {
+	l.advance(watermark{atSecond(second), partial})
+	l.write()
+}
+
+func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T) {
+	l := &checkpointLog{end: replication.MirrorEnd{Checkpoint: storedOffsets{}}, limit: 4}
+	l.restart(0)
+	for _, step := range []struct {
+		name string
+		do   func()
+		want string // the offset after a forced promotion, and who may be ahead
+	}{
+		{"a new name", func() { l.store(10, 2) }, "4 []"},
+		{"an earlier watermark", func() { l.pass(1, false) }, "4 []"},
+		{"the consumer goes on", func() { l.store(20, 4) }, "4 []"},
+		{"a watermark between its offsets", func() { l.pass(3, false) }, "10 []"},
+		{"a new leader", func() { l.restart(6) }, "10 []"},
+		{"a watermark before that leader", func() { l.pass(5, false) }, "10 []"},
+		{"a later one", func() { l.pass(7, false) }, "20 []"},
+		{"a rewind on the source", func() { l.store(15, 8) }, "15 []"},
+		{"another mirror has stopped", func() { l.pass(9, true) }, "15 [c]"},
+		{"another leader", func() { l.restart(10) }, "15 [c]"},
+		{"the consumer goes on again", func() { l.store(30, 11) }, "15 [c]"},
+		{"that mirror has caught up", func() { l.pass(12, false) }, "30 []"},
+		{"a lower limit", func() { l.limit = 3 }, "30 []"},
+		{"no space for an entry", func() { l.store(40, 13) }, "40 [c]"},
+	} {
+		step.do()
+		offset := l.end.Offsets[0].Offset
+		changes, ahead := planRewind(&l.end, 5)
+		for _, c := range changes {
+			offset = c.Offset
+		}
+		if got := fmt.Sprintf("%d %s", offset, ahead); got != step.want {
+			t.Fatalf("%s: got %s, want %s", step.name, got, step.want)
+		}
+	}
+}
+
+func TestWatermarks_waitForAllOtherRunningMirrors(t *testing.T) {
+	mirrors := []*catalog.Stream{{Incarnation: 1}, {Incarnation: 2}, {Incarnation: 3}}
+	for third, want := range map[mirrorLag]watermark{
+		{Lag: time.Second}:      {at: atSecond(98)},
+		{Lag: 5 * time.Second}:  {at: atSecond(95)},
+		{Lag: 20 * time.Second}: {at: atSecond(80)},
+		{}:                      {},
+		{State: Missing}:        {at: atSecond(98)},
+		{State: Overtaken}:      {at: atSecond(98), partial: true},
+	} {
+		lags := mirrorLags{1: {Lag: 9 * time.Second}, 2: {Lag: 2 * time.Second}, 3: third}
+		if got := watermarks(mirrors, lags, atSecond(100))(1); got != want {
+			t.Errorf("beside %+v the watermark is %+v, want %+v", third, got, want)
+		}
+	}
+}

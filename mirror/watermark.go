@@ -1,0 +1,165 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// checkpointEvery is how often a node advances the checkpoints of the mirrors that it leads.
+	checkpointEvery = 500 * time.Millisecond
+	// checkpointTimeout bounds its wait for other nodes, and for busy mirrors.
+	checkpointTimeout = 2 * time.Second
+)
+
+// watermark is a time up to which the other mirrors of a source have all their messages.
+type watermark struct {
+	at      time.Time
+	partial bool // it leaves out a mirror that has stopped
+}
+
+// mirrorLag is what a mirror's leader tells other nodes. It holds no time of day, because their clocks differ.
+type mirrorLag struct {
+	Lag   time.Duration `json:"lag,omitempty"`   // since it was level; 0 if it never was
+	State State         `json:"state,omitempty"` // set if it has stopped
+}
+
+type mirrorLags map[chunk.Incarnation]mirrorLag
+
+// watermarks returns a function that gives each of one source's mirrors its watermark. The lags were requested at
+// a time. A mirror without a known lag holds all others back.
+func watermarks(mirrors []*catalog.Stream, lags mirrorLags, requested time.Time) func(chunk.Incarnation) watermark {
+	var slowest chunk.Incarnation
+	var partial bool
+	lowest, second := requested, requested
+	for _, s := range mirrors {
+		var at time.Time
+		switch lag := lags[s.Incarnation]; {
+		case lag.State == Missing: // the source has deleted it, so nobody publishes there
+			continue
+		case lag.State != "" || s.Mirror.Halted():
+			partial = true
+			continue
+		case lag.Lag > 0:
+			at = requested.Add(-lag.Lag)
+		}
+		if at.Before(lowest) {
+			second = lowest
+			lowest = at
+			slowest = s.Incarnation
+		} else if at.Before(second) {
+			second = at
+		}
+	}
+	return func(stream chunk.Incarnation) watermark {
+		if stream == slowest {
+			return watermark{second, partial}
+		}
+		return watermark{lowest, partial}
+	}
+}
+
+func sameSource(a, b *catalog.Feed) bool {
+	return slices.ContainsFunc(a.Source.HTTP, func(url string) bool { return slices.Contains(b.Source.HTTP, url) })
+}
+
+// departures notices mirrors that leave their feeds. After the loss of a source, promoting the slowest mirror
+// must not raise the watermark of the others.
+type departures struct {
+	mu      sync.Mutex
+	view    *catalog.State
+	mirrors []*catalog.Stream // those with a feed
+	lastAt  time.Time
+}
+
+// observe returns the mirrors that have a feed, and the last time at which one was seen to leave.
+func (d *departures) observe(view *catalog.State, now time.Time) ([]*catalog.Stream, time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if view == d.view {
+		return d.mirrors, d.lastAt
+	}
+	for _, old := range d.mirrors {
+		if s, ok := view.Incarnation(old.Incarnation); !ok || view.FeedOf(s) == nil {
+			d.lastAt = now
+		}
+	}
+	d.view = view
+	d.mirrors = nil
+	for f := range view.Feeds() {
+		d.mirrors = append(d.mirrors, view.MirrorsOf(f)...)
+	}
+	return d.mirrors, d.lastAt
+}
+
+func (s *Service) runCheckpoints(ctx context.Context) {
+	for wait.Sleep(ctx, checkpointEvery) {
+		s.advanceCheckpoints(ctx)
+	}
+}
+
+// advanceCheckpoints gives each mirror that this node leads its watermark, if it needs one.
+func (s *Service) advanceCheckpoints(ctx context.Context) {
+	view, now := s.parts.Cluster.View(), time.Now()
+	mirrors, departed := s.departures.observe(view, now)
+	workers := slices.DeleteFunc(s.allWorkers(), func(w *worker) bool {
+		p := w.seen()
+		return w.settled.Load() || !latest(p.levelAt, p.movedAt).After(departed)
+	})
+	if len(workers) == 0 || view.Agreed() < catalog.Release05 {
+		return
+	}
+	lags, byFeed := s.gatherLags(ctx, mirrors), map[*catalog.Feed]func(chunk.Incarnation) watermark{}
+	for _, w := range workers {
+		if f := w.source.feed; byFeed[f] == nil {
+			byFeed[f] = watermarks(without(mirrors, func(m *catalog.Stream) bool { return !sameSource(f, view.FeedOf(m)) }), lags, now)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
+	defer cancel()
+	each(len(workers), func(i int) {
+		w := workers[i]
+		w.advanceCheckpoint(ctx, byFeed[w.source.feed](w.stream.Incarnation))
+	})
+}
+
+// gatherLags asks the leaders of some mirrors. It leaves out those that don't answer.
+func (s *Service) gatherLags(ctx context.Context, mirrors []*catalog.Stream) mirrorLags {
+	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
+	defer cancel()
+	var nodes []string
+	for _, m := range mirrors {
+		if node := m.Leader.Node; m.Led() && node != s.parts.Cluster.Node() && !slices.Contains(nodes, string(node)) {
+			nodes = append(nodes, string(node))
+		}
+	}
+	all, parts := s.ownLags(), make([]mirrorLags, len(nodes))
+	each(len(nodes), func(i int) {
+		parts[i], _ = admin.Ask[mirrorLags](ctx, s.peers, nodes[i], &admin.PeerRequest{Method: "GET", Target: lagsPath, User: "mirrors"})
+	})
+	for _, part := range parts {
+		maps.Copy(all, part)
+	}
+	return all
+}
+
+func (s *Service) ownLags() mirrorLags {
+	lags := mirrorLags{}
+	for _, w := range s.allWorkers() {
+		switch p := w.seen(); {
+		case p.failure != nil && stateAfter(p.failure).stopped():
+			lags[w.stream.Incarnation] = mirrorLag{State: stateAfter(p.failure)}
+		case !p.levelAt.IsZero():
+			lags[w.stream.Incarnation] = mirrorLag{Lag: max(time.Since(p.levelAt), 1)}
+		}
+	}
+	return lags
+}
