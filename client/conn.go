@@ -195,7 +195,7 @@ func (c *Conn) receive(payload []byte) error {
 		if err := c.confirm.Decode(payload); err != nil {
 			return err
 		}
-		if p := c.publishers[c.confirm.PublisherID].Load(); p != nil {
+		if p := c.publishers[c.confirm.PublisherID].Load(); p != nil && p.declared.Load() {
 			p.confirmed(c.confirm.IDs)
 		}
 		return nil
@@ -203,7 +203,7 @@ func (c *Conn) receive(payload []byte) error {
 		if err := c.refused.Decode(payload); err != nil {
 			return err
 		}
-		if p := c.publishers[c.refused.PublisherID].Load(); p != nil {
+		if p := c.publishers[c.refused.PublisherID].Load(); p != nil && p.declared.Load() {
 			p.refused(c.refused.Errors)
 		}
 		return nil
@@ -267,7 +267,7 @@ func (c *Conn) streamGone(m *wire.MetadataUpdate) {
 			p.end(err)
 		}
 		if s := c.consumers[i].Load(); s != nil && s.cfg.Stream == m.Stream {
-			c.consumers[i].CompareAndSwap(s, nil)
+			s.abandon(uint8(i))
 			s.end(err)
 		}
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -49,6 +50,8 @@ type Consumer struct {
 	id    uint8
 	cfg   ConsumerConfig
 	ended atomic.Bool
+	// requested is closed when Subscribe returns.
+	requested chan struct{}
 	// delivery belongs to the reading goroutine, which reuses it for every chunk. delivery.from is
 	// the requested start offset.
 	delivery Delivery
@@ -68,7 +71,8 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 			return nil, err
 		}
 	}
-	s := &Consumer{conn: c, cfg: cfg}
+	s := &Consumer{conn: c, cfg: cfg, requested: make(chan struct{})}
+	defer close(s.requested)
 	s.delivery.consumer = s
 	s.readFrom(cfg.Offset)
 	if s.id, err = freeID(c, &c.consumers, s); err != nil {
@@ -78,11 +82,30 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 		return &wire.Subscribe{Correlation: id, SubscriptionID: s.id, Stream: cfg.Stream, Offset: cfg.Offset,
 			Credit: cfg.Credit, Properties: wire.PropertiesFrom(cfg.Properties)}
 	})
-	if err != nil {
+	switch {
+	case err == nil:
+		return s, nil
+	case Code(err) == 0: // the broker may still accept it
+		s.abandon(s.id)
+	default:
 		c.consumers[s.id].CompareAndSwap(s, nil)
-		return nil, err
 	}
-	return s, nil
+	return nil, err
+}
+
+// abandon unsubscribes in the background, because the broker may still have the subscription. Until it
+// answers, a placeholder keeps the id and drops late frames, which the id's next user would take for its own.
+func (s *Consumer) abandon(id uint8) {
+	placeholder := &Consumer{conn: s.conn, id: id, requested: s.requested}
+	placeholder.ended.Store(true)
+	if s.conn.consumers[id].CompareAndSwap(s, placeholder) {
+		go func() {
+			<-s.requested
+			ctx, cancel := context.WithTimeout(context.Background(), forever)
+			defer cancel()
+			_ = placeholder.Close(ctx) // usually the broker has dropped it already
+		}()
+	}
 }
 
 // ID is the subscription's id on the wire.
@@ -105,7 +128,11 @@ func (s *Consumer) Close(ctx context.Context) error {
 	err := s.conn.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.Unsubscribe{Correlation: id, SubscriptionID: s.id}
 	})
-	s.conn.consumers[s.id].CompareAndSwap(s, nil)
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) { // no answer yet
+		s.abandon(s.id)
+	} else {
+		s.conn.consumers[s.id].CompareAndSwap(s, nil)
+	}
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -47,6 +48,9 @@ type Publisher struct {
 	cfg    PublisherConfig
 	frames framer
 	last   uint64 // the last publishing id that Publish has given
+	// declared is set once the broker has answered the declaration. Confirms and errors before that
+	// answer are for an earlier publisher with the same id.
+	declared atomic.Bool
 
 	mu      sync.Mutex // guards what follows
 	changed sync.Cond
@@ -74,6 +78,7 @@ func (c *Conn) DeclarePublisher(ctx context.Context, cfg PublisherConfig) (*Publ
 		c.publishers[p.id].CompareAndSwap(p, nil)
 		return nil, err
 	}
+	p.declared.Store(true)
 	if cfg.Reference != "" {
 		if p.last, err = c.QuerySequence(ctx, cfg.Reference, cfg.Stream); err != nil {
 			return nil, errors.Join(err, p.Close(ctx))
