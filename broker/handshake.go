@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -22,6 +23,7 @@ const protocolVersion = "4.3.0"
 type handshake struct {
 	state            state
 	properties       map[string]string // what the client says about itself
+	extended         bool              // both sides know wire.PropertyExtensions
 	mechanism        string
 	frameMax         uint32 // bounds the node's answers from Open on
 	heartbeatSeconds uint32
@@ -33,9 +35,15 @@ func (s *session) peerProperties(q *wire.PeerProperties) error {
 	s.handshake.state, s.handshake.properties = identified, q.Properties.Map()
 	// The JavaScript client reads only the first sub-batch of a chunk, and crashes on one after a plain message.
 	s.handshake.unshared.Store(s.handshake.properties["platform"] == "javascript")
-	s.out.answer(&wire.PeerPropertiesResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,
-	})
+	// Nodes of release 0.3 would take wire.StoredAtStart for an offset.
+	s.handshake.extended = s.handshake.properties[wire.PropertyExtensions] == "true" && s.broker.directory.View().Agreed() >= catalog.Release04
+	properties := s.broker.properties
+	if s.handshake.extended {
+		all := properties.Map()
+		all[wire.PropertyExtensions] = "true"
+		properties = wire.PropertiesFrom(all)
+	}
+	s.out.answer(&wire.PeerPropertiesResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: properties})
 	return nil
 }
 

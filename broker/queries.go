@@ -36,7 +36,10 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
 	offset, known, err := leader.QueryOffset(cmp.Or(q.Reference, emptyReference))
-	if err == nil && (!known || offset == tracking.AtStart) {
+	if offset == tracking.AtStart && !s.handshake.extended {
+		known = false
+	}
+	if err == nil && !known {
 		return nil, route.ErrNoOffset
 	}
 	return &wire.QueryOffsetResponse{Correlation: q.Correlation, Code: wire.CodeOK, Offset: uint64(offset)}, err

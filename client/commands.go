@@ -88,6 +88,15 @@ func (c *Conn) StoreOffset(reference, stream string, offset uint64) error {
 
 // QueryOffset returns the reference's stored offset. If there is none, Code(err) is CodeNoOffset.
 func (c *Conn) QueryOffset(ctx context.Context, reference, stream string) (uint64, error) {
+	offset, err := c.queryStored(ctx, reference, stream)
+	if c.isAtStart(offset) {
+		return 0, check(wire.KeyQueryOffset, wire.CodeNoOffset)
+	}
+	return offset, err
+}
+
+// queryStored may return wire.StoredAtStart.
+func (c *Conn) queryStored(ctx context.Context, reference, stream string) (uint64, error) {
 	if err := checkNames(reference, stream); err != nil {
 		return 0, err
 	}

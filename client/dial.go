@@ -129,7 +129,7 @@ func greetOne(ctx context.Context, cfg Config) (*greeting, error) {
 		return nil, err
 	}
 	g := &greeting{cfg: cfg, raw: raw}
-	if err := g.within(ctx, func() error { return raw.shakeHands(cfg, &g.server, raw.introduce) }); err != nil {
+	if err := g.within(ctx, func() error { return raw.shakeHands(cfg, &g.server, raw.introduceExtended) }); err != nil {
 		return nil, err
 	}
 	return g, nil

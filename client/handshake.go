@@ -119,6 +119,14 @@ func (r *Raw) shakeHands(cfg Config, s *Server, steps ...func(Config, *Server) e
 	return nil
 }
 
+// introduceExtended asks for Millrace's additions too, which a Conn knows how to read.
+func (r *Raw) introduceExtended(cfg Config, s *Server) error {
+	properties := map[string]string{wire.PropertyExtensions: "true"}
+	maps.Copy(properties, cfg.Properties)
+	cfg.Properties = properties
+	return r.introduce(cfg, s)
+}
+
 func (r *Raw) introduce(cfg Config, s *Server) error {
 	properties := map[string]string{"product": "Millrace client", "platform": "Go"}
 	if cfg.Name != "" {

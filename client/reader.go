@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +24,7 @@ type reader struct {
 	client       *Client
 	stream, name string
 	start        wire.OffsetSpec // applies while no offset is known
-	pinned       uint64          // the offset that a start of "next" or "last" has become; else 0
+	pinned       bool            // start was "next" or "last", and has become an offset
 	work         chan<- received
 	stop         context.CancelCauseFunc // ends Consume
 
@@ -72,7 +71,8 @@ func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
 		cfg.Start = func(ctx context.Context, conn *Conn) (wire.OffsetSpec, error) {
 			start, err := conn.pinOffset(ctx, r.stream, r.start)
 			if err == nil && start != r.start {
-				r.start, r.pinned = start, start.Offset
+				r.start = start
+				r.pinned = true
 			}
 			return start, err
 		}
@@ -108,46 +108,37 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 	if !active {
 		return wire.OffsetSpec{}
 	}
+	from := r.start
 	// A callback can't wait for an answer on its own connection.
 	if err := r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
-		stored, err := r.reconcile(ctx, conn, next)
-		if err == nil && max(next, stored) == 0 && r.pinned > 0 {
-			// If the first message fails, the next Consume must not pin a later start.
-			stored, err = r.reconcile(ctx, conn, r.pinned)
+		stored, known, err := r.reconcile(ctx, conn, next)
+		if known || next > 0 {
+			from = wire.FromOffset(max(next, stored))
 		}
-		next = max(next, stored)
 		return err
 	}); err != nil {
 		r.stop(err)
 	}
-	if next == 0 {
-		return r.start
-	}
-	return wire.FromOffset(next)
+	return from
 }
 
-// reconcile returns the offset that follows the stored one, or 0 if none is stored. If next is
-// higher, it stores that first, because a broker that fails may lose the newest offsets.
-func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64) (uint64, error) {
-	stored, err := r.query(ctx, conn)
-	if err != nil || stored >= next {
-		return stored, err
-	}
-	if err := conn.StoreOffset(r.name, r.stream, next-1); err != nil {
-		return 0, err
-	}
-	return r.query(ctx, conn)
-}
-
-func (r *reader) query(ctx context.Context, conn *Conn) (next uint64, err error) {
-	offset, err := conn.QueryOffset(ctx, r.name, r.stream)
+// reconcile returns the stored position. If next is higher, it stores that first, because a broker
+// that fails may lose the newest offsets. Without either, it stores a pinned start: the next Consume
+// would pin a later one.
+func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64) (stored uint64, known bool, err error) {
+	stored, known, err = conn.QueryPosition(ctx, r.name, r.stream)
 	switch {
-	case Code(err) == wire.CodeNoOffset:
-		return 0, nil
 	case err != nil:
-		return 0, err
+		return 0, false, err
+	case next == 0 && !known && r.pinned:
+		next = r.start.Offset
+	case stored >= next:
+		return stored, known, nil
 	}
-	return min(offset, math.MaxUint64-1) + 1, nil
+	if err := conn.StorePosition(r.name, r.stream, next); err != nil {
+		return 0, false, err
+	}
+	return conn.QueryPosition(ctx, r.name, r.stream)
 }
 
 // handleChunk passes a chunk's messages to the handler, and then asks for another chunk.
@@ -218,7 +209,7 @@ func (r *reader) close(ctx context.Context) error {
 	var stored uint64
 	storeAt := func(conn *Conn) (err error) {
 		if err = r.consumer.checkIncarnation(ctx, conn); err == nil {
-			stored, err = r.reconcile(ctx, conn, next)
+			stored, _, err = r.reconcile(ctx, conn, next)
 		}
 		return err
 	}

@@ -72,3 +72,15 @@ func TestReader_closeStoresNothingInANewStream(t *testing.T) {
 		t.Errorf("%d offsets were stored", len(stored))
 	}
 }
+
+// RabbitMQ would take wire.StoredAtStart for an offset, and the consumer would never get a message.
+func TestStorePosition_zeroNeedsTheExtensions(t *testing.T) {
+	server := newFakeServer(t)
+	conn := server.dial(nil)
+	if err := conn.StorePosition("app", "s", 0); err != nil {
+		t.Fatal(err)
+	}
+	if next, known, err := conn.QueryPosition(t.Context(), "app", "s"); known || err != nil {
+		t.Errorf("the position is %d, %v", next, err)
+	}
+}

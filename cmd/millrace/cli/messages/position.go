@@ -90,14 +90,17 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 // start finds out where to begin, and where to end.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
 	spec, back := r.spec, r.o.last
+	newName := false
 	if r.o.name != "" {
-		offset, err := conn.QueryOffset(ctx, r.o.name, r.name)
-		switch {
-		case err == nil:
-			spec, back = wire.FromOffset(max(offset+1, offset)), 0 // the highest offset must not wrap to 0
-		case client.Code(err) != wire.CodeNoOffset:
+		stored, known, err := conn.QueryPosition(ctx, r.o.name, r.name)
+		if err != nil {
 			return spec, err
 		}
+		if known {
+			spec = wire.FromOffset(stored)
+			back = 0
+		}
+		newName = !known
 	}
 	if spec.Type == wire.OffsetTimestamp {
 		r.notBefore = spec.Timestamp
@@ -119,6 +122,11 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 	case told && spec.Type == wire.OffsetAt:
 		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
 	}
+	if newName && r.startMoves() {
+		if spec, err = r.storeStart(ctx, conn, spec); err != nil {
+			return spec, err
+		}
+	}
 	if until := r.o.end.offset; until != noLimit.offset {
 		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
 			return spec, errNothing
@@ -138,6 +146,36 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		return spec, r.endAt(ctx, conn, spec, next)
 	}
 	return spec, nil
+}
+
+// startMoves reports whether the same flags would name a later message in the next run.
+func (r *reader) startMoves() bool {
+	return r.spec.Type == wire.OffsetNext || r.spec.Type == wire.OffsetLast || r.o.since != ""
+}
+
+// storeStart turns a start into an offset, if the broker can tell it, and stores that under --name.
+func (r *reader) storeStart(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec) (wire.OffsetSpec, error) {
+	if spec.Type != wire.OffsetAt {
+		if !resolvesOffsets(conn) {
+			return spec, nil
+		}
+		offset, err := conn.ResolveOffset(ctx, r.name, spec)
+		if client.Code(err) == wire.CodeNoOffset {
+			return spec, nil
+		} else if err != nil {
+			return spec, err
+		}
+		spec = wire.FromOffset(offset)
+	}
+	if err := conn.StorePosition(r.o.name, r.name, spec.Offset); err != nil {
+		return spec, err
+	}
+	_, _, err := conn.QueryPosition(ctx, r.o.name, r.name) // waits for the store
+	return spec, err
+}
+
+func resolvesOffsets(conn *client.Conn) bool {
+	return slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
 }
 
 // beforeEnd resolves --last. It counts offsets if it can't count messages: another broker's last
@@ -171,8 +209,7 @@ var errNothing = errors.New("nothing to read")
 
 // endAt makes the reader stop before next, which follows the last committed record, or before --until.
 func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
-	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
-	if spec.Type == wire.OffsetTimestamp && resolves {
+	if spec.Type == wire.OffsetTimestamp && resolvesOffsets(conn) {
 		if offset, err := conn.ResolveOffset(ctx, r.name, spec); err == nil {
 			spec = wire.FromOffset(offset)
 		}

@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+	"math"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// A stored offset names the last finished message, and a position the next one to read. Only a position
+// can say "begin at offset 0".
+
+// extended reports whether the broker offers Millrace's additions to the protocol.
+func (s *Server) extended() bool { return s.Properties[wire.PropertyExtensions] == "true" }
+
+// QueryPosition returns the offset at which a consumer name (reference) goes on. known is false if
+// nothing is stored under that name.
+func (c *Conn) QueryPosition(ctx context.Context, reference, stream string) (next uint64, known bool, err error) {
+	switch offset, err := c.queryStored(ctx, reference, stream); {
+	case Code(err) == wire.CodeNoOffset:
+		return 0, false, nil
+	case err != nil:
+		return 0, false, err
+	case c.isAtStart(offset):
+		return 0, true, nil
+	default:
+		return min(offset, math.MaxUint64-1) + 1, true, nil
+	}
+}
+
+// StorePosition is StoreOffset for the offset at which the consumer goes on. RabbitMQ, and Millrace
+// before 0.5, can't store the position 0, so it sends them nothing in that case.
+func (c *Conn) StorePosition(reference, stream string, next uint64) error {
+	switch {
+	case next > 0:
+		return c.StoreOffset(reference, stream, next-1)
+	case c.Server.extended():
+		return c.StoreOffset(reference, stream, wire.StoredAtStart)
+	}
+	return nil
+}
+
+func (c *Conn) isAtStart(stored uint64) bool {
+	return stored == wire.StoredAtStart && c.Server.extended()
+}
