@@ -50,3 +50,33 @@ func TestSubscribe_holdsItsFirstFrame(t *testing.T) {
 		p.wantSilence()
 	})
 }
+
+// Two followers lag, and have lost the leader. Neither may take the other's end for that of the stream.
+func TestSubscribe_startsNoEarlierThanAsked(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(4, 8)
+		m.append(6, 8, "n2", "n3")
+		m.cut("n1", "n2", "n3")
+		next, atSeven := wire.OffsetSpec{Type: wire.OffsetNext}, wire.FromTimestamp(1001+7)
+		var waiting []*peer
+		for _, spec := range []wire.OffsetSpec{wire.FromOffset(7), atSeven, next} {
+			p := m.nodes["n2"].open(t)
+			answer := p.ask(&wire.ResolveOffsetSpec{Correlation: p.next(), Stream: "s", Offset: spec}).(*wire.ResolveOffsetSpecResponse)
+			if answer.Code != wire.CodeStreamNotAvailable {
+				t.Errorf("%+v resolves to %+v", spec, answer)
+			}
+			if code := p.subscribe(0, "s", spec, 100); (code == wire.CodeOK) == (spec == next) {
+				t.Errorf("a subscription at %+v: %s", spec, code)
+			} else if code == wire.CodeOK {
+				waiting = append(waiting, p)
+			}
+		}
+		m.heal()
+		m.fillReplica(m.replica("n2"), 4)
+		for _, p := range waiting {
+			if d := p.wantDeliver(); d.first != 7 {
+				t.Errorf("a start at 7 got offset %d", d.first)
+			}
+		}
+	})
+}

@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -124,7 +125,7 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	case local && spec.Kind == segstore.Last:
 		return here, nil // without a majority, readers get the last chunk that is known here
 	}
-	return here, err // "next" is refused, since no new message can reach this node now
+	return here, err // "next" is refused, since only the leader knows it
 }
 
 // reached reports whether a subscription can stop waiting for its position. A corrupt chunk on the way
@@ -154,7 +155,7 @@ func holds(log Log, spec segstore.Spec) (bool, error) {
 }
 
 // remoteStart asks other nodes for a position, the leader first. The result is never beyond what
-// the answering node has committed.
+// is committed.
 func (r *Router) remoteStart(w *wait.Waiter, stream *catalog.Stream, spec segstore.Spec) (chunk.Offset, error) {
 	var last error = ErrUnavailable
 	for _, target := range r.remotes(w, stream) {
@@ -173,10 +174,47 @@ func (r *Router) remoteStart(w *wait.Waiter, stream *catalog.Stream, spec segsto
 			at, err = target.Resolve(spec)
 			offset = min(offset, at)
 		}
+		if follows := target.peer.node != string(stream.Leader.Node); err == nil && follows && mayLieBeyond(spec, offset, chunk.Offset(bounds.Next)) {
+			offset, err = target.Resolve(spec) // it may reach the leader although this node does not
+		}
 		if err == nil {
 			return offset, nil
 		}
 		last = err
 	}
 	return 0, errors.Join(ErrUnavailable, last)
+}
+
+var errFollowersEnd = fmt.Errorf("%w: only the leader knows where the stream ends", ErrUnavailable)
+
+// resolveHere searches this node's replica. A follower may lag without knowing it, so it asks the
+// leader before it answers with its own end.
+func (r *Router) resolveHere(w *wait.Waiter, i chunk.Incarnation, replica Replica, spec segstore.Spec) (chunk.Offset, error) {
+	_, end := replica.Committed()
+	offset, err := resolve(replica, spec)
+	stream, ok := r.config.Catalog.View().Incarnation(i)
+	if err != nil || !ok || r.config.Peers == nil || r.leads(stream) || !mayLieBeyond(spec, offset, end) {
+		return offset, err
+	}
+	leader, err := r.Leader(w, stream.VHost, stream.Name)
+	if err != nil || !r.config.Catalog.Up(string(stream.Leader.Node)) {
+		return 0, errFollowersEnd
+	}
+	bounds, err := leader.Bounds()
+	next := chunk.Offset(bounds.Next)
+	if known := spec.Kind == segstore.Next || next == end; err != nil || !known {
+		return 0, errFollowersEnd
+	}
+	return next, nil
+}
+
+// mayLieBeyond reports whether a search has stopped at found only because the replica ends there.
+func mayLieBeyond(spec segstore.Spec, found, end chunk.Offset) bool {
+	switch spec.Kind {
+	case segstore.First, segstore.Last:
+		return false
+	case segstore.AtOffset:
+		return spec.Offset > end
+	}
+	return found >= end
 }

@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
@@ -156,10 +157,10 @@ func (s *Server) bounds(body []byte, reply replyFunc) {
 }
 
 // Resolve asks a replica at which offset a reader would start. It fails with ErrNoOffset if the
-// replica can't find out.
+// replica can't find out, and with ErrUnavailable if a follower has not reached the position.
 func (t *Target) Resolve(spec segstore.Spec) (chunk.Offset, error) {
 	if t.peer == nil {
-		return resolve(t.replica, spec)
+		return t.router.resolveHere(t.waiter, t.Stream.Incarnation, t.replica, spec)
 	}
 	q := resolution{t.Stream.Incarnation, spec}
 	body, err := t.peer.call(t.waiter, methodResolve, q.append(nil))
@@ -173,7 +174,7 @@ func (t *Target) Resolve(spec segstore.Spec) (chunk.Offset, error) {
 func (s *Server) resolve(body []byte, reply replyFunc) {
 	q, err := decodeResolution(body)
 	s.asReplica(q.stream, err, reply, func(replica Replica) {
-		offset, err := resolve(replica, q.spec)
+		offset, err := s.router.resolveHere(&wait.Waiter{Gauge: new(atomic.Int64)}, q.stream, replica, q.spec)
 		reply.with(appendU64(nil, uint64(offset)), err)
 	})
 }
