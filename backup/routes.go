@@ -56,6 +56,8 @@ type Stream struct {
 	SavedNext chunk.Offset `json:"saved_next,omitempty"`
 	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
+	// Timeline is missing before 0.5, where the incarnation takes its place.
+	Timeline catalog.Timeline `json:"timeline,omitzero"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -149,7 +151,7 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, new(s.Trim.Before)}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, new(s.Trim.Before), s.Timeline()}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.

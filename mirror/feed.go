@@ -287,9 +287,9 @@ func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bo
 		}
 		return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Limits: &change})
 	}
-	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach, a.noteHome}
+	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach, a.noteHome, a.adoptTimeline}
 	if !created && after.Retention().LoweredLimits(mirror.Retention()) != "" {
-		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.noteHome, a.awaitLevel, limit}
+		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.noteHome, a.adoptTimeline, a.awaitLevel, limit}
 	}
 	for _, step := range steps {
 		if err := step(ctx, mirror); err != nil {
@@ -312,6 +312,15 @@ func (a adoption) noteHome(ctx context.Context, mirror *catalog.Stream) error {
 		return nil
 	}
 	return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Home: &a.stream.home})
+}
+
+// adoptTimeline lets the source's clients keep their positions after a switch. RabbitMQ has no timeline.
+func (a adoption) adoptTimeline(ctx context.Context, mirror *catalog.Stream) error {
+	timeline := a.stream.Timeline()
+	if timeline.ID == 0 || timeline == mirror.Timeline() || a.parts.Cluster.View().Agreed() < catalog.Release05 {
+		return nil
+	}
+	return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Timeline: &timeline})
 }
 
 // awaitLevel asks the mirror's leader for a new comparison with the source.

@@ -156,6 +156,7 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		}
 		s.VHost = cmp.Or(f.VHost, there.vhost)
 		s.Incarnation = known[there].Incarnation
+		s.LaterTimeline = known[there].Timeline
 		s.mirrored = known[there].Mirror
 		s.home = cmp.Or(known[there].Home, all.Site)
 		o.streams = append(o.streams, s)

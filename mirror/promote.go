@@ -276,7 +276,8 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 		err = w.rewind(ctx, &m, true)
 	}
 	if err == nil {
-		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Holes: w.planHole(&m), LiftMaxAge: m.Lift})
+		forced := m.Force && !undoesDemotion(w.stream, m.Undo) && w.parts.Cluster.View().Agreed() >= catalog.Release05
+		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Holes: w.planHole(&m), LiftMaxAge: m.Lift})
 	}
 	if err != nil {
 		return m, err

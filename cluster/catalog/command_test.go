@@ -138,7 +138,7 @@ func story() []Body {
 		&StepSwitch{"whole", 1_700_000_000_000, Switch{SwitchDemoting, 1, []chunk.Incarnation{0xc09}}},
 		&SetPermission{VHost: "/", User: "ada", Configure: ".*"},
 		&MarkItems{"whole", []Item{{TopicItem, "/", "bob", "amq.topic", Binding{}}}, []Item{{BindingItem, "/", "events", "", Binding{"a.#", "full", false}}}},
-		&FollowSource{0xc09, &RetentionChange{MaxAge: new("9D")}, new("a@1"), new("AAAAAAAA")},
+		&FollowSource{Stream: 0xc09, Limits: &RetentionChange{MaxAge: new("9D")}, Home: new("a@1"), References: new("AAAAAAAA")},
 		&ChangeMirror{Stream: 0xc09, Step: MirrorHoles, Epoch: 1, Holes: &chunk.Holes{{From: 5, To: 1e12}}},
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote},
 		&ChangeMirror{Stream: 0x2, Step: MirrorPromote, Epoch: 2, LiftMaxAge: true},

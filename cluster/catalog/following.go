@@ -91,6 +91,7 @@ type FollowSource struct {
 	Limits     *RetentionChange  `json:"limits,omitempty"`
 	Home       *string           `json:"home,omitempty"`
 	References *string           `json:"references,omitempty"`
+	Timeline   *Timeline         `json:"timeline,omitempty" since:"6"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -103,6 +104,7 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 	if !s.Mirrored() {
 		return one(refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost))
 	}
+	assign(&s.LaterTimeline, c.Timeline)
 	assign(&s.Mirror.Home, c.Home)
 	assign(&s.Mirror.References, c.References)
 	if len(s.Mirror.Home)+len(s.Mirror.References) > ReferencesBytesMax+2*maxNameBytes {

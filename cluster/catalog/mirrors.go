@@ -63,7 +63,8 @@ type Mirror struct {
 	Gap Number `json:"gap,omitzero"`
 	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
-	// Switched means that a switch has demoted it, so another site may have continued it.
+	// Switched means that a switch has demoted it, so another site may have continued it. It then
+	// serves no consumer group until it is promoted.
 	Switched bool `json:"switched,omitempty" since:"5"`
 }
 
@@ -184,7 +185,7 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 	}
 	for _, mirror := range e.MirrorsOf(f) {
 		s := *mirror
-		s.Mirror = Mirror{Since: s.Mirror.Since, References: s.Mirror.References}
+		s.Mirror = e.withFeed(s.Mirror, "")
 		e.putStream(&s)
 	}
 	e.dropFeed(f)
@@ -192,6 +193,11 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 		e.forgetItems()
 	}
 	return one(nil)
+}
+
+// withFeed returns what remains of a mirror's state when it gets another feed, or none.
+func (e *edit) withFeed(m Mirror, feed string) Mirror {
+	return Mirror{Since: m.Since, Feed: feed, References: m.References, Switched: m.Switched && e.Agreed() >= Release05}
 }
 
 func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
@@ -227,6 +233,8 @@ type ChangeMirror struct {
 	Holes *chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LiftMaxAge sets the max-age of a promoted stream to none, before retention can use it.
 	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
+	// Forced marks a promotion that may lack messages of the source.
+	Forced bool `json:"forced,omitempty" since:"6"`
 	// Switched marks a demotion as that of a switch.
 	Switched bool `json:"switched,omitempty" since:"5"`
 }
@@ -269,7 +277,7 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 	case (c.Step == MirrorHalt || c.Step == MirrorHoles || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
 		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
 	case c.Step == MirrorAttach:
-		*m = Mirror{Since: m.Since, Feed: c.Feed, References: m.References}
+		*m = e.withFeed(*m, c.Feed)
 		if e.FeedOf(s) == nil {
 			return refuse(ErrFeedMissing, "%q in virtual host %q", c.Feed, s.VHost)
 		}
@@ -288,6 +296,9 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		return s.setHoles(*c.Holes)
 	case c.Step == MirrorPromote:
 		*m = Mirror{}
+		if c.Forced {
+			e.fork(s)
+		}
 		if c.LiftMaxAge {
 			*s = *s.With(RetentionChange{MaxAge: new("")})
 		}

@@ -178,6 +178,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 			continue
 		}
 		s, _ := e.modify(old.Incarnation)
+		e.fork(s)
 		s.continueWith([]Replica{{Node: c.Keep, Voter: true, Registration: kept.Registration, Chosen: chosen}}, c.Keep)
 		e.putStream(s)
 	}

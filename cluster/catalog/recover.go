@@ -152,6 +152,7 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 				kept = append(kept, Replica{Node: old.Node, Voter: chosen, Chosen: chosen, NonVoting: true, Registration: protocol.Registration(x.Version + 1)})
 			}
 		}
+		e.fork(s)
 		s.continueWith(kept, x.From)
 		s.Recovered = s.Epoch
 		s.Origin.FirstOffset = max(s.Origin.FirstOffset, x.FirstOffset)
