@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"unsafe"
 
 	"github.com/millrace/millrace/broker/route"
@@ -57,6 +58,9 @@ func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 	allowed := o.access.may(catalog.Read, q.Stream)
 	if err != nil || !allowed && !o.uses.subscribed(leader.Stream.Incarnation) {
 		return
+	}
+	if leader.Stream.Timeline().Forked && errors.Is(o.uses.fence(leader.Stream), errTimeline) {
+		return // the connection is about to be closed
 	}
 	if leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {
 		return

@@ -59,6 +59,12 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 		stats = append(stats,
 			wire.Stat{Name: wire.StatIncarnation, Value: int64(stream.Incarnation)},
 			wire.Stat{Name: wire.StatReadTo, Value: s.uses.readTo(stream.Incarnation)})
+		if timeline := stream.Timeline(); s.handshake.extended {
+			stats = append(stats, wire.Stat{Name: wire.StatTimeline, Value: timeline.ID})
+			if timeline.Forked {
+				stats = append(stats, wire.Stat{Name: wire.StatForked, Value: 1})
+			}
+		}
 		if stream.Mirrored() {
 			stats = append(stats, wire.Stat{Name: wire.StatMirror, Value: 1})
 		}

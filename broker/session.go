@@ -42,7 +42,7 @@ func newSession(c *Client) *session {
 	s, b := &session{Client: c, writerDone: make(chan struct{})}, c.broker
 	s.handshake.state, c.killed = connected, s.out.discard
 	s.uses = streamUses{
-		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats,
+		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats, disconnectIfFenced: s.disconnectIfFenced,
 		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},
 	}
 	s.updates = consumerUpdates{timeout: s.config.ConsumerUpdateTimeout, overdue: s.closeOverdue, pending: map[uint32]*member{}}

@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,4 +80,20 @@ func TestSubscribe_startsNoEarlierThanAsked(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSubscribe_onlyOnItsTimeline(t *testing.T) {
+	h := serve(t, nil)
+	p := h.open(t)
+	p.create("s")
+	stream, _ := h.View().Stream("/", "s")
+	id := stream.Timeline().ID
+	for i, row := range []struct {
+		timeline string
+		want     wire.ResponseCode
+	}{{fmt.Sprint(id + 1), wire.CodeStreamNotAvailable}, {"x", wire.CodePreconditionFailed}, {fmt.Sprint(id), wire.CodeOK}} {
+		if code := p.subscribe(uint8(i), "s", first, 1, wire.PropertyTimeline, row.timeline); code != row.want {
+			t.Errorf("timeline %s: %s, want %s", row.timeline, code, row.want)
+		}
+	}
 }

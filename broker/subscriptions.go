@@ -25,6 +25,7 @@ type subscription struct {
 	filtered   bool
 	bytes      int     // the memory charged for it
 	member     *member // nil unless it is a single active consumer
+	timeline   int64   // the only one that it may read, or 0 for any
 	slot       slot
 	log        *connectionLog
 	staysUntil time.Time // see Client.StaysUntil
@@ -82,6 +83,8 @@ func (s *session) subscribe(q *wire.Subscribe) error {
 	if !s.reply(q, q.Correlation, err) {
 		return nil
 	}
+	s.disconnectIfFenced(q.Stream) // the stream may have changed before the subscription was registered
+
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
 	if err := sub.relay.Err(); err != nil {
 		s.uses.fail(sub, err) // it gave up before the subscription was registered
@@ -138,7 +141,11 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	sub.last.Store(-1)
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
 		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active
-	} else {
+	}
+	if err == nil {
+		err = s.admit(sub, q)
+	}
+	if err == nil && sub.member == nil {
 		sub.reader, sub.start, err = s.streams.openReader(relay, specOf(q.Offset))
 	}
 	if err != nil {
@@ -155,7 +162,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	return sub, nil
 }
 
-// shownProperties returns the properties that operators see. It leaves out the filter values.
+// shownProperties returns the properties that operators see. It leaves out the filter values and the timeline.
 func shownProperties(properties wire.Properties) map[string]string {
 	kept, size := map[string]string{}, 0
 	for key, value := range properties.All() {
@@ -163,7 +170,7 @@ func shownProperties(properties wire.Properties) map[string]string {
 		if size > shownBytesMax {
 			break
 		}
-		if !strings.HasPrefix(key, propertyFilter) {
+		if !strings.HasPrefix(key, propertyFilter) && key != wire.PropertyTimeline {
 			kept[strings.Clone(key)] = strings.Clone(value)
 		}
 	}

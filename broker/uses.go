@@ -42,6 +42,8 @@ type streamUses struct {
 	out     *outbox
 	stats   *counters
 
+	disconnectIfFenced func(stream string)
+
 	mu            sync.Mutex // guards the fields below
 	byStream      map[chunk.Incarnation]*streamUse
 	publishers    map[uint8]*publisher

@@ -184,6 +184,7 @@ func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 		us.drop(before.Incarnation, everything)
 		return
 	}
+	us.disconnectIfFenced(after.Name)
 	led := chunk.Epoch(0)
 	if after.Led() {
 		led = after.Epoch

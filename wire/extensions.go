@@ -8,4 +8,14 @@ const (
 	// StoredAtStart takes the place of an offset in StoreOffset and QueryOffsetResponse. It means that
 	// the consumer begins at offset 0, and has finished no message.
 	StoredAtStart uint64 = 0xFFFF_FFFF_5A45_524F
+
+	// StatTimeline identifies a stream's history. A consumer's position is valid wherever the stream has
+	// the same timeline, also on another site after a planned switch.
+	StatTimeline = "timeline"
+	// StatForked is 1 if the timeline began with a restore, a recovery or a forced promotion, and not
+	// with an empty stream.
+	StatForked = "forked"
+	// PropertyTimeline is a property of Subscribe, with a StatTimeline in decimal. The broker refuses the
+	// subscription if the stream has another timeline, and closes the connection when it gets one.
+	PropertyTimeline = "millrace.timeline"
 )
