@@ -175,7 +175,7 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 // mayPass reports whether a request that has failed may succeed later.
 func mayPass(err error) bool {
 	code := Code(err)
-	return !isPermanent(err) && !errors.Is(err, ErrName) &&
+	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) &&
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
 }
 

@@ -38,6 +38,9 @@ type ConsumerConfig struct {
 	// Update, if set, answers the broker's ConsumerUpdate; without it, a member
 	// that becomes active reads from Offset.
 	Update func(active bool) wire.OffsetSpec
+	// Rewound, if set, is called when a ReliableConsumer gives up its position, because the stream was
+	// restored, recovered or promoted by force. It goes on at from. Forget all offsets from before the call.
+	Rewound func(from wire.OffsetSpec)
 	// CreditRefused, if set, is called when the broker refuses credit. Ended, if set, is called
 	// when the consumer ends other than by its Close. It gets ErrClosed if the Conn was closed.
 	CreditRefused func(wire.ResponseCode)

@@ -30,6 +30,9 @@ var (
 	ErrNoBroker = errors.New("no broker serves the stream")
 	// ErrTakenOver: another publisher now uses the same reference.
 	ErrTakenOver = errors.New("another publisher has taken over the reference")
+	// ErrMessagesLost ends a ReliablePublisher with a reference whose caller chooses the publishing ids,
+	// after a restore, a recovery or a forced promotion. Open a new one, and send all after its Last.
+	ErrMessagesLost = errors.New("the stream has lost confirmed messages of this publisher")
 	// ErrOrder: a publishing id that is not above the one before.
 	ErrOrder = errors.New("publishing ids must increase")
 	// ErrIDs: all 256 publishers or subscriptions of the connection are in use.

@@ -36,8 +36,8 @@ type reader struct {
 	mu sync.Mutex // held while the handler runs; guards what follows
 	// next follows the last message that was handled; 0: none yet.
 	next uint64
-	// via is the connection that delivered that message. It is nil once the next member has the turn.
-	via      *Conn
+	// via is the subscription that delivered that message. It is nil once the next member has the turn.
+	via      *Consumer
 	sent     uint64 // the value of next when an offset was last sent
 	sentTime time.Time
 }
@@ -58,10 +58,10 @@ const (
 	forever = 100 * 365 * 24 * time.Hour
 )
 
-func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
+func (r *reader) subscribe(ctx context.Context, of *routes) error {
 	cfg := ConsumerConfig{
 		Stream: r.stream, Offset: r.start, Credit: readerCredit, ManualCredit: true,
-		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop,
+		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop, Rewound: r.rewound,
 	}
 	if r.name != "" {
 		cfg.Properties = map[string]string{"single-active-consumer": "true", "name": r.name}
@@ -78,8 +78,21 @@ func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
 		}
 		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
 	}
-	r.consumer, err = NewReliableConsumer(ctx, r.client.config(), Recovery{Patience: r.client.timeout(forever)}, cfg)
-	return err
+	r.consumer = new(ReliableConsumer) // update needs it before begin returns
+	return r.consumer.begin(ctx, r.client.config(), Recovery{Patience: r.client.timeout(forever)}, cfg)
+}
+
+// rewound forgets what was handled, so that the next turn begins at the stored offset. It waits for a running handler.
+func (r *reader) rewound(from wire.OffsetSpec) {
+	r.client.options.Log.Warn("the consumer may repeat messages", "stream", r.stream, "consumer", r.name, "error", errForked)
+	r.turn.Add(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.start = from
+	r.pinned = false
+	r.next = 0
+	r.sent = 0
+	r.via = nil
 }
 
 func (r *reader) enqueue(ctx context.Context, d *Delivery) {
@@ -111,12 +124,14 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 	from := r.start
 	// A callback can't wait for an answer on its own connection.
 	if err := r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
-		stored, known, err := r.reconcile(ctx, conn, next)
+		stored, known, err := r.reconcile(ctx, conn, next, *r.consumer.timeline.Load())
 		if known || next > 0 {
 			from = wire.FromOffset(max(next, stored))
 		}
 		return err
-	}); err != nil {
+	}); errors.Is(err, errForked) {
+		r.consumer.place.disconnect(err) // the next subscription rewinds
+	} else if err != nil {
 		r.stop(err)
 	}
 	return from
@@ -124,9 +139,12 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 
 // reconcile returns the stored position. If next is higher, it stores that first, because a broker
 // that fails may lose the newest offsets. Without either, it stores a pinned start: the next Consume
-// would pin a later one.
-func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64) (stored uint64, known bool, err error) {
+// would pin a later one. on is the timeline of next.
+func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64, on timeline) (stored uint64, known bool, err error) {
 	stored, known, err = conn.QueryPosition(ctx, r.name, r.stream)
+	if err == nil { // only now, because the query may have waited for a recovery
+		err = conn.checkTimeline(ctx, r.stream, on)
+	}
 	switch {
 	case err != nil:
 		return 0, false, err
@@ -176,17 +194,19 @@ func (r *reader) handleRecord(ctx context.Context, c received, record Record, ha
 	if err := handle(ctx, messageOf(r.stream, record)); err != nil || r.name == "" {
 		return true, err
 	}
-	r.next, r.via = uint64(record.Offset)+1, from.conn
+	r.next = uint64(record.Offset) + 1
+	r.via = from
 	if time.Since(r.sentTime) >= storeEvery {
 		r.store()
 	}
 	return true, nil
 }
 
-// store sends the offset if it has changed. The caller holds mu.
+// store sends the offset if it has changed. Only a live subscription proves that the offset is still
+// valid. The caller holds mu.
 func (r *reader) store() {
-	if r.via != nil && r.sent != r.next {
-		_ = r.via.StoreOffset(r.name, r.stream, r.next-1) // reconcile makes up for a lost one
+	if r.via != nil && !r.via.ended.Load() && r.sent != r.next {
+		_ = r.via.conn.StoreOffset(r.name, r.stream, r.next-1) // reconcile makes up for a lost one
 		r.sent, r.sentTime = r.next, time.Now()
 	}
 }
@@ -196,6 +216,7 @@ var errNotStored = errors.New("the broker has dropped it; check the user's permi
 // close makes sure that the offset is stored, and only then leaves the group.
 func (r *reader) close(ctx context.Context) error {
 	defer r.consumer.Close()
+	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
 	next, via := r.next, r.via
 	r.mu.Unlock()
@@ -208,16 +229,14 @@ func (r *reader) close(ctx context.Context) error {
 	defer cancel()
 	var stored uint64
 	storeAt := func(conn *Conn) (err error) {
-		if err = r.consumer.checkIncarnation(ctx, conn); err == nil {
-			stored, _, err = r.reconcile(ctx, conn, next)
-		}
+		stored, _, err = r.reconcile(ctx, conn, next, on)
 		return err
 	}
-	err := storeAt(via)
+	err := storeAt(via.conn)
 	if err != nil {
 		err = r.client.ask(ctx, timeout, storeAt)
 	}
-	if errors.Is(err, ErrStreamReplaced) {
+	if errors.Is(err, ErrStreamReplaced) || errors.Is(err, errForked) {
 		return nil
 	}
 	if err == nil && stored < next {

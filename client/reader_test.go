@@ -48,9 +48,14 @@ func TestReader_queuedChunks(t *testing.T) {
 	}
 }
 
-func TestReader_closeStoresNothingInANewStream(t *testing.T) {
+func TestReader_closeStoresNothingOnAnotherTimeline(t *testing.T) {
+	t.Run("recreated", func(t *testing.T) { closeOnAnotherTimeline(t, 0) })
+	t.Run("restored", func(t *testing.T) { closeOnAnotherTimeline(t, 1) })
+}
+
+func closeOnAnotherTimeline(t *testing.T, forked int64) {
 	server := newFakeServer(t)
-	r := &reader{client: server.client(), stream: "s", name: "app", next: 5, via: server.dial(nil)}
+	r := &reader{client: server.client(), stream: "s", name: "app", next: 5, via: &Consumer{conn: server.dial(nil)}}
 	var err error
 	r.consumer, err = NewReliableConsumer(t.Context(), r.client.config(), Recovery{}, ConsumerConfig{
 		Stream: "s", Offset: wire.FromOffset(0), Deliver: func(*Delivery) {},
@@ -58,11 +63,11 @@ func TestReader_closeStoresNothingInANewStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.consumer.incarnation.Store(1)
-	r.via.Abort()
+	r.consumer.timeline.Store(&timeline{id: 1, incarnation: 1})
+	r.via.conn.Abort()
 	server.answerTo(wire.KeyStreamStats, func(s *fakeSession, c wire.Command) bool {
 		s.send(&wire.StreamStatsResponse{Correlation: c.(*wire.StreamStats).Correlation, Code: wire.CodeOK,
-			Stats: wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: 2})})
+			Stats: wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: 2}, wire.Stat{Name: wire.StatForked, Value: forked})})
 		return true
 	})
 	if err := r.close(t.Context()); err != nil {

@@ -3,9 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -16,6 +19,9 @@ import (
 //
 // A single active consumer resumes where ConsumerConfig.Update says, because other members of its
 // group may have read further.
+//
+// After a restore, a recovery or a forced promotion, a consumer with a name returns to its stored
+// offset; see ConsumerConfig.Rewound. Its names are the property "name" and those passed to StoreOffset.
 type ReliableConsumer struct {
 	link    recovery
 	cfg     ConsumerConfig
@@ -23,43 +29,17 @@ type ReliableConsumer struct {
 	place   readPosition
 	// calling holds a token while Deliver or Update runs. A lost connection may still be in a
 	// callback when the next one begins.
-	calling chan struct{}
-	// incarnation identifies the stream being read. It is 0 until a broker reports it.
-	incarnation atomic.Int64
+	calling  chan struct{}
+	timeline atomic.Pointer[timeline] // that of the position
+	started  bool                     // the start is resolved, so there is a position
 
 	chunks atomic.Uint64 // delivered
 	seen   uint64        // the value of chunks at the last stall check
 	checks int           // consecutive checks without a new chunk
 
-	mu     sync.Mutex        // guards stored
-	stored map[string]uint64 // offsets by reference, as StoreOffset got them
-}
-
-// readPosition is how far a consumer has read. Only its newest session may read on, because a lost
-// connection may still hold chunks that the next one gets again.
-type readPosition struct {
-	mu    sync.Mutex // guards what follows
-	owner *session
-	next  uint64 // the offset after the last delivered chunk; 0: none yet
-}
-
-// handTo ends the deliveries of earlier sessions, and returns where s goes on.
-func (p *readPosition) handTo(s *session) (next uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.owner = s
-	return p.next
-}
-
-// advance reports whether s may deliver the chunk that ends before next.
-func (p *readPosition) advance(s *session, next uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.owner != s {
-		return false
-	}
-	p.next = next
-	return true
+	mu         sync.Mutex        // guards what follows
+	references map[string]bool   // the consumer's names
+	stored     map[string]uint64 // offsets by reference, as StoreOffset got them
 }
 
 // idleChecks is the number of seconds without a chunk after which the consumer checks that its
@@ -70,27 +50,43 @@ const idleChecks = 10
 // none does. It reads from the stream's leader, or from another replica if the leader is
 // unreachable. cfg.Heartbeat defaults to 3 s here, so a dead machine is detected within 8 s.
 func NewReliableConsumer(ctx context.Context, cfg Config, how Recovery, consumer ConsumerConfig) (*ReliableConsumer, error) {
-	if err := checkNames(consumer.Stream); err != nil {
-		return nil, err
-	}
-	c := &ReliableConsumer{cfg: consumer, calling: make(chan struct{}, 1), stored: map[string]uint64{}}
-	c.link = recovery{attach: c.subscribe, stalled: c.cutOff, onEnd: c.onEnd}
-	c.link.seek.stream, c.link.seek.reads = consumer.Stream, true
-	if err := c.link.begin(ctx, cfg, how); err != nil {
+	c := new(ReliableConsumer)
+	if err := c.begin(ctx, cfg, how, consumer); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
+func (c *ReliableConsumer) begin(ctx context.Context, cfg Config, how Recovery, consumer ConsumerConfig) error {
+	if err := checkNames(consumer.Stream); err != nil {
+		return err
+	}
+	*c = ReliableConsumer{cfg: consumer, calling: make(chan struct{}, 1), stored: map[string]uint64{}, references: map[string]bool{}}
+	if name := consumer.Properties["name"]; name != "" {
+		c.references[name] = true
+	}
+	c.timeline.Store(&timeline{})
+	c.place.seenUntil = time.Now().UnixMilli()
+	c.link = recovery{attach: c.subscribe, stalled: c.cutOff, onEnd: c.onEnd}
+	c.link.seek.stream = consumer.Stream
+	c.link.seek.reads = true
+	return c.link.begin(ctx, cfg, how)
+}
+
 // subscribe starts or resumes reading on a session's connection.
 func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
-	if err := c.checkIncarnation(ctx, s.conn); err != nil {
+	if err := c.followTimeline(ctx, s.conn); err != nil {
 		return err
 	}
 	if err := c.resolveStart(ctx, s.conn); err != nil {
 		return err
 	}
+	c.started = true
 	cfg := c.cfg
+	if id := c.timeline.Load().id; id != 0 && s.conn.Server.extended() {
+		cfg.Properties = map[string]string{wire.PropertyTimeline: strconv.FormatInt(id, 10)}
+		maps.Copy(cfg.Properties, c.cfg.Properties)
+	}
 	if next := c.place.handTo(s); next > 0 {
 		cfg.Offset = wire.FromOffset(next)
 	}
@@ -104,7 +100,7 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 			return
 		}
 		defer c.endCall()
-		if !c.place.advance(s, max(from, uint64(d.Header.Next()))) {
+		if !c.place.advance(s, max(from, uint64(d.Header.Next())), int64(d.Header.Timestamp)) {
 			return
 		}
 		c.cfg.Deliver(d)
@@ -145,34 +141,22 @@ func (c *ReliableConsumer) beginCall(conn *Conn) bool {
 
 func (c *ReliableConsumer) endCall() { <-c.calling }
 
-// checkIncarnation returns ErrStreamReplaced if the stream was recreated since the last subscription.
-// Resuming at the old offset would skip messages, or wait silently until the new stream is that
-// long.
-func (c *ReliableConsumer) checkIncarnation(ctx context.Context, conn *Conn) error {
-	stats, err := conn.Stats(ctx, c.cfg.Stream)
-	if Code(err) == wire.CodeStreamNotAvailable {
-		return nil // a replica may be readable even though statistics are unavailable
-	}
-	if err != nil {
-		return err
-	}
-	current := stats[wire.StatIncarnation]
-	if current != 0 && !c.incarnation.CompareAndSwap(0, current) && current != c.incarnation.Load() {
-		return ErrStreamReplaced
-	}
-	return nil
-}
-
 // StoreOffset stores how far the reference has read, and resends the offset after a reconnect. A
-// nil error does not prove that it was stored; use AwaitStored for that.
+// nil error does not prove that it was stored; use AwaitStored for that. After a rewind it ignores
+// offsets that were not delivered again.
 func (c *ReliableConsumer) StoreOffset(reference string, offset uint64) error {
 	if err := checkNames(reference); err != nil {
 		return err
 	}
 	c.mu.Lock()
-	c.stored[reference] = offset
+	var conn *Conn
+	if !c.place.isStale(offset) {
+		c.references[reference] = true
+		c.stored[reference] = offset
+		conn = c.Conn()
+	}
 	c.mu.Unlock()
-	if conn := c.Conn(); conn != nil {
+	if conn != nil {
 		_ = conn.StoreOffset(reference, c.cfg.Stream, offset) // resent after a reconnect
 	}
 	return c.Err()

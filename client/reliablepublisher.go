@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -19,10 +21,12 @@ import (
 // Only one goroutine may call the sending methods. During an outage they buffer messages, and block
 // once the window is full.
 type ReliablePublisher struct {
-	link   recovery
-	cfg    PublisherConfig
-	frames framer
-	last   uint64 // the last publishing id that was given
+	link     recovery
+	cfg      PublisherConfig
+	frames   framer
+	last     uint64      // the last publishing id that was given
+	ownIDs   atomic.Bool // the caller chooses the publishing ids
+	timeline timeline    // that of the last declaration; zero without a reference
 
 	// reporting is held while Confirmed or Refused runs. A lost connection may still be reading its
 	// last frames when the next one begins.
@@ -33,6 +37,7 @@ type ReliablePublisher struct {
 	kept    unsettled
 	begun   bool   // the first broker has reported its last publishing id
 	sent    uint64 // the highest publishing id ever added to kept
+	stored  uint64 // the highest publishing id that a broker has confirmed or reported
 	open    int    // messages that are neither confirmed nor refused
 	settled uint64 // messages that are confirmed or refused
 	// to is the current broker's publisher, or nil during an outage. Both the sender and declare
@@ -113,6 +118,9 @@ func (p *ReliablePublisher) next(id uint64) error {
 		return fmt.Errorf("%w: %d after %d", ErrOrder, id, p.last)
 	}
 	p.last = id
+	if !p.ownIDs.Load() { // a load costs less than a store
+		p.ownIDs.Store(true)
+	}
 	return nil
 }
 
@@ -179,7 +187,7 @@ func (p *ReliablePublisher) Outage() error {
 }
 
 // Err returns why the publisher has ended for good, or nil. The reasons are ErrNoBroker,
-// ErrTakenOver, ErrClosed and a permanent refusal.
+// ErrTakenOver, ErrMessagesLost, ErrClosed and a permanent refusal.
 func (p *ReliablePublisher) Err() error {
 	_, err := p.link.why()
 	return err
@@ -244,6 +252,12 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	var now timeline
+	if p.cfg.Reference != "" && s.conn.Server.extended() {
+		if now, err = s.conn.timeline(ctx, p.cfg.Stream); err != nil {
+			return errors.Join(err, to.Close(ctx))
+		}
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -251,7 +265,11 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 		p.begun, p.sent = true, to.last
 	case to.last > p.sent:
 		return ErrTakenOver // the broker would drop our messages as duplicates
+	case to.last < p.stored && p.ownIDs.Load() && errors.Is(now.continues(p.timeline), errForked):
+		return ErrMessagesLost // after a higher id, the broker would drop the lost messages if they came again
 	}
+	p.timeline = now
+	p.stored = to.last
 	out := framer{publisher: to.id, frameMax: frameMaxOf(&s.conn.Server), messagesMax: p.cfg.FrameMessages}
 	p.to = to
 	for all := true; p.to != nil; all = false {
@@ -290,6 +308,11 @@ func (p *ReliablePublisher) confirmed(ids []uint64) {
 	p.reporting.Lock()
 	defer p.reporting.Unlock()
 	p.link.progress.Store(true)
+	if p.cfg.Reference != "" && len(ids) > 0 {
+		p.mu.Lock()
+		p.stored = max(p.stored, slices.Max(ids))
+		p.mu.Unlock()
+	}
 	if ids = p.take(ids); len(ids) > 0 && p.cfg.Confirmed != nil {
 		p.cfg.Confirmed(ids)
 	}

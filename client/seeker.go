@@ -270,5 +270,6 @@ func isPermanent(err error) bool {
 		wire.CodeLoopbackOnly, wire.CodeVirtualHostAccessFailure, wire.CodeAccessRefused:
 		return true
 	}
-	return errors.As(err, &own) || errors.Is(err, ErrTakenOver) || errors.Is(err, ErrStreamReplaced) || errors.Is(err, ErrTooLarge)
+	return errors.As(err, &own) || errors.Is(err, ErrTakenOver) || errors.Is(err, ErrMessagesLost) ||
+		errors.Is(err, ErrStreamReplaced) || errors.Is(err, ErrTooLarge)
 }

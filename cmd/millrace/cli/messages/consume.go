@@ -49,7 +49,7 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Reads messages from an offset to the stream's present end, or for ever with -f. With
 --name it begins after the offset that is stored under that name, and stores how far it
 got, also past messages that it hides. --offset, --last and --since then only count
-if no offset is stored.
+if no offset is stored, and a start such as next is stored at once.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
@@ -66,7 +66,8 @@ control character. A file or a pipe gets the bytes as they are.
 If its node stops, the command goes on at another one, right after the last message that
 it showed: none is missing and none comes twice. It exits with 6 if no node answers for
 --timeout, or can't read the messages for twice as long. It exits with 3 if the stream was
-deleted, even if there is a new stream of the same name.`,
+deleted, even if there is a new stream of the same name. After a restore, a recovery or a
+forced promotion, --name with -f returns to the stored offset; without -f it exits with 1.`,
 		Example: command.Examples(
 			"millrace consume orders --offset first", "all that is there",
 			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",

@@ -473,6 +473,8 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 			Suggest("millrace replica list "+command.InVHost(p.stream, p.access.VHost)+"    which replicas are there", "--timeout 5m    wait longer")
 	case ctx.Err() != nil && waited == nil:
 		b = terminal.Fail(terminal.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
+	case errors.Is(err, client.ErrMessagesLost):
+		b = terminal.Fail(terminal.Failed, "%w", err).Because("it was restored, recovered or promoted by force")
 	case errors.Is(err, client.ErrTakenOver):
 		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:

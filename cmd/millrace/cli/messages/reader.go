@@ -63,7 +63,7 @@ func (r *reader) run(ctx context.Context, cfg client.Config) error {
 	}
 	failed := make(chan error, 1)
 	c, err := client.NewReliableConsumer(ctx, cfg, client.Recovery{Patience: o.access.Timeout}, client.ConsumerConfig{
-		Stream: r.name, Start: r.start, Properties: properties, Deliver: r.deliver,
+		Stream: r.name, Start: r.start, Properties: properties, Deliver: r.deliver, Rewound: r.rewound,
 		Ended: func(err error) { failed <- err },
 	})
 	close(r.started)
@@ -196,6 +196,25 @@ func (r *reader) deliver(d *client.Delivery) {
 		if from := r.from.Load(); from != nil {
 			_ = from.StoreOffset(r.o.name, r.last-1) // wait reports the consumer's failure
 		}
+	}
+}
+
+// rewound forgets what was printed, so that the old position is not stored.
+func (r *reader) rewound(wire.OffsetSpec) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.last = 0
+	r.stored = 0
+	r.due = 0
+	const event = "%s was restored, recovered or promoted by force"
+	switch {
+	case r.ended:
+	case !r.o.follow:
+		r.stop(terminal.Fail(terminal.Failed, event, r.name).Because("the messages up to its former end may be gone").Suggest("the same command again"))
+	case r.o.name != "":
+		r.out.note(event+"; going back to the stored offset", r.name)
+	default:
+		r.out.note(event+"; some of the messages shown may be gone", r.name)
 	}
 }
 

@@ -38,10 +38,10 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 	}
 	at, told := stats[wire.StatReadTo]
 	readTo := uint64(max(at, 0))
-	hasAll := !told || readTo >= r.due
 
 	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
 	defer r.mu.Unlock()
+	hasAll := !told || readTo >= r.due
 	r.readTo.Store(max(r.readTo.Load(), readTo))
 	r.behind.Store(!hasAll && !r.arrived)
 	return hasAll && (told || !r.arrived)
