@@ -253,3 +253,13 @@ func (c *cache) expire() {
 		c.tidy()
 	}
 }
+
+// retain returns a block's data, which the caller releases, or nil if the block is evicted.
+func (c *cache) retain(b *block) *segstore.Chunk {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b.data != nil {
+		b.data.Retain()
+	}
+	return b.data
+}

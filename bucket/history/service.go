@@ -52,6 +52,7 @@ type Service struct {
 	config  Config
 	context context.Context
 	cache   *cache
+	lookups chan struct{} // holds a token during a lookup of Locate
 
 	mu       sync.Mutex // guards failures
 	failures map[chunk.Incarnation]*failure
@@ -71,7 +72,7 @@ const failureShown = time.Minute
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
-	return &Service{config: c, context: ctx, cache: newCache(ctx, c.MemoryBytes), failures: map[chunk.Incarnation]*failure{}}
+	return &Service{config: c, context: ctx, cache: newCache(ctx, c.MemoryBytes), lookups: make(chan struct{}, 1), failures: map[chunk.Incarnation]*failure{}}
 }
 
 // Run frees unused memory until ctx ends.
@@ -135,7 +136,8 @@ type Stream struct {
 	// last is the stream's last known catalog entry. It outlives a purge, so that readers then fail and don't skip messages.
 	last atomic.Pointer[catalog.Stream]
 	// oldest caches the stream's first part, so that retention makes no request while that part stays.
-	oldest atomic.Pointer[oldestPart]
+	oldest    atomic.Pointer[oldestPart]
+	locations locations
 }
 
 // Of returns a stream's history, whether the stream is saved or not. promised is the last epoch that the
