@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Connection is one client of the stream port.
@@ -76,6 +77,7 @@ type Consumer struct {
 type Clients struct {
 	broker *broker.Broker
 	peers  *Peers
+	local  *LocalReplicas
 }
 
 const connectionsPath, publishersPath, consumersPath = "/api/v1/connections", "/api/v1/publishers", "/api/v1/consumers"
@@ -143,7 +145,11 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 				Channel: s.Channel, Prefetch: s.Prefetch, Source: s.Source,
 			}
 			if s.Offset >= 0 {
-				out.Offset, out.Lag = new(uint64(s.Offset)), new(uint64(s.Lag))
+				out.Offset = new(uint64(s.Offset))
+			}
+			if s.Position != nil {
+				lag := uint64(s.Lag)
+				out.Lag = new(lag - min(lag, c.expired(r.View, conn.VHost, &s)))
 			}
 			own = append(own, out)
 		}
@@ -151,6 +157,16 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 	all, err := listAtStreams(c.peers, r, consumersPath, own)
 	explainActivity(r, all.Items)
 	return all, err
+}
+
+// expired counts the deleted messages that a subscription has not reached. Only a node with a replica knows of them.
+func (c *Clients) expired(view *catalog.State, vhost string, s *broker.Consumer) uint64 {
+	if stream, ok := view.Stream(vhost, s.Stream); ok {
+		if replica, ok := c.local.Running.Replica(stream.Incarnation); ok {
+			return tracking.Expired(s.Position.ReadTo, replica.First(), stream.Holes)
+		}
+	}
+	return 0
 }
 
 func (c *Clients) identify(conn *broker.Connection, id int, stream, reference string) AtStream {

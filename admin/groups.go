@@ -2,7 +2,9 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -212,4 +214,35 @@ func inContact(g *catalog.Group) (n int) {
 		}
 	}
 	return n
+}
+
+// withStuckConsumers adds what the broker knows to this node's report.
+func withStuckConsumers(h Health, b *broker.Broker) Health {
+	stuck := b.StuckMembers()
+	h.StuckConsumers = len(stuck)
+	h.StuckMembers = stuck[:min(len(stuck), namedMax)]
+	return h
+}
+
+func (h *Health) stuckConsumersText() string {
+	var names []string
+	for _, m := range h.StuckMembers {
+		names = append(names, fmt.Sprintf("%q on %q in %q (%s)", m.Group, m.Stream, m.VHost, clientAddress(m.Connection)))
+	}
+	return because("active consumers have unread messages, and have stopped asking for more", some(names, h.StuckConsumers))
+}
+
+func (h *Health) stuckConsumersRemedy() string {
+	if len(h.StuckMembers) == 0 {
+		return ""
+	}
+	return closeStuck + " " + clientAddress(h.StuckMembers[0].Connection) + " --node NODE"
+}
+
+const closeStuck = "unless the application is only slow, let the next member take over: millrace connection close"
+
+// clientAddress returns the first half of a connection's name.
+func clientAddress(connection string) string {
+	address, _, _ := strings.Cut(connection, " -> ")
+	return address
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // This file measures how far the stored offsets of many streams are behind, cheaply enough for
@@ -32,18 +32,6 @@ const (
 	stepTimeout = 500 * time.Millisecond
 )
 
-// Unread returns how many committed offsets follow a stored one, including deleted ones and holes.
-// next is the offset after the last committed message. A client may have stored any number.
-func Unread(stored, next chunk.Offset) uint64 {
-	if stored == tracking.AtStart {
-		return uint64(next)
-	}
-	if stored >= next {
-		return 0
-	}
-	return uint64(next - 1 - stored)
-}
-
 // lagReplica is the part of a replication.Replica that waits for the replica's event loop or for the disk.
 type lagReplica interface {
 	BeginTracked(answer func(*replication.Tracked, error))
@@ -60,15 +48,19 @@ type lagStream struct {
 	// Skips are the offset gaps that the catalog knows. They are too large to count even for one round.
 	Skips chunk.Holes
 	// Expected are the consumers of the super streams that have the stream as a partition.
-	Expected SuperConsumers
+	Expected   SuperConsumers
+	Subscribed Positions
+	Sizes      *retention.Sizes // nil without a limit on size
 }
 
-// lagConsumer is the lag of one stored offset.
+// lagConsumer is the lag of one consumer.
 type lagConsumer struct {
 	Reference string
-	Messages  uint64 // committed after the stored offset, including deleted ones
+	Messages  uint64 // unread, and still in the stream
 	AgeMS     uint64 // of the first unread message that the stream still has
 	AgeKnown  bool
+	Expired   uint64             // see Reference.ExpiredTotal
+	Backlog   *retention.Backlog // nil without a limit on size, or without lag
 
 	unread   chunk.Offset // that message, if Messages is above 0
 	span     lagSpan      // the last one that was read for this consumer
@@ -106,6 +98,8 @@ func (s *lagStream) countHoles(c *lagConsumer) {
 type lagSpan struct {
 	from, until chunk.Offset
 	at          chunk.Timestamp
+	// bound marks an empty span with the time of an older message. It stands in until the bucket answers.
+	bound bool
 }
 
 func (s lagSpan) holds(o chunk.Offset) bool { return s.from <= o && o < s.until }
@@ -204,13 +198,6 @@ func recallLag(before []lagConsumer, reference string) lagConsumer {
 	return c
 }
 
-func referenceNames(offsets []tracking.Reference) (names []string) {
-	for _, o := range offsets {
-		names = append(names, o.Ref)
-	}
-	return names
-}
-
 // update replaces the consumers, and appends those whose age it can't tell from memory.
 func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []lagLookup {
 	if tracked == nil {
@@ -218,24 +205,17 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 		return lookups
 	}
 	before := s.consumers
-	s.now, s.consumers = tracked.Time, make([]lagConsumer, len(tracked.Offsets))
-	for i, o := range tracked.Offsets {
-		c := recallLag(before, o.Ref)
-		c.Messages, c.unread = Unread(o.Offset, s.Next), max(o.Offset+1, s.First)
-		c.Messages -= s.Skips.Between(s.Next-chunk.Offset(c.Messages), min(s.First, s.Next))
-		s.consumers[i] = c
-	}
-	atStart := referenceNames(tracked.Starts)
-	if len(s.Expected) > 0 {
-		atStart = slices.AppendSeq(atStart, s.Expected.Unstored(append(referenceNames(tracked.Offsets), atStart...)))
-	}
-	for _, reference := range atStart {
-		c := recallLag(before, reference)
-		c.Messages, c.unread = uint64(s.Next-min(s.First, s.Next)), s.First
+	s.now = tracked.Time
+	s.consumers = nil
+	for _, p := range positionsOf(tracked, s.Subscribed, s.Expected, s.First, s.Skips) {
+		c := recallLag(before, p.reference)
+		c.unread = min(max(p.offset, s.First), s.Next)
+		c.Messages = uint64(s.Next - c.unread)
+		c.Expired = p.expiredTotal
+		s.setBacklog(&c)
 		s.consumers = append(s.consumers, c)
 	}
-	slices.SortStableFunc(s.consumers, byReference) // a stored offset comes first, and stays
-	s.consumers = slices.CompactFunc(s.consumers, func(a, b lagConsumer) bool { return a.Reference == b.Reference })
+	slices.SortFunc(s.consumers, byReference)
 	for i := range s.consumers {
 		c := &s.consumers[i]
 		if c.holes.count = min(c.holes.count, s.Holes); c.holes.count >= c.Messages {
@@ -256,9 +236,21 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 	return lookups
 }
 
-// setAge computes a consumer's age. The age is unknown if the span lacks its unread message.
+// setBacklog computes a consumer's lag in bytes. It keeps the previous one while the bucket has not answered.
+func (s *lagState) setBacklog(c *lagConsumer) {
+	if s.Sizes == nil || c.Messages == 0 {
+		c.Backlog = nil
+	} else if backlog, ok := s.Sizes.Backlog(c.unread); ok {
+		c.Backlog = &backlog
+	}
+}
+
+// setAge computes a consumer's age. The age is unknown if the span lacks its unread message, unless it is a bound.
 func (s *lagState) setAge(c *lagConsumer, from lagSpan) {
-	c.span, c.measured, c.AgeKnown, c.AgeMS = from, s.round, from.holds(c.unread), 0
+	c.span = from
+	c.measured = s.round
+	c.AgeKnown = from.holds(c.unread) || from.bound
+	c.AgeMS = 0
 	if c.AgeKnown {
 		c.AgeMS = uint64(max(s.now-from.at, 0))
 	}
@@ -287,8 +279,9 @@ func readTimestamps(lookups []lagLookup) {
 			if !mayRead() {
 				continue
 			}
+			s.lastRead = lagSpan{}
 			if at, until, ok, err := s.Replica.TimestampAt(c.unread); ok && err == nil {
-				s.lastRead = lagSpan{c.unread, until, at}
+				s.lastRead = lagSpan{from: c.unread, until: until, at: at, bound: until <= c.unread}
 			}
 		}
 		s.setAge(c, s.lastRead)

@@ -79,7 +79,11 @@ func TestMeter_leavesSkipsOutWithoutReading(t *testing.T) {
 	for first, holes := range map[chunk.Offset]uint64{0: 1e12 - 50, 1e12 + 3: 0} {
 		s := lagState{lagStream: lagStream{First: first, Next: 1e12 + 5, Holes: holes, Skips: skips}}
 		l.BeginTracked(func(tracked *replication.Tracked, _ error) { s.update(tracked, nil) })
-		if got, want := describeLag(s.consumers), "15/? 5/? 4/? 0/0 "; got != want {
+		want := "15/? 5/? 4/? 0/0 "
+		if first > 0 {
+			want = "2/? 2/? 2/? 0/0 "
+		}
+		if got := describeLag(s.consumers); got != want {
 			t.Errorf("from offset %d on: %q, want %q", first, got, want)
 		}
 	}
@@ -111,7 +115,7 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 		{"a move within the chunk", func() { l.offsets[0] = 18 }, "81/1990 87/1990 0/0 0/0 ", 0},
 		{"a move to the next chunk", func() { l.offsets[0] = 19 }, "80/1980 87/1990 0/0 0/0 ", 1},
 		{"a move back", func() { l.offsets[0] = 0 }, "99/2000 87/1990 0/0 0/0 ", 1},
-		{"retention passes both", func() { s.First = 50 }, "99/1950 87/1950 0/0 0/0 ", 1},
+		{"retention passes both", func() { s.First = 50 }, "50/1950 50/1950 0/0 0/0 ", 1},
 		{"a read fails", func() { l.offsets, l.readErr = []chunk.Offset{70}, io.ErrUnexpectedEOF }, "29/? ", 1},
 		{"it works again", func() { l.readErr = nil }, "29/1930 ", 1},
 		{"the clock is behind", func() { l.now = 5 }, "29/0 ", 0},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // This file writes the metrics of single streams without the Prometheus library. The library
@@ -75,6 +76,7 @@ var streamMetrics = []streamMetric{
 		{"offset", func(f *LogStats) uint64 { return f.StoredOffsetsEvicted }},
 		{"sequence", func(f *LogStats) uint64 { return f.SequencesEvicted }},
 	})},
+	{"stream_stale_offsets_evicted_total", "Stored offsets that this replica has evicted as leader, tracking.grace after retention passed them.", single(func(f *LogStats) uint64 { return f.StaleOffsetsEvicted })},
 	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *LogStats) uint64 { return uint64(f.StoredOffsetsPending) })},
 	{"stream_tracking_bytes", "Bytes of the log that store references, by purpose.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return f.TrackingBytes }},
@@ -109,18 +111,35 @@ var streamMetrics = []streamMetric{
 			p.series(s).value(uint64(limit))
 		}
 	}},
-	{"consumer_lag_messages", "Messages after a stored offset, whether or not its consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
+	{"consumer_lag_messages", "Unread messages that the stream still has, whether or not their consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			p.series(s).reference(c.Reference).value(c.Messages)
 		}
 	}},
-	{"consumer_lag_seconds", "Age of the first message after a stored offset; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
+	{"consumer_lag_seconds", "Age of the first of those messages; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			if c.AgeKnown {
 				p.series(s).reference(c.Reference).seconds(c.AgeMS)
 			}
 		}
 	}},
+	{"consumer_lag_bytes", "Estimated size of those messages. Absent without lag or without max-length-bytes.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Bytes })},
+	{"consumer_headroom_bytes", "How much the stream can grow before max-length-bytes deletes the first unread message. Absent in the same cases.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Headroom })},
+	{"consumer_expired_messages_total", "Messages that were deleted before the consumer had read them. A new leader starts with those after the stored offset.", func(p *metricsText, s *streamStats) {
+		for _, c := range s.consumers {
+			p.series(s).reference(c.Reference).value(c.Expired)
+		}
+	}},
+}
+
+func ofBacklog(value func(*retention.Backlog) uint64) writeSeries {
+	return func(p *metricsText, s *streamStats) {
+		for _, c := range s.consumers {
+			if c.Backlog != nil {
+				p.series(s).reference(c.Reference).value(value(c.Backlog))
+			}
+		}
+	}
 }
 
 func oneIf(on bool) uint64 {
@@ -153,11 +172,12 @@ const (
 
 // streamScraper serves /metrics/streams.
 type streamScraper struct {
-	local    *LocalReplicas
-	stats    shared[[]streamStats] // sorted by labels
-	lags     latest[lagReport]     // runs one round of the meter at a time
-	meter    lagMeter
-	expected expectedReaders // used by the meter's rounds
+	local       *LocalReplicas
+	stats       shared[[]streamStats] // sorted by labels
+	lags        latest[lagReport]     // runs one round of the meter at a time
+	meter       lagMeter
+	expected    expectedReaders // used by the meter's rounds
+	subscribers *Subscribers
 }
 
 // serve answers with the metrics of the local replicas that the user may see.
@@ -190,14 +210,19 @@ func (a *streamScraper) gather(view *catalog.State) []streamStats {
 				ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset),
 				Holes: f.NextOffset - min(f.FirstOffset, f.NextOffset) - f.Messages, Skips: stream.Holes,
 			})
+			if limit, ok := stream.InForce().MaxLength(); ok && limit > 0 {
+				led[len(led)-1].Sizes = replica.Sizes(uint64(limit), uint64(stream.InForce().SegmentSize()))
+			}
 		}
 	}
 	lags := a.lags.get(lagTimeout, func() lagReport {
 		expected := a.expected.ask(view)
+		subscribed := a.subscribers.Refresh(view)
 		for i := range led {
+			led[i].Subscribed = subscribed[led[i].ID]
 			led[i].Expected = expected[led[i].ID]
 		}
-		return a.meter.Measure(slices.DeleteFunc(led, func(s lagStream) bool { return !stores[s.ID] && len(s.Expected) == 0 }))
+		return a.meter.Measure(slices.DeleteFunc(led, func(s lagStream) bool { return !stores[s.ID] && len(s.Expected)+len(s.Subscribed) == 0 }))
 	})
 	for i := range list {
 		if s := &list[i]; s.Leads {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -98,7 +99,8 @@ func TestMetrics_streams(t *testing.T) {
 	var list []streamStats
 	for stream := range h.view().StreamsOf("/") {
 		list = append(list, streamStats{stats, stream, streamLabels(stream), []lagConsumer{
-			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true}, {Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
+			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true, Expired: 4, Backlog: &retention.Backlog{Bytes: 900, Headroom: 4000}},
+			{Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
 		}})
 	}
 	var text strings.Builder

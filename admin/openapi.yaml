@@ -892,6 +892,7 @@ paths:
       description: Answered by the stream's leader; 503 while there is none.
       parameters:
         - {name: kind, in: query, description: only these, schema: {type: string, enum: [offset, writer]}}
+        - {name: subscribed, in: query, description: also list the named subscriptions that have stored nothing, schema: {type: boolean, default: false}}
       responses:
         '200':
           description: The references.
@@ -906,6 +907,7 @@ paths:
       summary: What is stored under one reference.
       x-tag: management
       parameters:
+        - {name: subscribed, in: query, description: 'if no offset is stored, answer with the subscription of that name', schema: {type: boolean, default: false}}
         - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag of a consumer that has read nothing', schema: {type: boolean, default: false}}
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:
@@ -1609,6 +1611,17 @@ components:
             failure: {type: string}
             unreadable: {type: array, items: {type: string}, description: why consumers have lately failed to read the history of some streams}
             upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
+        stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
+        stuck_members:
+          type: array
+          description: some of them
+          items:
+            type: object
+            properties:
+              vhost: {type: string}
+              stream: {type: string}
+              group: {type: string}
+              connection: {type: string}
         stuck_streams: {type: integer, description: 'streams that the node leads and that have no majority, or whose messages have waited 8 s for one'}
         stuck: {type: array, items: {type: string}, description: some of them}
         unreached: {type: array, items: {type: string}, description: nodes to which it has had no link for 5 s}
@@ -1956,6 +1969,7 @@ components:
         window_ms: {type: integer, description: how far back a stored offset may fall if all nodes lose power}
         stored_offsets_max: {type: integer, description: above this limit the least recently stored is evicted}
         stored_offsets_evicted: {type: integer, description: because of that, since the start}
+        stale_offsets_evicted: {type: integer, description: 'by this replica as leader, after tracking.grace'}
         stored_offsets_pending: {type: integer, description: 'not written so far, at most for window_ms'}
         publisher_sequences_max: {type: integer}
         publisher_sequences_evicted: {type: integer}
@@ -2093,10 +2107,14 @@ components:
         kind: {type: string, enum: [offset, writer]}
         value: {type: integer, description: the stored offset, or the last publishing id}
         state: {type: string, enum: [written, pending, unstored]}
-        lag_messages: {type: integer, description: 'the last committed offset less the stored one; only stored offsets have the fields from here to ahead'}
+        lag_messages: {type: integer, description: 'unread messages that the stream still has; only stored offsets have the fields from here to ahead'}
         lag_ms: {type: integer, description: the age of the first message that was not read; absent if unknown}
         updated: {type: string, format: date-time}
         age_ms: {type: integer, description: of the last update}
+        expired_messages: {type: integer, description: deleted messages after the stored offset}
+        expired_messages_total: {type: integer, description: 'also those that the consumer has moved past, since the election of the leader'}
+        subscribed: {type: boolean, description: 'the consumer has stored nothing, and is known only by its subscription'}
+        position: {type: integer, description: 'where the lag counts from, if a subscription or its filter decides that'}
         stale: {type: boolean, description: retention has taken messages that were not read}
         ahead: {type: boolean, description: the stored offset is beyond the log's end}
         lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}
@@ -2322,7 +2340,7 @@ components:
         id: {type: integer, description: within its connection}
         protocol: {type: string, description: of its connection}
         offset: {type: integer, description: of the last message sent}
-        lag_messages: {type: integer, description: committed behind that}
+        lag_messages: {type: integer, description: committed messages that were neither sent nor skipped by the filter}
         consumed: {type: integer, description: messages sent}
         credit: {type: integer, description: 'chunks that it may be sent, or with AMQP messages'}
         source: {type: string, description: 'the node whose replica it reads; missing while its node looks for one'}

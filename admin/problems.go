@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/node/hosting"
 )
@@ -47,6 +48,10 @@ type Health struct {
 	Silent string       `json:"silent,omitempty"` // why the node did not report
 
 	Damaged []hosting.Damage `json:"damaged,omitempty"` // replicas with damaged segments
+
+	// StuckConsumers counts the active members of groups that take no messages. StuckMembers has some of them.
+	StuckConsumers int                  `json:"stuck_consumers,omitempty"`
+	StuckMembers   []broker.StuckMember `json:"stuck_members,omitempty"`
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -92,7 +97,7 @@ type condition[T any] struct {
 	unready     bool            // the problem keeps the node from serving clients
 	text        func(*T) string // describes the problem, or returns ""
 	remedy      string          // in a node's condition, NODE stands for its name
-	particular  func(*T) string // in a cluster's condition, a remedy for the case at hand, or ""
+	particular  func(*T) string // a remedy for the case at hand, or ""
 }
 
 func (c *condition[T]) remedyFor(t *T) string {
@@ -179,6 +184,10 @@ var nodeConditions = []condition[Health]{{
 		return when(h.StuckStreams > 0, "no majority confirms the messages of "+some(h.Stuck, h.StuckStreams))
 	},
 	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
+}, {
+	kind: "consumer_stuck", level: LevelAdvice,
+	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,
+	remedy: closeStuck,
 }, {
 	kind: "mirror_stopped", level: LevelWarning,
 	text: func(h *Health) string {
@@ -463,7 +472,7 @@ func (s *Seen) conditions() []Problem {
 			default:
 				text = h.Node + ": " + text
 			}
-			list = append(list, Problem{c.kind, c.level, h.Node, text, strings.ReplaceAll(c.remedy, "NODE", h.Node)})
+			list = append(list, Problem{c.kind, c.level, h.Node, text, strings.ReplaceAll(c.remedyFor(h), "NODE", h.Node)})
 		}
 	}
 	if s.Cluster == nil || s.cutOff() {

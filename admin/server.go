@@ -38,12 +38,13 @@ type Parts struct {
 
 // Server takes a request through login, rights and forwarding to its handler.
 type Server struct {
-	Peers    *Peers
-	Streams  *Streams
-	Policies *Policies
-	Clients  *Clients
-	Health   *HealthView
-	Sessions *Sessions
+	Peers       *Peers
+	Streams     *Streams
+	Policies    *Policies
+	Clients     *Clients
+	Health      *HealthView
+	Sessions    *Sessions
+	Subscribers *Subscribers
 
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
@@ -62,12 +63,14 @@ func New(p Parts) *Server {
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Policies = &Policies{p.Cluster, p.Replicas, s.Peers}
-	s.Clients = &Clients{p.Broker, s.Peers}
+	s.Clients = &Clients{p.Broker, s.Peers, p.Replicas}
+	s.Subscribers = &Subscribers{broker: p.Broker, peers: s.Peers, local: p.Replicas}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.expected.peers = s.Peers
+	metrics.streams.subscribers = s.Subscribers
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
-	s.ExtendPeers(settingsRoute(p.Config), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
+	s.ExtendPeers(settingsRoute(p.Config), s.Subscribers.route(), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	return s
 }
 
@@ -81,7 +84,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),
-		trackingAPI{p.Replicas}.routes(),
+		trackingAPI{p.Replicas, s.Subscribers}.routes(),
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
 		exchangesAPI{p.Cluster}.routes(),

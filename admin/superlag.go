@@ -15,7 +15,7 @@ import (
 //
 // This is the one rule for their lag, which the API, the metrics, the console and the commands
 // follow. A consumer with a stored offset in one partition is expected to read all of them. Where
-// it has no offset, every message is unread. A stored start at offset 0 counts as an offset.
+// it has neither an offset nor a subscription, every message is unread. A stored start at offset 0 counts as an offset.
 type SuperConsumers []string
 
 // ConsumersOf takes the references that have a stored offset in each partition.

@@ -151,6 +151,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	_, streams := partitionsOf(r.View, super)
 	silent := map[string]bool{} // a leader that has failed once is not waited for again
 	stored := map[*Partition][]string{}
+	listed := maps.Clone(stored) // also has the consumers that have only a subscription
 	for i, sample := range a.streams.sampleSync(r, streams) {
 		p, leader := &out.Partitions[i], sample.last.Leader
 		if leader == "" || sample.last.StatsOf != leader {
@@ -163,15 +164,16 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 			}
 		}
 		if !silent[leader] {
-			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+"/tracking?kind="+KindOffset)
+			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+LagQuery)
 			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
 			if err == nil {
-				stored[p] = exactNames(offsets)
+				listed[p] = exactNames(offsets)
+				stored[p] = exactNames(slices.DeleteFunc(offsets, func(o Reference) bool { return o.Subscribed }))
 			}
 		}
 	}
 	consumers := ConsumersOf(slices.Collect(maps.Values(stored))...)
-	for p, names := range stored {
+	for p, names := range listed {
 		for range consumers.Unstored(names) {
 			if all := p.Stream.Messages; all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
 				p.WorstLag = &all

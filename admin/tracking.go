@@ -25,9 +25,12 @@ const (
 	KindWriter = "writer"
 )
 
-// StateUnstored is the state of a reference that has no stored offset. Its lag is the whole stream.
-// A list has such references only for consumers that are known to begin at offset 0.
+// StateUnstored is the state of a reference that has no stored offset. A list has such references for
+// consumers that begin at offset 0, and on request for those that are Subscribed.
 const StateUnstored = "unstored"
+
+// LagQuery follows a stream's path. It lists all consumers that have a lag, with a stored offset or without.
+const LagQuery = "/tracking?kind=" + KindOffset + "&subscribed=true"
 
 // Reference is a consumer's stored offset or a publisher's sequence, under the consumer name or publisher
 // name. A stored offset names the last message that was read, so the consumer continues with the next
@@ -40,12 +43,20 @@ type Reference struct {
 	State           string `json:"state"` // pending until a chunk carries the value, then written
 
 	// Only stored offsets have these.
-	Lag     *uint64    `json:"lag_messages,omitempty"` // committed messages after the offset
+	Lag     *uint64    `json:"lag_messages,omitempty"` // unread messages that the stream still has
 	LagMS   *int64     `json:"lag_ms,omitempty"`       // age of the first unread message, if known
 	Updated *time.Time `json:"updated,omitempty"`
 	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update; a mirror knows neither
 	Stale   bool       `json:"stale,omitempty"`  // retention has deleted unread messages
 	Ahead   bool       `json:"ahead,omitempty"`  // the offset is beyond the end of the log
+	// Expired counts the deleted messages after the offset. ExpiredTotal also counts those that the
+	// consumer has moved past, since the leader's election.
+	Expired      uint64 `json:"expired_messages,omitempty"`
+	ExpiredTotal uint64 `json:"expired_messages_total,omitempty"`
+	// Subscribed marks a consumer that has stored nothing, and is known only by its subscription.
+	Subscribed bool `json:"subscribed,omitempty"`
+	// Position is where the lag counts from, if a subscription or its filter decides that.
+	Position uint64 `json:"position,omitempty"`
 
 	// Only sequences have these.
 	LSN      uint64 `json:"lsn,omitempty"`      // of the chunk that carries the value
@@ -115,7 +126,10 @@ const (
 )
 
 // trackingAPI shows and changes references. All its calls run on the stream's leader.
-type trackingAPI struct{ local *LocalReplicas }
+type trackingAPI struct {
+	local       *LocalReplicas
+	subscribers *Subscribers
+}
 
 func (a trackingAPI) routes() []Route {
 	return []Route{
@@ -136,34 +150,33 @@ func (s *Streams) References(r *Request, stream *catalog.Stream) ([]Reference, e
 	return fetch[[]Reference](s.peers, r, string(stream.Leader.Node), streamPath(stream)+"/tracking")
 }
 
-func (trackingAPI) list(r *Request, replica *replication.Replica) (any, error) {
+func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error) {
 	if err := checkKind(r.Query("kind")); err != nil {
 		return nil, err
 	}
-	return references(r, replica, r.Query("kind"), "")
+	return references(r, replica, referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r)})
 }
 
-func (trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
+func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
 	kind, name := cmp.Or(r.Query("kind"), KindOffset), r.PathValue("reference")
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	found, err := findReference(r, replica, kind, name)
-	if errors.Is(err, errNoReference) && kind == KindOffset && r.Query("unstored") == "true" {
-		return unstored(r, replica, name)
+	q := referenceQuery{kind: kind, name: name, subscribed: a.subscribed(r)}
+	if r.Query("unstored") == "true" {
+		q.expected = SuperConsumers{name}
 	}
-	return found, err
+	return findReference(r, replica, q)
 }
 
-// unstored describes a consumer that has read nothing.
-func unstored(r *Request, replica *replication.Replica, name string) (Reference, error) {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
-	defer cancel()
-	tracked, err := await(ctx, replica.BeginTracked) // for the leader's time
-	if err != nil {
-		return Reference{}, err
+// subscribed brings the positions of filtered consumers up to date. It returns the stream's subscriptions
+// if the request asks for them.
+func (a trackingAPI) subscribed(r *Request) Positions {
+	all := a.subscribers.Refresh(r.View)
+	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" {
+		return all[stream.Incarnation]
 	}
-	return wholeLag(replica, tracked.Time).Named(name), nil
+	return nil
 }
 
 // Named returns the same values for another reference.
@@ -171,36 +184,6 @@ func (r Reference) Named(name string) Reference {
 	r.Reference = name
 	r.ReferenceBase64 = rawBytes(name)
 	return r
-}
-
-// wholeLag returns the lag of all consumers that have read nothing.
-func wholeLag(replica *replication.Replica, now chunk.Timestamp) Reference {
-	stats := replica.Stats()
-	out := Reference{Kind: KindOffset, State: StateUnstored, Lag: new(stats.Messages)}
-	if *out.Lag == 0 {
-		out.LagMS = new(int64)
-	} else if at, _, ok, err := replica.TimestampAt(stats.First); ok && err == nil {
-		out.LagMS = new(max(int64(now-at), 0))
-	}
-	return out
-}
-
-// starts describes the consumers that begin at offset 0.
-func starts(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
-	if len(tracked.Starts) == 0 {
-		return nil
-	}
-	all := wholeLag(replica, tracked.Time)
-	all.Stale = tracking.Overtaken(tracking.AtStart, replica.Stats().First)
-	for _, o := range tracked.Starts {
-		if name == "" || name == o.Ref {
-			out := all.Named(o.Ref)
-			out.Updated = new(timeOf(o.Updated))
-			out.AgeMS = new(max(int64(tracked.Time-o.Updated), 0))
-			list = append(list, out)
-		}
-	}
-	return list
 }
 
 func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
@@ -279,7 +262,7 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 	if err := cmp.Or(checkReference(from), checkReference(to)); err != nil {
 		return nil, err
 	}
-	source, err := findReference(r, replica, KindOffset, from)
+	source, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: from})
 	if err != nil {
 		return nil, err
 	}
@@ -289,7 +272,7 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 // storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
 func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
 	m.ReferenceBase64 = rawBytes(m.Reference)
-	switch before, err := findReference(r, replica, KindOffset, m.Reference); {
+	switch before, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: m.Reference}); {
 	case err == nil && !overwrite:
 		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
 	case err == nil && before.State == StateUnstored:
@@ -359,7 +342,7 @@ func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error)
 	if body.OlderThanMS <= 0 {
 		return nil, fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
-	old, err := references(r, replica, KindOffset, "")
+	old, err := references(r, replica, referenceQuery{kind: KindOffset})
 	old = slices.DeleteFunc(old, func(o Reference) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
 	if err != nil || body.DryRun || len(old) == 0 {
 		return old, err
@@ -402,17 +385,24 @@ func changeReferences(r *Request, replica *replication.Replica, changes ...repli
 	return await(ctx, func(done func([]string, error)) { replica.BeginChangeTracking(changes, done) })
 }
 
-func findReference(r *Request, replica *replication.Replica, kind, name string) (Reference, error) {
-	list, err := references(r, replica, kind, name)
+// referenceQuery selects references. An empty kind or name matches all.
+type referenceQuery struct {
+	kind, name string
+	// These consumers are listed even without a stored offset.
+	subscribed Positions
+	expected   SuperConsumers
+}
+
+func findReference(r *Request, replica *replication.Replica, q referenceQuery) (Reference, error) {
+	list, err := references(r, replica, q)
 	if len(list) == 0 {
-		return Reference{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, kind, name))
+		return Reference{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, q.kind, q.name))
 	}
 	return list[0], nil
 }
 
-// references lists references by name, offsets before sequences. An empty kind or name
-// matches all.
-func references(r *Request, replica *replication.Replica, kind, name string) ([]Reference, error) {
+// references lists references by name, offsets before sequences.
+func references(r *Request, replica *replication.Replica, q referenceQuery) ([]Reference, error) {
 	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	tracked, err := await(ctx, replica.BeginTracked)
@@ -420,9 +410,8 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 		return nil, err
 	}
 	list := []Reference{}
-	if kind != KindWriter {
-		list = append(list, storedOffsets(replica, tracked, name)...)
-		list = append(list, starts(replica, tracked, name)...)
+	if q.kind != KindWriter {
+		list = append(list, describeConsumers(ctx, replica, tracked, q)...)
 	}
 	if replica.Mirrored() { // its log has only the times of copied messages
 		for i := range list {
@@ -431,7 +420,7 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 		}
 	}
 	for _, s := range tracked.Sequences {
-		if kind != KindOffset && (name == "" || name == s.Reference) {
+		if q.kind != KindOffset && (q.name == "" || q.name == s.Reference) {
 			list = append(list, Reference{
 				Reference: s.Reference, ReferenceBase64: rawBytes(s.Reference), Kind: KindWriter, Value: s.Sequence, State: "written",
 				LSN: uint64(s.LSN), Sessions: s.Sessions,
@@ -440,40 +429,4 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 	}
 	slices.SortStableFunc(list, func(a, b Reference) int { return strings.Compare(a.Reference, b.Reference) })
 	return list, nil
-}
-
-// storedOffsets describes the stored offsets with their lag.
-func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
-	stats := replica.Stats()
-	first, next := stats.First, stats.Next
-	// Walk in the order of the log, so that offsets in the same chunk share one read.
-	offsets := slices.SortedFunc(slices.Values(tracked.Offsets), func(a, b tracking.Reference) int { return cmp.Compare(a.Offset, b.Offset) })
-	var chunkAge *int64 // of the last chunk read; nil if the read failed
-	var chunkEnd chunk.Offset
-	for _, o := range offsets {
-		if name != "" && name != o.Ref {
-			continue
-		}
-		out := Reference{
-			Reference: o.Ref, ReferenceBase64: rawBytes(o.Ref), Kind: KindOffset, Value: uint64(o.Offset), State: "written", Ahead: o.Offset >= max(next, stats.Holes.End()),
-			Lag: new(Unread(o.Offset, next)), LagMS: new(int64), Updated: new(timeOf(o.Updated)), AgeMS: new(max(int64(tracked.Time-o.Updated), 0)),
-		}
-		if o.Pending {
-			out.State = "pending"
-		}
-		if *out.Lag > 0 {
-			if stats.Log.Holes > 0 || len(stats.Holes) > 0 {
-				*out.Lag = replica.Count(o.Offset+1, next)
-			}
-			if unread := max(o.Offset+1, first); unread >= chunkEnd {
-				chunkAge, chunkEnd = nil, unread+1
-				if at, end, ok, err := replica.TimestampAt(unread); ok && err == nil {
-					chunkAge, chunkEnd = new(max(int64(tracked.Time-at), 0)), end
-				}
-			}
-			out.Stale, out.LagMS = tracking.Overtaken(o.Offset, first), chunkAge
-		}
-		list = append(list, out)
-	}
-	return list
 }

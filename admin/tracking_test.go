@@ -50,7 +50,7 @@ func TestTracking_looking(t *testing.T) {
 		}
 	}
 	_, body := call(t, handler, "watcher", "GET", trackingPath+"/a%2Fb", nil)
-	if r := decode[Reference](t, body); r.Reference != "a/b" || r.Kind != KindOffset || r.Value != 3 || *r.Lag != 21 {
+	if r := decode[Reference](t, body); r.Reference != "a/b" || r.Kind != KindOffset || r.Value != 3 || *r.Lag != 20 || r.Expired != 1 {
 		t.Errorf("a/b: %s", body)
 	}
 	_, body = call(t, handler, "watcher", "GET", trackingPath+"/app?kind=writer", nil)

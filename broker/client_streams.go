@@ -121,7 +121,8 @@ func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, kn
 	return offset, known, err
 }
 
-// StoreOffset stores an offset under a consumer name (reference), unless the stream is gone.
+// StoreOffset stores an offset under a consumer name (reference), unless the stream is gone. Any goroutine
+// may call it.
 func (c *Client) StoreOffset(stream *catalog.Stream, reference string, offset chunk.Offset) {
 	if leader, err := c.streams.storer(stream.Name); err == nil && leader.Stream.Incarnation == stream.Incarnation {
 		_ = leader.StoreOffset(reference, offset) // no protocol answers a store

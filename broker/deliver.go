@@ -95,7 +95,9 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 			broken, atEnd = failure, true
 			break
 		}
-		if sub.filtered && !sub.matcher.Matches(view.Header.FilterAlgorithm, view.Filter()) {
+		skip := sub.filtered && !sub.matcher.Matches(view.Header.FilterAlgorithm, view.Filter())
+		sub.progress.pass(&view.Header, skip)
+		if skip {
 			view.Release()
 			skipped++
 			bytes += skippedBytes

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // The protocols of a Connection.
@@ -55,9 +54,11 @@ type Consumer struct {
 	Channel, Prefetch int    // of AMQP
 	Consumed          uint64 // records
 	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
-	// the first chunk. Lag is how far the last committed record is ahead of it.
+	// the first chunk. Lag counts the committed records from Position.ReadTo on, including deleted ones.
 	Offset     int64
 	Lag        int64
+	Position   *Position // nil for a waiting member, and while the start is unknown
+	Reference  string    // the name under which it may store offsets
 	Properties map[string]string
 	// Activity is up, or for a single active consumer single_active or waiting.
 	Activity string
@@ -134,9 +135,9 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 	}
 	us.mu.Unlock()
 	for i, relay := range relays { // without the lock, because counting may wait for the disk
-		if c := &consumers[i]; c.Offset >= 0 {
+		if c := &consumers[i]; c.Position != nil {
 			_, next := relay.Committed()
-			c.Lag = int64(relay.Count(chunk.Offset(c.Offset+1), next))
+			c.Lag = int64(relay.Count(c.Position.ReadTo, next))
 		}
 	}
 	slices.SortFunc(publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
@@ -145,11 +146,15 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 }
 
 func (sub *subscription) describe() Consumer {
-	return Consumer{
-		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name,
+	c := Consumer{
+		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, Reference: sub.properties[propertyName],
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
 	}
+	if c.Activity != "waiting" {
+		c.Position = sub.progress.position()
+	}
+	return c
 }
 
 func (sub *subscription) activity() string {

@@ -81,15 +81,17 @@ func (o *outbox) releaseSoon(subs []*subscription) {
 
 func (o *outbox) attachLocked(sub *subscription) {
 	sub.attached, sub.caughtUp = true, false
+	sub.creditEnded = time.Now()
+	sub.progress.reset(sub.reader.Offset(), !sub.start.Ahead)
 	sub.use.readers = append(sub.use.readers, sub)
 	o.enqueueLocked(sub)
 }
 
 // addCredit changes the credit within 0 and a maximum, and reports whether the subscription gets deliveries.
 func (o *outbox) addCredit(sub *subscription, credit, most int) (attached bool) {
+	sub.progress.credit()
 	o.mu.Lock()
-	sub.credit = min(max(sub.credit+credit, 0), most)
-	sub.creditsLeft.Store(int64(sub.credit))
+	sub.setCreditLocked(min(max(sub.credit+credit, 0), most))
 	woken := o.enqueueLocked(sub)
 	attached = sub.attached
 	o.mu.Unlock()
@@ -97,6 +99,14 @@ func (o *outbox) addCredit(sub *subscription, credit, most int) (attached bool) 
 		wait.Signal(o.wake)
 	}
 	return attached
+}
+
+func (sub *subscription) setCreditLocked(credit int) {
+	if credit == 0 && sub.credit > 0 {
+		sub.creditEnded = time.Now()
+	}
+	sub.credit = credit
+	sub.creditsLeft.Store(int64(credit))
 }
 
 // remove ends a subscription's deliveries for good. It returns the reader for the caller to close.
@@ -156,8 +166,7 @@ func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
 func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd, caughtUp bool) (closeReader bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	sub.credit = max(sub.credit-used, 0) // the client may have taken credit away meanwhile
-	sub.creditsLeft.Store(int64(sub.credit))
+	sub.setCreditLocked(max(sub.credit-used, 0)) // the client may have taken credit away meanwhile
 	sub.phase = idle
 	sub.caughtUp = caughtUp && sub.use.advances == seen
 	if !atEnd || sub.use.advances != seen {

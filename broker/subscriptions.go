@@ -34,6 +34,8 @@ type subscription struct {
 	phase  phase
 	credit int
 	closed bool
+	// creditEnded is when the credit last reached 0, or the deliveries began.
+	creditEnded time.Time
 	// caughtUp means that the reader has passed the commit, so the next advance will queue it.
 	// Credit must not queue it sooner, or busy readers would bypass socket.Waker.
 	caughtUp   bool
@@ -51,6 +53,7 @@ type subscription struct {
 	readTo atomic.Int64 // the reader's offset after its last turn
 
 	// For operators.
+	progress    progress
 	creditsLeft atomic.Int64
 	consumed    atomic.Uint64 // records
 	last        atomic.Int64  // last offset sent, or -1

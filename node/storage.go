@@ -104,7 +104,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
-		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted,
 		History: func(i chunk.Incarnation) replication.History {
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)
@@ -233,6 +233,15 @@ func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
 	s.log.Warn("tracking is full: the least recently used references are evicted (tracking.stored_offsets, tracking.publishers)",
 		"stream", stream.String(), "stored_offsets", stats.Offsets, "stored_offsets_evicted", stats.OffsetsEvicted,
 		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
+}
+
+func (s *storage) staleEvicted(stream chunk.Incarnation, reference string, expired uint64) {
+	s.metadata.tell(func(c *cluster.Cluster) {
+		if entry, ok := c.View().Incarnation(stream); ok {
+			s.log.Warn("a stale offset is evicted after tracking.grace; its consumer will start like a new one",
+				"stream", entry.Name, "vhost", entry.VHost, "reference", reference, "expired_messages", expired)
+		}
+	})
 }
 
 func (s *storage) fileRestored(file string) {

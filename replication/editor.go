@@ -26,6 +26,8 @@ type Tracked struct {
 	Offsets   []tracking.Reference // the least recently stored first
 	Starts    []tracking.Reference // hold tracking.AtStart, and so have no offset
 	Sequences []TrackedSequence    // the least recently written first
+	// Progress has the references for which the leader knows more than their offset.
+	Progress map[string]tracking.Progress
 }
 
 // TrackedSequence is the state of one named publisher.
@@ -62,15 +64,16 @@ func (e *editor) tracked() (*Tracked, error) {
 // list returns the stored offsets and sequences. It works on any replica whose tracking state is complete.
 func (e *editor) list() *Tracked {
 	state := e.core.run.log.Tracking()
-	list := &Tracked{Time: e.core.node.time.Time(e.core.now)}
-	all := e.pacing.pending.References(state)
+	list := &Tracked{Time: e.core.node.time.Time(e.core.now), Progress: map[string]tracking.Progress{}}
+	all := e.pacing.observeExpiry()
 	list.Offsets = all[:0]
 	for _, o := range all {
-		switch {
-		case reservedForMirror(o.Ref):
-		case o.Offset == tracking.AtStart:
+		if progress := e.pacing.expiry.Progress(o.Ref); progress != (tracking.Progress{}) {
+			list.Progress[o.Ref] = progress
+		}
+		if o.Offset == tracking.AtStart {
 			list.Starts = append(list.Starts, o)
-		default:
+		} else {
 			list.Offsets = append(list.Offsets, o)
 		}
 	}
@@ -147,6 +150,7 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 		}
 	}
 	e.pacing.takeStores() // clients' earlier stores go first
+	e.pacing.observeStart()
 	e.pacing.flush()
 	tail := e.core.run.protocol.Tail()
 	atOnce := min(changesAtOnce, e.core.stream.Settings.offsetsMax())
@@ -169,6 +173,9 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 		}
 	}
 	e.pacing.flush()
+	if e.pacing.expiry.First() > 0 { // a new value may be stale at once
+		e.pacing.observeExpiry()
+	}
 	e.forgetSequences(writers)
 	if e.core.run.protocol.Tail() == tail && slices.ContainsFunc(changes, TrackingChange.outranksHeld) && e.pacing.roll(plan.AppendingDelta) {
 		e.core.appendControl(chunk.Delta, 0, nil) // tells the next leader that there was a change (F8)

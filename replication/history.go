@@ -14,13 +14,16 @@ import (
 // start by the local limits, and adds the messages before it to stats, restore points and reports. Followers
 // and the protocol see only a log start that moves.
 
-// History is a stream's messages in a bucket (tiered storage). Only Search may wait.
+// History is a stream's messages in a bucket (tiered storage). Only Search and Locate may wait.
 type History interface {
 	segstore.History
 	// Saved returns false if the stream is not saved.
 	Saved() (retention.Saved, bool)
 	// Search is a retention.Search. Errors: segstore.ErrHistory.
 	Search(ctx context.Context, from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error)
+	// Locate finds the chunk with an offset before the log's start, which is below. If ctx ends first, the lookup
+	// goes on, and Locate returns an older chunk that it knows, or false.
+	Locate(ctx context.Context, o, below chunk.Offset) (retention.Location, bool)
 }
 
 func (c *core) saved() (retention.Saved, bool) {

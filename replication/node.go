@@ -75,6 +75,9 @@ type Config struct {
 	// Evicted is called when a stream has evicted references because it has too many, at
 	// most once a minute for each stream.
 	Evicted func(chunk.Incarnation, tracking.Stats)
+	// StaleEvicted is called for each stored offset that a leader evicts after Settings.Grace. expired
+	// counts the messages that its consumer has missed.
+	StaleEvicted func(stream chunk.Incarnation, reference string, expired uint64)
 }
 
 const retainEveryDefault = 10 * time.Second

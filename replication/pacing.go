@@ -22,6 +22,7 @@ type pacing struct {
 
 	pending  *tracking.Pending
 	pacer    *tracking.Pacer // nil unless the replica leads
+	expiry   tracking.Expiry // zero unless the replica leads
 	urgent   bool            // the pending offsets must not wait for a user chunk
 	lastUser chunk.Timestamp // monotonic time of this leader's last user chunk
 	// heard is the position at which this replica last learned something from another leader,
@@ -98,6 +99,7 @@ func (p *pacing) lead() bool {
 func (p *pacing) stepDown() {
 	p.stores.stepDown()
 	p.pacer = nil
+	p.expiry = tracking.Expiry{}
 }
 
 // accepts reports whether stored offsets may change now.
@@ -110,15 +112,16 @@ func (p *pacing) takeStores() {
 		return
 	}
 	p.stored = p.stores.take(p.stored[:0], c.now, 2*c.stream.Settings.offsetsMax())
+	if len(p.stored) == 0 {
+		return
+	}
+	p.observeStart()
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
 	for _, s := range p.stored {
 		if !reservedForMirror(s.reference) && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
 			p.urgent = true
 		}
-	}
-	if len(p.stored) == 0 {
-		return
 	}
 	if p.pending.Version() == before {
 		p.pending.Skip() // no value is new, but the followers must hear that clients have stored (F8)
@@ -242,7 +245,7 @@ func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUp
 		start |= chunk.FlagUnitStart
 	}
 	parts := log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: c.stamp, Epoch: c.epoch, First: c.first(log), Grace: p.retention.grace(), Restored: restored,
+		Now: c.stamp, Epoch: c.epoch, Evicted: p.evictStale(), Restored: restored,
 	}, p.pending)
 	for i, part := range parts {
 		flags := chunk.Flags(0)

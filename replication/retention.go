@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -184,21 +183,4 @@ func (r *retainer) rollTime(next plan.Appending) time.Time {
 		r.unitBegan = c.monotonic
 	}
 	return time.UnixMilli(int64(c.run.log.LastTimestamp() + c.monotonic - r.unitBegan))
-}
-
-// grace returns how many milliseconds a stored offset that points below the stream's start
-// is kept, counted back from this turn's timestamp.
-func (r *retainer) grace() int64 {
-	if r.core.stream.Settings.Mirror {
-		return math.MaxInt64 // its offsets have the times of copied messages
-	}
-	grace := r.core.stream.Settings.grace()
-	if grace == 0 {
-		return 0
-	}
-	now, known := r.core.node.time.TimeForAge(time.Duration(grace)*time.Millisecond, r.core.now)
-	if !known {
-		return int64(r.core.stamp) // reaches back to 1970, so no offset expires
-	}
-	return grace + int64(r.core.stamp-now)
 }

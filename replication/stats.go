@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -54,6 +55,9 @@ type Stats struct {
 	Turns     uint64
 	Stores    uint64 // offsets stored by clients
 	Retained  uint64 // times that the log start was moved
+	Scans     uint64 // times that NoteScans moved a consumer
+
+	StaleEvicted uint64 // stored offsets that this replica evicted after their grace period
 
 	// First is where the stream begins. Only its History has the messages from there up to Log.First.
 	// HistoryBytes is too low by what the bucket still lacks of the log.
@@ -88,6 +92,7 @@ type Follower struct {
 type counters struct {
 	published, bytes, confirmed, duplicates, refused                 atomic.Uint64
 	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
+	scans, staleEvicted                                              atomic.Uint64
 
 	mu        sync.Mutex // guards the fields below
 	role      Role
@@ -179,7 +184,7 @@ func (r *Replica) Stats() Stats {
 		Runs: c.runs.Load(), Published: c.published.Load(), Bytes: c.bytes.Load(), Confirmed: c.confirmed.Load(),
 		Duplicate: c.duplicates.Load(), Refused: c.refused.Load(), Chunks: c.chunks.Load(), Controls: c.controls.Load(),
 		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Turns: c.turns.Load(), QueuedBytes: r.assembly.queued.Load(), Publishers: r.publishers.count(),
-		Stores: r.stores.stored(), Retained: c.retained.Load(),
+		Stores: r.stores.stored(), Retained: c.retained.Load(), Scans: c.scans.Load(), StaleEvicted: c.staleEvicted.Load(),
 	}
 	st.Commit, st.Next = r.committed.get()
 	st.Holes = *r.holes.Load()
@@ -241,17 +246,50 @@ func (r *Replica) Segments() ([]segstore.DetailedSegmentStats, error) {
 	return log.DetailedSegmentStats(), nil
 }
 
-// TimestampAt returns when the record at an offset was written, the offset up to which
-// records share that time, and whether the stream has the record. Records in the History count as
-// written with the log's first. Errors: ErrUnavailable, those of segstore.Log.TimestampAt.
+// noWait is a context that has ended.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// TimestampAt is AwaitTimestampAt without waiting for the bucket.
 func (r *Replica) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
+	return r.AwaitTimestampAt(noWait, o)
+}
+
+// AwaitTimestampAt returns when the record at an offset was written, the offset up to which records share
+// that time, and whether the time is known. If ctx ends before the History has found the record, the result
+// may be that of an older record, so until is not above o. Errors: ErrUnavailable, those of segstore.Log.TimestampAt.
+func (r *Replica) AwaitTimestampAt(ctx context.Context, o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
 	log := r.log.Load()
 	if log == nil {
 		return 0, 0, false, ErrUnavailable
 	}
-	if start := log.First(); o < start && o >= r.core.first(log) {
-		at, _, ok, err = log.TimestampAt(start)
-		return at, start, ok, err
+	start := log.First()
+	if o >= start || o < r.core.first(log) {
+		return log.TimestampAt(o)
 	}
-	return log.TimestampAt(o)
+	found, ok := r.core.history.Locate(ctx, o, start)
+	if ok && found.Until <= o { // the messages of a restored stream are older than its creation
+		if local, _, has, err := log.TimestampAt(start); has && err == nil {
+			found.Time = min(found.Time, local)
+		}
+	}
+	return found.Time, found.Until, ok, nil
+}
+
+// Sizes describes the whole stream under a limit on size. Neither it nor its result waits for the disk or the bucket.
+func (r *Replica) Sizes(bytesMax, unitBytes uint64) *retention.Sizes {
+	s := &retention.Sizes{BytesMax: bytesMax, UnitBytes: unitBytes, Holes: *r.holes.Load()}
+	log := r.log.Load()
+	if log == nil {
+		return s
+	}
+	for _, segment := range log.Segments() {
+		s.Segments = append(s.Segments, segment.Summary)
+	}
+	s.Past = r.core.pastOf(log, s.Holes)
+	s.Locate = func(o chunk.Offset) (retention.Location, bool) { return r.core.history.Locate(noWait, o, log.First()) }
+	return s
 }

@@ -60,7 +60,11 @@ func (r *Replica) Turn() (again bool) {
 		u.log.SetCommit(u.protocol.Persistable())
 	}
 	r.assembly.forgetUnused()
+	checksLimits := r.retention.due
 	r.retention.apply()
+	if checksLimits {
+		r.pacing.observeStart()
+	}
 	r.lifecycle.checkClosing()
 	r.lifecycle.scheduleNextTurn()
 	return r.inbox.leave()

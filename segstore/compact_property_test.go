@@ -61,7 +61,7 @@ func (w *twins) rolled(k *tracker, next plan.Appending) {
 	}
 	now := k.now
 	parts := k.log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: now, Epoch: k.epoch, First: k.log.First(), Grace: tracking.GraceDefault, PartBytesMax: 2000,
+		Now: now, Epoch: k.epoch, PartBytesMax: 2000,
 	}, nil)
 	flags := chunk.FlagSegmentStart | chunk.FlagSnapshotFirst
 	if kind.StartsUnit() {

@@ -327,7 +327,7 @@ func (w *world) snapshot(unit bool, partBytes int) []*segstore.Chunk {
 		flags |= chunk.FlagUnitStart
 	}
 	parts := w.ghost.now().fold().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: w.clock + 10, Epoch: w.epoch, First: w.log.First(), Grace: tracking.GraceDefault, PartBytesMax: partBytes,
+		Now: w.clock + 10, Epoch: w.epoch, PartBytesMax: partBytes,
 	}, nil)
 	var chunks []*segstore.Chunk
 	for i, part := range parts {

@@ -115,7 +115,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	n := 0
 	for b.Loop() {
 		l.records = l.records[:0]
-		l.snapshot(0, GraceDefault, 0)
+		l.snapshot(0, 0)
 		n = 0
 		for _, r := range l.records {
 			n += len(r.payload)

@@ -185,7 +185,7 @@ func TestGolden_forget(t *testing.T) {
 	if got, want := show(l.state), "c=1001 v1.4 | q=4@2"; got != want {
 		t.Fatalf("after it:\n%s\nwant\n%s", got, want)
 	}
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	if got, want := show(l.state), "c=1001 v1.4 | q=4@2"; got != want {
 		t.Fatalf("after a snapshot:\n%s\nwant\n%s", got, want)
 	}

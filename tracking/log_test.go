@@ -66,11 +66,15 @@ func (l *testLog) user(updates []Update, sequences ...SequenceUpdate) {
 	l.write(chunk.User, 0, l.state.EncodeTrailer(nil, false, sequences, updates))
 }
 
-// snapshot opens a segment with the whole state, in parts of at most max bytes.
-func (l *testLog) snapshot(first chunk.Offset, grace int64, max int) {
+// snapshot opens a segment with the whole state, in parts of at most max bytes. It evicts the offsets below first.
+func (l *testLog) snapshot(first chunk.Offset, max int) {
 	l.t.Helper()
+	evicted := map[string]bool{}
+	for _, r := range l.pending.References(l.state) {
+		evicted[r.Ref] = r.Offset < first
+	}
 	parts := l.state.EncodeSnapshot(SnapshotOptions{
-		Now: l.now, Epoch: l.epoch, First: first, Grace: grace, PartBytesMax: max,
+		Now: l.now, Epoch: l.epoch, Evicted: evicted, PartBytesMax: max,
 	}, l.pending)
 	for i, p := range parts {
 		l.write(chunk.Snapshot, partFlags(i, len(parts)), p)
@@ -112,7 +116,7 @@ func (l *testLog) step(r *rand.Rand) {
 	case n < 15:
 		l.barrier(l.epoch + chunk.Epoch(1+r.Intn(2)))
 	case n < 17:
-		l.snapshot(chunk.Offset(r.Intn(20)), int64(r.Intn(3000)), 40+r.Intn(400))
+		l.snapshot(chunk.Offset(r.Intn(20)), 40+r.Intn(400))
 	default:
 		l.write(chunk.User, 0, nil)
 	}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math/rand"
 	"testing"
-
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 func TestReferences_pendingOnTopOfTheState(t *testing.T) {
@@ -72,7 +70,7 @@ func TestReferences_areWhatQueriesAnswer(t *testing.T) {
 				}
 			}
 		}
-		l.snapshot(chunk.Offset(0), GraceDefault, 0)
+		l.snapshot(0, 0)
 		for _, e := range l.pending.References(l.state) {
 			if e.Pending {
 				t.Fatalf("seed %d: %s is pending after a snapshot", seed, e.Ref)

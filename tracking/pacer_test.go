@@ -161,7 +161,7 @@ func TestPacer_rules(t *testing.T) {
 		}, Decision{WriteDelta, 0}},
 		{"a snapshot carries everything", func(p *paced) Decision {
 			p.store("a", 5)
-			p.snapshot(0, 0, 0)
+			p.snapshot(0, 0)
 			p.pacer.Carried(p.now)
 			p.now += 10_000
 			return p.turn(0)

@@ -13,8 +13,6 @@ const (
 	partHeaderLength = 4
 	// partsMax is what the part header can count.
 	partsMax = math.MaxUint16
-	// GraceDefault is how long a stale reference is kept, in milliseconds: 24 h.
-	GraceDefault = 24 * 60 * 60 * 1000
 
 	// The maximum size of a snapshot item, without its reference.
 	publisherLengthMax = 1 + 1 + 2*binary.MaxVarintLen64
@@ -25,10 +23,8 @@ const (
 type SnapshotOptions struct {
 	Now   chunk.Timestamp // the timestamp of all its parts
 	Epoch chunk.Epoch     // the epoch of all its parts
-	// First is the stream's first available offset. A reference that it has Overtaken is stale. The
-	// snapshot omits it once Grace milliseconds have passed since its last update.
-	First chunk.Offset
-	Grace int64
+	// Evicted are the references whose offsets the snapshot omits; see Expiry.
+	Evicted map[string]bool
 	// PartBytesMax bounds each part; 0 means chunk.TrailerLengthMax.
 	PartBytesMax int
 	// Restored adds the sequences of a backup, except for publishers that the state knows. They
@@ -59,7 +55,7 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 		}
 	}
 	s.storedAndPending(pending, func(e *entry[stored]) {
-		if stale(e, &o) {
+		if omitted(e, &o) {
 			return
 		}
 		w.stored(e, &o)
@@ -95,17 +91,11 @@ func (s *State) storedAndPending(pending *Pending, visit func(*entry[stored])) {
 	}
 }
 
-func stale(e *entry[stored], o *SnapshotOptions) bool {
+func omitted(e *entry[stored], o *SnapshotOptions) bool {
 	if e.value.forgotten {
 		return chunk.Epoch(e.major) < o.Epoch
 	}
-	return Overtaken(e.value.offset, o.First) && int64(o.Now-lastUpdate(&e.value)) >= o.Grace
-}
-
-// Overtaken reports whether a stream that begins at first has lost a message that follows the
-// stored offset. The offset just before first has missed nothing.
-func Overtaken(stored, first chunk.Offset) bool {
-	return first > 0 && (stored < first-1 || stored == AtStart)
+	return o.Evicted[e.ref]
 }
 
 func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }

@@ -146,7 +146,7 @@ func apply(t *testing.T, s *State, h chunk.Header, payload []byte) {
 func TestState_snapshotIsExactForSequences(t *testing.T) {
 	l := newTestLog(t, Caps{})
 	l.user(nil, SequenceUpdate{Ref: "p", Sequence: 1})
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	l.user(nil, SequenceUpdate{Ref: "p", Sequence: 2})
 	s := fold(t, Caps{}, l.records[2:3])
 	if v, _ := s.Sequence([]byte("p")); v != (Sequence{Last: 1, LSN: 2}) {
@@ -177,33 +177,15 @@ func TestState_capsTakeTheLeastRecentlyUsed(t *testing.T) {
 	}
 }
 
-// TestState_staleIDs: a snapshot drops a reference stored below the first offset once the grace
-// period is over. Storing the same value restarts that period.
-func TestState_staleIDs(t *testing.T) {
-	const hour = 3600 * 1000
+func TestState_snapshotOmitsEvictedOffsets(t *testing.T) {
 	l := newTestLog(t, Caps{})
-	for i, ref := range []string{"old", "refreshed", "late", "fresh"} {
-		if ref == "late" {
-			l.now += 20 * hour
-		}
-		l.store(ref, chunk.Offset(10*i))
-		l.delta()
-	}
-	if l.store("refreshed", 10) != Same {
-		t.Fatal("an equal value is not the same")
-	}
-	l.now += 4 * hour
-	l.snapshot(25, GraceDefault, 0)
-	left := ""
-	for ref := range l.state.Offsets() {
-		left += ref + " "
-	}
-	if left != "refreshed late fresh " {
-		t.Fatalf("left: %s", left)
-	}
-	l.snapshot(25, 0, 0)
-	if st := l.state.Stats(); st.Offsets != 1 {
-		t.Fatalf("without grace %d are left", st.Offsets)
+	l.store("written", 1)
+	l.store("kept", 30)
+	l.delta()
+	l.store("pending", 2)
+	l.snapshot(25, 0)
+	if left := l.pending.References(l.state); len(left) != 1 || left[0].Ref != "kept" {
+		t.Fatalf("left: %v", left)
 	}
 }
 
@@ -215,7 +197,7 @@ func TestState_snapshotCarriesPending(t *testing.T) {
 	l.store("b", 5)
 	l.delta()
 	l.store("a", 9)
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	a, _ := l.state.Offset([]byte("a"))
 	b, _ := l.state.Offset([]byte("b"))
 	if a.Offset != 9 || a.Version != 3 || b.Offset != 5 || b.Version != 2 {
@@ -231,7 +213,7 @@ func TestState_shortIDs(t *testing.T) {
 		return len(l.records[len(l.records)-1].payload)
 	}
 	first, second := size(), size()
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	third, fourth := size(), size()
 	if first != third || second != fourth || second >= first-len(long) {
 		t.Fatalf("trailers of %d, %d, then in the next segment %d, %d bytes", first, second, third, fourth)
@@ -283,7 +265,7 @@ func TestState_forgottenStaysForgotten(t *testing.T) {
 		t.Fatal("forget of a known and of an unknown id")
 	}
 	l.delta()
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	if _, ok := l.state.Offset([]byte("a")); ok || l.state.Stats().Offsets != 0 {
 		t.Fatal("still there")
 	}
@@ -331,7 +313,7 @@ func TestState_versionsThatGoBack(t *testing.T) {
 	l.user([]Update{{Ref: "a", Offset: 9, Epoch: 1, Version: 7}, {Ref: "b", Offset: 9, Epoch: 1, Version: 8}}, SequenceUpdate{Ref: "p", Sequence: 3})
 	l.write(chunk.Delta, 0, EncodeDelta(nil, []Update{{Ref: "a", Offset: 3, Epoch: 1, Version: 2}}))
 	before := len(l.records)
-	l.snapshot(0, 0, 0)
+	l.snapshot(0, 0)
 	l.user([]Update{{Ref: "c", Offset: 1, Epoch: 1, Version: 9}}, SequenceUpdate{Ref: "p", Sequence: 2})
 	if a, _ := l.state.Offset([]byte("a")); a.Offset != 3 || a.Version != 2 {
 		t.Errorf("a is %+v", a)
@@ -425,7 +407,7 @@ func TestState_partsAreBounded(t *testing.T) {
 	l.delta()
 	before := l.state.Stats()
 	n := len(l.records)
-	l.snapshot(0, 0, 4096)
+	l.snapshot(0, 4096)
 	parts := l.records[n:]
 	bytes := int64(0)
 	for _, p := range parts {

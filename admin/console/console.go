@@ -35,7 +35,7 @@ type Console struct {
 // New adds the console's calls to a server that is not serving yet.
 func New(server *admin.Server, parts admin.Parts) *Console {
 	c := &Console{parts, server, newEventLog(parts.Config.NodeName), newSampler(parts), &lagRecorder{}}
-	streams := newSurvey(parts, server.Peers, c.sampler)
+	streams := newSurvey(parts, server, c.sampler)
 	server.Extend(server.Sessions.Routes()...)
 	server.Extend(
 		admin.NewRoute("GET", nodesPath, admin.Monitor, c.nodes),
@@ -75,6 +75,9 @@ func (c *Console) Run(ctx context.Context) {
 	}
 }
 
+// filterSearchRounds is how often recordLags asks whether a filter explains some lag. Once one does, every round asks.
+const filterSearchRounds = 15
+
 // recordLags has its own goroutine, so that a hung disk delays neither alarms nor a stop.
 func (c *Console) recordLags(ctx context.Context) {
 	for tick := time.Tick(time.Second); ; {
@@ -82,6 +85,9 @@ func (c *Console) recordLags(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick:
+			if search := c.lags.rounds%filterSearchRounds == 0 && c.lags.lagging(); search || c.server.Subscribers.Filtered() {
+				c.server.Subscribers.Refresh(c.parts.Cluster.View())
+			}
 			c.lags.round(time.Now(), c.sampler.led())
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -55,11 +54,12 @@ type lagRecorder struct {
 
 type lagStream struct {
 	source  lagSource
-	due     int                       // the first round that may look at the stream again
-	version version                   // the stream's version at the last request for its offsets
-	next    chunk.Offset              // the end of the stream at that time
+	due     int          // the first round that may look at the stream again
+	version version      // the stream's version at the last request for its offsets
+	next    chunk.Offset // the end of the stream at that time
+	holes   chunk.Holes
 	answer  chan *replication.Tracked // nil unless a request is pending; carries nil for a refusal
-	stored  map[string]chunk.Offset   // the answer that has arrived in this round
+	stored  map[string]chunk.Offset   // the positions in the answer that has arrived in this round
 	known   bool                      // the last request was answered
 }
 
@@ -84,7 +84,7 @@ func (l *lagRecorder) round(now time.Time, led map[chunk.Incarnation]lagSource) 
 	for _, c := range l.choose(now, before, viewed) {
 		s := l.streams[c.key.stream]
 		if offset, ok := s.stored[c.key.reference]; ok {
-			c.lag = s.source.Count(s.next-chunk.Offset(admin.Unread(offset, s.next)), s.next)
+			c.lag = s.source.Count(offset, s.next)
 		}
 		c.peak, after[c.key] = max(c.peak*peakDecay, float64(c.lag)), c
 	}
@@ -100,6 +100,16 @@ func (l *lagRecorder) round(now time.Time, led map[chunk.Incarnation]lagSource) 
 	l.consumers = after
 	l.mu.Unlock()
 	l.ask()
+}
+
+// lagging reports whether a recorded consumer had lag in the last round. Only the caller of round may ask.
+func (l *lagRecorder) lagging() bool {
+	for _, c := range l.consumers {
+		if c.lag > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // follow keeps an entry for each stream, and takes the answers that have arrived.
@@ -125,11 +135,8 @@ func (s *lagStream) takeAnswer() {
 		if s.answer, s.known = nil, tracked != nil; s.known {
 			s.due += len(tracked.Offsets) / offsetsPerRound
 			s.stored = make(map[string]chunk.Offset, len(tracked.Offsets))
-			for _, o := range tracked.Offsets {
-				s.stored[o.Ref] = o.Offset
-			}
-			for _, o := range tracked.Starts {
-				s.stored[o.Ref] = o.Offset
+			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
+				s.stored[o.Ref] = min(max(tracked.Progress[o.Ref].Position(o.Offset), s.version.first), s.next)
 			}
 		}
 	default:
@@ -150,7 +157,7 @@ func (l *lagRecorder) choose(now time.Time, recorded map[consumerKey]*consumerLa
 		for reference, offset := range s.stored {
 			if key := (consumerKey{id, reference}); recorded[key] == nil {
 				// A newcomer needs twice the lag of the one it replaces, so similar consumers don't take turns.
-				list = append(list, &consumerLag{key: key, peak: float64(admin.Unread(offset, s.next))/2 - 1})
+				list = append(list, &consumerLag{key: key, peak: float64(uint64(s.next-offset)-s.holes.Between(offset, s.next))/2 - 1})
 			}
 		}
 	}
@@ -177,12 +184,13 @@ func (l *lagRecorder) ask() {
 	for _, s := range streams[:min(len(streams), looksMax)] {
 		s.due = l.rounds + 1
 		stats := s.source.Stats()
-		now := version{stats.Commit, stats.First, stats.Stores}
+		now := versionOf(&stats)
 		if s.known && now == s.version {
 			continue
 		}
 		answer := make(chan *replication.Tracked, 1)
 		s.version, s.next, s.answer = now, stats.Next, answer
+		s.holes = stats.Holes
 		if stats.Tracking.Offsets+stats.PendingOffsets == 0 {
 			answer <- &replication.Tracked{}
 			continue

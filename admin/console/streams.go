@@ -40,6 +40,10 @@ type reader struct {
 	LagMS           *int64 `json:"lag_ms,omitempty"`
 	Stale           bool   `json:"stale,omitempty"`
 	Ahead           bool   `json:"ahead,omitempty"`
+	Expired         uint64 `json:"expired_messages,omitempty"`
+	ExpiredTotal    uint64 `json:"expired_messages_total,omitempty"`
+	Subscribed      bool   `json:"subscribed,omitempty"`
+	Position        uint64 `json:"position,omitempty"`
 	// Elsewhere is set if the consumer has offsets only in other partitions of a super stream.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }

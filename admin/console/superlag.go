@@ -35,7 +35,7 @@ func addUnstored(supers [][]*leaderStats, now time.Time) {
 	for i, partitions := range supers {
 		var stored [][]string
 		for _, f := range partitions {
-			stored = append(stored, f.references())
+			stored = append(stored, namesOf(slices.DeleteFunc(slices.Clone(f.Readers), func(r reader) bool { return r.Subscribed })))
 		}
 		consumers[i] = admin.ConsumersOf(stored...)
 	}
@@ -49,8 +49,8 @@ func addUnstored(supers [][]*leaderStats, now time.Time) {
 	}
 }
 
-func (stats *leaderStats) references() (names []string) {
-	for _, r := range stats.Readers {
+func namesOf(readers []reader) (names []string) {
+	for _, r := range readers {
 		names = append(names, admin.Exact(r.Reference, r.ReferenceBase64))
 	}
 	return names
@@ -62,7 +62,7 @@ func (stats *leaderStats) addUnstored(consumers admin.SuperConsumers, most int, 
 		row.LagMS = new(max(now.UnixMilli()-stats.OldestMS, 0))
 	}
 	var added []reader
-	for name := range consumers.Unstored(stats.references()) {
+	for name := range consumers.Unstored(namesOf(stats.Readers)) {
 		if len(added) == most {
 			stats.StoredOffsets = max(stats.StoredOffsets, len(consumers))
 			break

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -34,10 +35,11 @@ var errSurveyLate = errors.New("its replicas did not report in time")
 // Most stats are in memory. The details, which are the lag and the oldest message's time,
 // need the disk. So a survey keeps them until the stream changes.
 type survey struct {
-	parts   admin.Parts
-	peers   *admin.Peers
-	sampler *sampler
-	details map[chunk.Incarnation]*details // belongs to the running round
+	parts       admin.Parts
+	peers       *admin.Peers
+	subscribers *admin.Subscribers
+	sampler     *sampler
+	details     map[chunk.Incarnation]*details // belongs to the running round
 
 	mu      sync.Mutex // guards the fields below
 	running bool
@@ -46,11 +48,13 @@ type survey struct {
 }
 
 type details struct {
-	version  version
-	fetched  time.Time
-	oldestMS int64
-	readers  []reader
-	dropped  bool // the stream has more readers than its share allowed
+	version    version
+	subscribed admin.Positions
+	fetched    time.Time
+	oldestMS   int64
+	readers    []reader
+	unstored   int  // the readers that have only a subscription
+	dropped    bool // the stream has more readers than its share allowed
 }
 
 // outdated reports whether the stream has changed, or whether dropped readers now fit its share.
@@ -63,6 +67,11 @@ type version struct {
 	commit chunk.LSN
 	first  chunk.Offset
 	stores uint64
+	scans  uint64
+}
+
+func versionOf(s *replication.Stats) version {
+	return version{commit: s.Commit, first: s.First, stores: s.Stores, scans: s.Scans}
 }
 
 // ledStream is a stream during a round.
@@ -72,13 +81,18 @@ type ledStream struct {
 	version version
 	stats   leaderStats
 	details *details
+
+	subscribed admin.Positions
+	tiered     bool // some ages come from the bucket, which may answer after a round
 }
 
-// hasReaders also counts stored offsets that are not written yet.
-func (l *ledStream) hasReaders() bool { return l.stats.StoredOffsets > 0 || l.version.stores > 0 }
+// hasReaders also counts stored offsets that are not written yet, and subscriptions.
+func (l *ledStream) hasReaders() bool {
+	return l.stats.StoredOffsets > 0 || l.version.stores > 0 || len(l.subscribed) > 0
+}
 
-func newSurvey(parts admin.Parts, peers *admin.Peers, sampler *sampler) *survey {
-	return &survey{parts: parts, peers: peers, sampler: sampler}
+func newSurvey(parts admin.Parts, server *admin.Server, sampler *sampler) *survey {
+	return &survey{parts: parts, peers: server.Peers, subscribers: server.Subscribers, sampler: sampler}
 }
 
 // begin starts a round unless one is running.
@@ -126,11 +140,13 @@ func (s *survey) round() []leaderStats {
 	result, deadline := make([]leaderStats, len(streams)), time.Now().Add(detailsTime)
 	s.details = make(map[chunk.Incarnation]*details, len(streams))
 	for i, led := range streams {
-		if led.details.outdated(led.version, share) && time.Now().Before(deadline) {
+		outdated := led.details.outdated(led.version, share) || led.tiered || !maps.Equal(led.subscribed, led.details.subscribed)
+		if outdated && time.Now().Before(deadline) {
 			s.fetchDetails(led)
 		}
 		s.details[led.stream.Incarnation], result[i] = led.details, led.stats
 		result[i].OldestMS, result[i].Readers = led.details.oldestMS, led.details.worstReaders(share)
+		result[i].StoredOffsets += led.details.unstored
 	}
 	return result
 }
@@ -138,6 +154,7 @@ func (s *survey) round() []leaderStats {
 func (s *survey) ledStreams() (list []*ledStream) {
 	view := s.parts.Cluster.View()
 	up := s.nodesUp(view)
+	subscribed := s.subscribers.Refresh(view)
 	for stream := range view.Streams() {
 		id := stream.Incarnation
 		replica, ok := s.parts.Replicas.Running.Replica(id)
@@ -154,7 +171,10 @@ func (s *survey) ledStreams() (list []*ledStream) {
 				f.Following++
 			}
 		}
-		list = append(list, &ledStream{stream, replica, version{stats.Commit, stats.First, stats.Stores}, f, cmp.Or(s.details[id], &details{})})
+		list = append(list, &ledStream{
+			stream: stream, replica: replica, version: versionOf(&stats), stats: f, details: cmp.Or(s.details[id], &details{}),
+			subscribed: subscribed[id], tiered: stats.HistoryMessages > 0,
+		})
 	}
 	return list
 }
@@ -170,20 +190,25 @@ func (s *survey) nodesUp(view *catalog.State) map[protocol.NodeID]bool {
 // fetchDetails renews a stream's details. After a failure, a later round tries again.
 func (s *survey) fetchDetails(led *ledStream) {
 	d := led.details
-	*d = details{fetched: time.Now()}
+	*d = details{fetched: time.Now(), subscribed: led.subscribed}
 	if at, _, ok, err := led.replica.TimestampAt(led.version.first); ok && err == nil {
 		d.oldestMS = int64(at)
 	}
 	if led.hasReaders() {
 		ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout/2)
 		defer cancel()
-		target := "/api/v1/streams/" + router.Escape(led.stream.VHost) + "/" + router.Escape(led.stream.Name) + "/tracking?kind=" + admin.KindOffset
+		target := "/api/v1/streams/" + router.Escape(led.stream.VHost) + "/" + router.Escape(led.stream.Name) + admin.LagQuery
 		readers, err := admin.Ask[[]reader](ctx, s.peers, s.parts.Config.NodeName, &admin.PeerRequest{Method: "GET", Target: target})
 		if err != nil {
 			return
 		}
 		slices.SortStableFunc(readers, func(a, b reader) int { return cmp.Compare(b.Lag, a.Lag) })
 		d.readers = readers
+		for _, r := range readers {
+			if r.Subscribed {
+				d.unstored++
+			}
+		}
 	}
 	d.version = led.version
 }

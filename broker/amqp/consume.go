@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -61,9 +60,7 @@ type consumer struct {
 	consumed uint64
 	activeAt time.Time // of its start, or its last delivery or settlement
 
-	// Owned by the reader.
-	resumeAt chunk.Offset // the offset after the one that it has stored last
-	storeDue bool         // it is in session.acked
+	resumeAt chunk.Offset // the offset after the one that it has stored last; see offsetStore
 
 	cursor cursor // owned by the writer once the consumer has started
 }
@@ -293,16 +290,7 @@ func flagOf(arguments amqp091.Table, name string) (bool, error) {
 // writer, and stores the offsets.
 func (s *session) settle(ch *channel, q settlement) error {
 	s.credited = true
-	known := s.out.settle(ch, q, func(c *consumer, resumeAt chunk.Offset) {
-		if c.reference != "" && resumeAt > c.resumeAt {
-			c.resumeAt = resumeAt
-			if !c.storeDue {
-				c.storeDue = true
-				s.acked = append(s.acked, c)
-			}
-		}
-	})
-	if !known {
+	if !s.out.settle(ch, q, s.offsets.advance) {
 		return raise(amqp091.PreconditionFailed, "unknown delivery tag %d", q.tag)
 	}
 	return nil
@@ -324,8 +312,7 @@ func (s *session) endConsumers(consumers ...*consumer) {
 			c.unfollow()
 		}
 	}
-	s.client.AwaitStores(slices.Collect(maps.Keys(s.stored))...)
-	clear(s.stored)
+	s.offsets.await()
 }
 
 // recheck cancels a consumer whose stream is deleted or forbidden. Nothing else cancels one, because

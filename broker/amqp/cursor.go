@@ -72,8 +72,9 @@ type turn struct {
 	admit  func(shared any, bytes int) bool // replaces the turn's reservation
 
 	counts          broker.Deliveries
-	bytes           int  // the work so far
-	atEnd, caughtUp bool // no chunk is available; and none is committed either
+	skippedEnd      chunk.Offset // the offset after the last chunk that the filter has skipped, or 0
+	bytes           int          // the work so far
+	atEnd, caughtUp bool         // no chunk is available; and none is committed either
 	unpacker        *compress.Unpacker
 	unpacked        int  // the size of the largest sub-batch that it has unpacked
 	starved         bool // it has ended for lack of memory
@@ -206,6 +207,7 @@ func (c *cursor) nextChunk(t *turn) error {
 	t.bytes += skippedBytes
 	if c.matcher != nil && !c.matcher.Matches(view.Header.FilterAlgorithm, view.Filter()) {
 		t.counts.FilterSkipped++
+		t.skippedEnd = view.Header.Next()
 		view.Release()
 		return nil
 	}

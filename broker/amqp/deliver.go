@@ -24,6 +24,7 @@ type deliverer struct {
 	socket *socket.Writer
 	admit  func(shared any, bytes int) bool // socket.Admit
 	out    *outbox                          // decides whose turn it is; see schedule.go
+	stores *offsetStore
 	memory *readerMemory
 	agreed *agreement
 	failed func(*consumer, error)
@@ -86,6 +87,9 @@ func (d *deliverer) serve(c *consumer, credit int) (err error) {
 	t.counts.Messages = uint64(len(d.offsets))
 	d.client.CountDeliveries(c.stream.Incarnation, t.counts)
 	d.out.served(c, firstTag, d.offsets, t.atEnd || broken != nil, t.caughtUp) // before the client can settle anything
+	if t.skippedEnd > 0 {
+		d.out.skipped(c, t.skippedEnd, d.stores.advanceSoon)
+	}
 	if large != nil {
 		err = d.sendBody(c.channel.id, large)
 		d.message = convert.Delivery{} // it may own the body

@@ -197,6 +197,17 @@ func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, at
 	o.forgetIfDoneLocked(c)
 }
 
+// skipped follows served if the filter has skipped chunks. It calls moved under the lock, so a consumer that
+// has ended can't overwrite the offset of its successor.
+func (o *outbox) skipped(c *consumer, end chunk.Offset, moved func(c *consumer, resumeAt chunk.Offset)) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if c.live {
+		c.window.skip(end)
+		moved(c, c.window.resumeAt())
+	}
+}
+
 // settle settles deliveries of a channel, and calls moved under the lock for each consumer that had
 // some. It returns false for a tag that is not unsettled. The caller wakes the writer.
 func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resumeAt chunk.Offset)) bool {
@@ -244,17 +255,20 @@ func (o *outbox) describe() (all []broker.Consumer) {
 		o.mu.Lock()
 		live, sentEnd := c.live, c.window.sentEnd
 		d := broker.Consumer{
-			SubscriptionID: c.id, Stream: c.stream.Name, Channel: int(c.channel.id), Prefetch: c.prefetch,
+			SubscriptionID: c.id, Stream: c.stream.Name, Channel: int(c.channel.id), Prefetch: c.prefetch, Reference: c.reference,
 			Credits: c.prefetch - c.window.unsettled, Consumed: c.consumed, Offset: int64(sentEnd) - 1, Properties: c.shown, Activity: "up",
+		}
+		if readTo := max(sentEnd, c.window.doneEnd); readTo > 0 {
+			d.Position = &broker.Position{ReadTo: readTo, Done: c.window.holdBack(readTo)}
 		}
 		o.mu.Unlock()
 		if !live {
 			continue
 		}
 		d.Source = c.relay.Source()
-		if sentEnd > 0 { // without the lock, because counting may wait for the disk
+		if d.Position != nil { // without the lock, because counting may wait for the disk
 			_, next := c.relay.Committed()
-			d.Lag = int64(c.relay.Count(sentEnd, next))
+			d.Lag = int64(c.relay.Count(d.Position.ReadTo, next))
 		}
 		all = append(all, d)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -22,7 +21,7 @@ func Protocol() broker.Protocol {
 	return func(c *broker.Client) broker.Session {
 		c.Protocol = broker.ProtocolAMQP
 		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
-		s.stored = map[chunk.Incarnation]bool{}
+		s.offsets.init(c)
 		s.out.init()
 		s.forwarders.init(c, &s.out)
 		return s
@@ -41,12 +40,11 @@ type session struct {
 	channels   map[uint16]*channel
 	routes     routes
 	forwarders forwarders
-	acked      []*consumer                // whose offsets the next flush stores
-	stored     map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way to the leader
-	credited   bool                       // the next flush wakes the writer
+	credited   bool // the next flush wakes the writer
 
 	// Any goroutine may use these.
 	out          outbox
+	offsets      offsetStore
 	channelCount atomic.Int64
 	dismissal    atomic.Pointer[exception] // why the connection was stopped, unless the node stops
 	written      chan struct{}             // closed when the writer has ended
@@ -112,15 +110,7 @@ func (s *session) flush() error {
 		s.credited = false
 		wait.Signal(s.out.wake)
 	}
-	for _, c := range s.acked {
-		if s.client.May(catalog.Read, c.stream.Name) {
-			s.client.StoreOffset(c.stream, c.reference, c.resumeAt-1)
-			s.stored[c.stream.Incarnation] = true
-		}
-		c.storeDue = false
-	}
-	clear(s.acked)
-	s.acked = s.acked[:0]
+	s.offsets.flush()
 	if err := s.forwarders.flush(s.agreed.wantsBlocked); err != nil {
 		return err
 	}

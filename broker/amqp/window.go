@@ -34,7 +34,7 @@ type window struct {
 	list      ring.Queue[delivery]
 	unsettled int
 	sentEnd   chunk.Offset // the offset after the last delivery
-	doneEnd   chunk.Offset // the offset after the last delivery that was settled without requeue
+	doneEnd   chunk.Offset // the offset after the last delivery that was settled without requeue, or the last skipped chunk
 	// requeued holds the stored offset back. Later requeues gather in the second pin, so that a steady
 	// flow of them does not keep the first one in place for ever.
 	requeued [2]pin
@@ -109,6 +109,9 @@ func (w *window) requeue(offset chunk.Offset) {
 	*p = pin{offset, w.sentEnd}
 }
 
+// skip passes the chunks up to end, which the consumer's filter has left out. It lifts no pin.
+func (w *window) skip(end chunk.Offset) { w.doneEnd = max(w.doneEnd, end) }
+
 func (w *window) finish(offset chunk.Offset) {
 	w.doneEnd = max(w.doneEnd, offset+1)
 	for w.requeued[0].until != 0 && offset >= w.requeued[0].until {
@@ -116,11 +119,13 @@ func (w *window) finish(offset chunk.Offset) {
 	}
 }
 
-// resumeAt returns where the consumer should go on after a restart, or 0 if it has finished no message.
+// resumeAt returns where the consumer should go on after a restart, or 0 if it has passed no message.
 // Libraries requeue their prefetched messages when they shut down, so it stays before those. It passes
 // them only if the consumer goes on, and finishes a message that was sent after the requeue.
-func (w *window) resumeAt() chunk.Offset {
-	at := w.doneEnd
+func (w *window) resumeAt() chunk.Offset { return w.holdBack(w.doneEnd) }
+
+// holdBack lowers an offset to the first delivery that is unsettled or requeued.
+func (w *window) holdBack(at chunk.Offset) chunk.Offset {
 	if w.list.Len() > 0 {
 		at = min(at, w.list.At(0).offset)
 	}

@@ -13,7 +13,7 @@ func (s *session) write() {
 	defer close(s.written)
 	w := &writer{out: &s.out, socket: s.client.NewWriter(s.out.wake), closed: s.client.Waiter().Closed}
 	w.deliveries = deliverer{
-		client: s.client, socket: &w.socket, admit: w.socket.Admit, out: &s.out, memory: s.memory, agreed: &s.agreed, failed: s.logFailed,
+		client: s.client, socket: &w.socket, admit: w.socket.Admit, out: &s.out, stores: &s.offsets, memory: s.memory, agreed: &s.agreed, failed: s.logFailed,
 	}
 	defer w.socket.Release()
 	defer w.deliveries.dropKept(true)

@@ -22,13 +22,16 @@ func checkLag(t *terminal.Terminal) *cobra.Command {
 	var limits lagLimits
 	var reference, stream, warningAge, criticalAge string
 	return newCheck(t, "lag", "is any consumer too far behind?",
-		`Checks every reference that has stored an offset, connected or not. It reports
+		`Checks every consumer that consumer lag lists, connected or not. It reports
 the consumers whose lag reaches a threshold, in messages or in age. Unless something
 is critical, the result is unknown if no consumer matches, if a stream has no
 leader, or if an age has a threshold and can't be read.
 
-A consumer of a super stream is checked in each partition. Where it has stored no
-offset, all messages count as unread.`,
+Messages that expired unread give a warning until their consumer has moved past them.
+They are critical if they and the lag together reach --critical.
+
+A consumer of a super stream is checked in each partition. Where it has neither an
+offset nor a subscription, all messages count as unread.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
@@ -63,6 +66,7 @@ offset, all messages count as unread.`,
 
 func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
 	most, oldest, ageless := uint64(0), time.Duration(0), 0
+	var expired uint64
 	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
 	for _, l := range list {
 		if reference != "" && l.Reference.Reference != reference {
@@ -90,6 +94,8 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 		if level > 0 {
 			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), ageText)
 		}
+		expired += l.Expired
+		judgeExpired(f, &l, limits)
 		if l.LagMS == nil && level != checkCritical && (limits.warningAge > 0 || limits.criticalAge > 0) {
 			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Reference.Reference, l.Stream)
 		}
@@ -107,4 +113,16 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 	f.measurement("readers", float64(seen))
 	f.measurement("lag_messages", float64(most))
 	f.measurement("lag_seconds", oldest.Seconds())
+	f.measurement("expired_messages", float64(expired))
+}
+
+func judgeExpired(f *checkResult, l *readerLag, limits lagLimits) {
+	if l.Expired == 0 {
+		return
+	}
+	level := checkWarning
+	if limits.critical > 0 && l.Expired+*l.Lag >= limits.critical {
+		level = checkCritical
+	}
+	f.because(level, "%s expired before %s read them on %s", output.Plural(l.Expired, "message"), l.Reference.Reference, l.Stream)
 }

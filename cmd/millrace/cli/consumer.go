@@ -50,8 +50,11 @@ SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does
 				return nil
 			}
 			offset, lag := "-", "-"
-			if k.Offset != nil && k.Lag != nil {
-				offset, lag = output.Count(*k.Offset), output.Count(*k.Lag)
+			if k.Offset != nil {
+				offset = output.Count(*k.Offset)
+			}
+			if k.Lag != nil {
+				lag = output.Count(*k.Lag)
 			}
 			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
 				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}

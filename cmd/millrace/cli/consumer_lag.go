@@ -33,12 +33,14 @@ func consumerLag(t *terminal.Terminal) *cobra.Command {
 	var sum bool
 	cmd := &cobra.Command{
 		Use: "lag", Short: "list consumers of all streams, the furthest behind first", Args: command.Arguments(0, 0),
-		Long: `Lists every reference that has stored an offset, connected or not. The consumer that is
-furthest behind comes first. LAG is how many messages it has not read, and BEHIND is how
-old the first of them is. Exits with 8 if a stream has no leader.
+		Long: `Lists every reference that has stored an offset, connected or not, and every named
+subscription that has stored none. The consumer that is furthest behind comes first. LAG is
+how many messages it can still read, and BEHIND is how old the first of them is. EXPIRED is
+how many were deleted before it had read them; a new leader counts only those after the
+stored offset. Exits with 8 if a stream has no leader.
 
 A consumer of a super stream is listed for each partition that has messages. Its state is
-unstored where it has no offset, and all messages there count as unread.`,
+unstored where it has no offset. Unless it is subscribed there, all messages count as unread.`,
 		Example: command.Examples(
 			"millrace consumer lag", "all virtual hosts",
 			"millrace consumer lag --group billing", "one reference",
@@ -133,7 +135,7 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
 	for _, s := range streams {
 		var references []admin.Reference
-		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references)
+		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+admin.LagQuery, nil, &references)
 		var p *terminal.Problem
 		switch {
 		case errors.As(err, &p) && p.Code == terminal.Unreachable && ctx.Err() == nil:
@@ -153,9 +155,9 @@ func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (lis
 
 func (q *apiCall) printLags(list []readerLag) error {
 	out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
-		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")))
+		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")), expiredColumn)
 	for _, l := range list {
-		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost)
+		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost, expiredCell(&l.Reference))
 	}
 	return q.print(out)
 }

@@ -24,8 +24,8 @@ all later ones stay. Messages go in whole units, as in retention, and the newest
 So some older messages may remain: millrace stream retention NAME lists the units.
 --all ends the newest unit, and so deletes every message. It needs a leader of release 0.4.
 
-Offsets do not change. Stored offsets stay, but those of deleted messages expire when they
-have not been stored for tracking.grace. A replica that is down follows when it returns.`,
+Offsets do not change. Stored offsets stay, but those of deleted messages expire
+after tracking.grace. A replica that is down follows when it returns.`,
 		Example: command.Examples(
 			"millrace stream trim orders --before 5000000 --dry-run", "show what would be deleted",
 			"millrace stream trim orders --before 5000000", "asks for the name first",

@@ -55,7 +55,7 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		}
 		l.SuperStream = cmp.Or(l.SuperStream, super.Name)
 		listed[l.Stream] = append(listed[l.Stream], l.Reference.Reference)
-		if !l.added {
+		if !l.added && !l.Subscribed {
 			stored[l.Stream] = append(stored[l.Stream], l.Reference.Reference)
 		}
 	}
@@ -102,6 +102,8 @@ func sumPartitions(list []readerLag) (sums []readerLag) {
 		}
 		sum := &sums[at[key]]
 		*sum.Lag += *l.Lag
+		sum.Expired += l.Expired
+		sum.ExpiredTotal += l.ExpiredTotal
 		sum.Stale = sum.Stale || l.Stale
 		if l.LagMS == nil || sum.LagMS == nil {
 			sum.LagMS = nil

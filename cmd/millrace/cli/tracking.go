@@ -60,7 +60,8 @@ func trackingList(t *terminal.Terminal) *cobra.Command {
 		Use: "list STREAM", Short: "list consumers and publishers", Args: command.Arguments(1, 1),
 		Long: `Lists what a stream remembers of consumers and publishers.
 
-LAG is how many messages a consumer has not read, and BEHIND is how old the first of them is.
+LAG is how many messages a consumer can still read, and BEHIND is how old the first of them is.
+EXPIRED is how many were deleted before it had read them.
 A value is pending until it is in the log. It is stale if retention has deleted unread
 messages, and ahead if it is beyond the stream's end.`,
 		Example: command.Examples(
@@ -99,7 +100,7 @@ func (q *apiCall) printReferences(list []admin.Reference) error {
 
 func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 	out := output.NewListing(output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
-		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")))
+		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")), expiredColumn)
 	if withStream {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
 	}
@@ -109,7 +110,7 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 		if r.Kind != admin.KindOffset {
 			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
 		}
-		cells := []any{r.Reference, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions}
+		cells := []any{r.Reference, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
 		if withStream {
 			out.Add(l, slices.Insert(cells, 1, any(l.Stream))...)
 		} else {
@@ -117,6 +118,16 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 		}
 	}
 	return q.print(out)
+}
+
+// expiredColumn comes last, because scripts may read the others by their position.
+var expiredColumn = output.Right("EXPIRED").Named("expired_messages_total")
+
+func expiredCell(r *admin.Reference) output.Cell {
+	if uncounted := r.Stale && r.ExpiredTotal == 0; uncounted || r.Kind != admin.KindOffset { // an older leader does not count
+		return output.TextCell(output.None)
+	}
+	return output.CountCell(r.ExpiredTotal)
 }
 
 func storedValue(r *admin.Reference) output.Cell {
@@ -153,7 +164,7 @@ func referenceState(r *admin.Reference) string {
 	if r.Ahead {
 		words = append(words, "ahead")
 	}
-	if r.Sessions > 0 {
+	if r.Sessions > 0 || r.Subscribed {
 		words = append(words, "connected")
 	}
 	return strings.Join(words, ", ")

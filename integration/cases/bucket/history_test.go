@@ -317,6 +317,8 @@ func limitsHistory(t *testing.T, store testStore) {
 	s.run(0, fmt.Sprint("stream trim orders --dry-run --before ", first+1), fmt.Sprint(first, " messages"))
 	s.run(0, fmt.Sprint("stream trim orders --yes --before ", first+1))
 	s.awaitFirst(first)
+	s.run(0, "tracking get orders billing", "stale")
+	time.Sleep(time.Second) // the grace period
 	s.Units("orders", 2)
 	s.run(3, "tracking get orders billing")
 

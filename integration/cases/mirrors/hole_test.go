@@ -51,7 +51,7 @@ func mirrorOfThree(s rig.Site, streams ...string) {
 	}
 }
 
-// lags returns the lags of the references "behind" and "inside", and checks that the metrics agree.
+// lags returns the lag plus the expired messages of the references "behind" and "inside", and checks that the metrics agree.
 func lags(s rig.Site, stream string) (list []uint64) {
 	s.T.Helper()
 	for _, name := range []string{"behind", "inside"} {
@@ -59,7 +59,7 @@ func lags(s rig.Site, stream string) (list []uint64) {
 		if r.Ahead {
 			s.T.Errorf("%s counts as beyond the end", name)
 		}
-		list = append(list, *r.Lag)
+		list = append(list, *r.Lag+r.Expired)
 		rig.Retry(s.T, time.Minute, func() error {
 			text, err := s.Get("/metrics/streams")
 			if want := fmt.Sprintf(`lag_messages{vhost="/",stream=%q,reference=%q} %d`+"\n", stream, name, *r.Lag); err == nil && !strings.Contains(string(text), want) {

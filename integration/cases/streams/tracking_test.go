@@ -157,7 +157,7 @@ func firstFrom(d *rig.TrackingNode, at uint64) uint64 {
 	panic("unreachable")
 }
 
-// A stored offset that retention has overtaken is shown as stale, and its lag counts the missed
+// A stored offset that retention has overtaken is shown as stale, with the number of missed
 // messages. All queries agree about it until the grace period ends. Then it is gone for good.
 func TestTracking_stale(t *testing.T) {
 	t.Parallel()
@@ -191,7 +191,7 @@ func TestTracking_stale(t *testing.T) {
 				wantStored(d, when, "slow", 10)
 				var r admin.Reference
 				runCommand(d, &r, "tracking", "get", "orders", "slow", "-o", "json")
-				if !r.Stale || *r.Lag != d.Id-1-10 {
+				if !r.Stale || r.Expired == 0 || *r.Lag+r.Expired != d.Id-1-10 {
 					t.Errorf("%s: shown as %+v with a lag of %d, want stale, %d", when, r, *r.Lag, d.Id-1-10)
 				}
 			}

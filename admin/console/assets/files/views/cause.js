@@ -7,9 +7,10 @@ import { count, counted, period } from "../lib/format.js";
  * @property {string} node
  * @property {string} protocol
  * @property {number} credit
+ * @property {number} consumed
  * @property {string} [reference]
  * @property {string} [source] the node whose replica it reads
- * @property {number} [lag_messages] not sent yet; absent before the first message
+ * @property {number} [lag_messages] not sent yet; absent while the subscription's position is unknown
  * @property {number} [offset] of the last message sent
  * @property {number} [prefetch]
  * @property {string} [activity]
@@ -38,6 +39,9 @@ function absence({ others, seesAll, silent }) {
  * @returns {Cause}
  */
 function delay(s, storedAgoMs) {
+  /** @type {Cause} */
+  const nothingYet = ["The subscription has received nothing yet.", "It may have started after these messages, or filter them out."];
+  if (s.lag_messages === 0 && s.consumed === 0) return nothingYet;
   if (s.lag_messages === 0) {
     const stored = storedAgoMs === undefined ? "" : ` It last stored one ${period(storedAgoMs)} ago.`;
     return ["The application has not stored its offset.", `Node ${s.node} has nothing more to send. The application may still be at work, or store seldom.${stored}`];
@@ -48,7 +52,7 @@ function delay(s, storedAgoMs) {
     return ["The application is slow, or its network is.", `Node ${s.node} ${unsent}, and waits for ${awaited}.`];
   }
   if (!s.source) return ["The node names no replica to read from.", `The application is ready for more, and node ${s.node} ${unsent}.`];
-  if (s.lag_messages === undefined) return ["The subscription has received nothing yet.", "It may have started after these messages, or filter them out."];
+  if (s.lag_messages === undefined) return nothingYet;
   return ["Messages are on their way.", `The application is ready for more, and node ${s.node} ${unsent}.`];
 }
 

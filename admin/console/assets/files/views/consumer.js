@@ -10,7 +10,7 @@ import { badge, Card, Facts, Heading, Loaded, streamLink } from "../lib/parts.js
 import { href } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { causeOf } from "./cause.js";
-import { Groups, keyOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+import { Groups, keyOf, nextOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
 
 const trendSeconds = 60;
 
@@ -42,7 +42,7 @@ function Cause({ user, reader, consumers }) {
 export function Consumer({ user, at, params }) {
   const who = { ...at, reference: params.name ?? "", reference_base64: params.base64 };
   const query = { ...at, reference: referenceOf(who) };
-  const stored = useLive(url("/api/v1/stream/reference", { ...query, unstored: true }));
+  const stored = useLive(url("/api/v1/stream/reference", { ...query, unstored: true, subscribed: true }));
   const history = useLive(url("/console/stream/history", { ...query, span: params.span }));
   const recent = useLive(params.span && url("/console/stream/history", query)).data ?? history.data;
   const consumers = useLive("/api/v1/consumers");
@@ -53,15 +53,16 @@ export function Consumer({ user, at, params }) {
   const summary = (r) => html`
     <div class="toolbar">
       <span>
-        ${hasOffset ? stateBadge(paceOf(r)) : badge("plain", "no stored offset")} ${hasOffset && trend(r.lag_messages, recent?.series.lag)}
+        ${hasOffset ? stateBadge(paceOf(r)) : badge("plain", "no stored offset")} ${hasOffset && !r.stale && trend(r.lag_messages, recent?.series.lag)}
         ${r.stale && " Retention has deleted messages that it has not read."}
       </span>
-      ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: hasOffset ? r.value + 1 : 0, count: 10 })}>Its next messages</a>`}
+      ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: nextOf(r), count: 10 })}>Its next messages</a>`}
     </div>
     ${consumers.data && !consumers.error && html`<${Cause} user=${user} reader=${reader} consumers=${consumers.data} />`}
     <${Facts} kind="tiles" list=${[
       ["Lag", count(r.lag_messages)],
       ["Lag in time", period(r.lag_ms)],
+      ["Expired unread", count(r.expired_messages_total ?? 0)],
       ["Stored offset", count(hasOffset ? r.value : undefined)],
       ["Last stored", hasOffset ? (r.age_ms === undefined ? "unknown on a mirror" : `${period(r.age_ms)} ago`) : "never"],
     ]} />

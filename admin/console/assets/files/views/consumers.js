@@ -11,8 +11,8 @@ import { isRelayed } from "./cause.js";
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
 /** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
 const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
-/** @param {{state?: string, value: number}} r @returns {number} the offset that the consumer reads next */
-export const nextOf = (r) => (storedOf(r) ?? -1) + 1;
+/** @param {{state?: string, value: number, position?: number}} r @returns {number} the offset that the consumer reads next */
+export const nextOf = (r) => r.position ?? (storedOf(r) ?? -1) + 1;
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
 export const connectionColumn = text("Connection", (c) => c.connection,
   (name) => html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>`);
@@ -33,6 +33,8 @@ export function paceOf(r) {
 
 export const referenceColumn = text("Reference", (r) => r.reference, (_, r) => consumerLink(r));
 export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute or by 100,000 messages. Overtaken: retention has passed the offset.");
+export const expiredColumn = number("Expired", (r) => r.expired_messages_total ?? 0, count,
+  "Messages that were deleted before the consumer had read them. A new leader counts only those after the stored offset.");
 
 // StoredOffsets lists readers. The caller supplies the second column.
 export function StoredOffsets({ readers, consumers = [], column }) {
@@ -43,9 +45,10 @@ export function StoredOffsets({ readers, consumers = [], column }) {
     paceColumn,
     text("Subscribed", (r) => (connected.has(keyOf(r)) ? "yes" : ""), undefined, "A subscription has this name"),
     number("Offset", storedOf, count, "The last message that the consumer has read"),
-    number("Lag", (r) => r.lag_messages, count, "Messages after the stored offset. All messages, if the consumer has offsets only in other partitions."),
+    number("Lag", (r) => r.lag_messages, count, "Unread messages that the stream still has. All messages, if the consumer has offsets only in other partitions."),
     number("Lag in time", (r) => r.lag_ms, period, "Age of the first unread message"),
-    buttons((r) => [actionButton(setOffset(r)), !r.elsewhere && actionButton(deleteOffset(r))]),
+    expiredColumn,
+    buttons((r) => [actionButton(setOffset(r)), !r.elsewhere && !r.subscribed && actionButton(deleteOffset(r))]),
   ];
   return html`<${Table} name="offsets" rows=${readers} columns=${columns} sort="-Lag" rowKey=${keyOf} empty="No consumer has stored an offset." />`;
 }

@@ -72,7 +72,7 @@ function retentionFacts(retention) {
 // It counts in messages, because offsets can have holes.
 function Positions({ stream, readers }) {
   const lines = readers.toSorted((a, b) => nextOf(a) - nextOf(b)).slice(0, positionsMax)
-    .map((r) => ({ at: stream.messages - r.lag_messages, title: `${r.reference} at ${nextOf(r) > 0 ? count(r.value) : "the start"}` }));
+    .map((r) => ({ at: stream.messages - r.lag_messages, title: `${r.reference} at ${nextOf(r) > 0 ? count(nextOf(r) - 1) : "the start"}` }));
   return html`
     <div class="gauge">
       <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.messages} parts=${[lines[0].at]} lines=${lines} />
@@ -99,7 +99,8 @@ function Summary({ stream }) {
 }
 
 export function Stream({ user, at, params }) {
-  const [stream, replicas, retention, tracking] = ["", "/replicas", "/retention", "/tracking"].map((part) => useLive(url(`/api/v1/stream${part}`, at)));
+  const [stream, replicas, retention] = ["", "/replicas", "/retention"].map((part) => useLive(url(`/api/v1/stream${part}`, at)));
+  const tracking = useLive(url("/api/v1/stream/tracking", { ...at, subscribed: true }));
   const history = useLive(url("/console/stream/history", { ...at, span: params.span }));
   const publishers = useLive("/api/v1/publishers");
   const consumers = useLive("/api/v1/consumers");

@@ -18,7 +18,7 @@ const columns = [
   number("Messages", (s) => s.messages),
   number("Size", (s) => s.bytes, bytes, "Bytes on the leader's disk"),
   number("Rate", (s) => s.rate, rate, "Messages committed per second"),
-  number("Worst lag", (s) => s.readers?.[0].lag_messages, count, "Messages after the lowest stored offset"),
+  number("Worst lag", (s) => s.readers?.[0].lag_messages, count, "Unread messages of the consumer that is furthest behind"),
   number("Oldest", (s) => s.oldest_ms && Date.now() - s.oldest_ms, period, "Age of the oldest message"),
   text("Limits", (s) => [s.max_bytes && bytes(s.max_bytes), s.max_age].filter(Boolean).join(", ")),
 ];

@@ -8,7 +8,7 @@ import { useLive } from "../lib/live.js";
 import { badge, Bar, Card, Facts, Heading, Loaded, streamLink, Tabs } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, picture, Table, text } from "../lib/table.js";
-import { Groups, keyOf, nextOf, paceColumn, readersOf } from "./consumers.js";
+import { expiredColumn, Groups, keyOf, nextOf, paceColumn, readersOf } from "./consumers.js";
 
 const largestOf = (s) => Math.max(0, ...s.partitions.map((p) => p.stream.messages));
 const skewOf = (s) => (s.messages > 0 ? (largestOf(s) * s.partitions.length) / s.messages : undefined);
@@ -97,6 +97,7 @@ function totalsOf({ vhost, name }, streams) {
     worst: rows.reduce((a, b) => (b.lag_messages > a.lag_messages ? b : a)),
     lag_messages: sum(rows, (r) => r.lag_messages),
     lag_ms: rows.some((r) => r.lag_ms == null) ? undefined : Math.max(...rows.map((r) => r.lag_ms)),
+    expired_messages_total: sum(rows, (r) => r.expired_messages_total ?? 0),
     stale: rows.some((r) => r.stale),
     ahead: rows.some((r) => r.ahead),
   }));
@@ -124,6 +125,7 @@ function Totals({ at, partitions, all, subscriptions = [] }) {
     number("Lag in time", (t) => t.lag_ms, period, "Age of the oldest unread message"),
     text("Most behind in", (t) => t.worst.stream, (stream, t) => html`
       <a href=${href("consumer", { vhost: at.vhost, stream, name: t.reference, base64: t.reference_base64 })}>${stream}</a>`),
+    expiredColumn,
     buttons((t) => [actionButton(setOffsets({ ...t, partitions })), actionButton(deleteOffsets({ ...t, partitions }))]),
   ];
   return html`

@@ -1,0 +1,121 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// Position says how far a subscription has come.
+type Position struct {
+	// ReadTo follows the last message that was sent, or that the filter has skipped.
+	ReadTo chunk.Offset
+	// Done is the first offset that the client may not have processed. A stream client acknowledges nothing, so
+	// all deliveries count as processed once it has granted credit after the first.
+	Done chunk.Offset
+	// Scan is zero unless a stream client's filter has skipped the last chunk.
+	Scan tracking.Scan
+}
+
+// progress follows a subscription's reader, for operators. Any goroutine may use it.
+type progress struct {
+	mu                  sync.Mutex // guards the fields below
+	at                  Position
+	known               bool
+	delivered, credited bool // since the reader's start; and since its first delivery
+}
+
+// reset starts over with a new reader. known is false if its start is still open.
+func (p *progress) reset(start chunk.Offset, known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.at = Position{ReadTo: start, Scan: tracking.Scan{From: start}}
+	p.known = known
+	p.delivered = false
+	p.credited = false
+}
+
+// pass records a chunk that is about to be delivered or skipped.
+func (p *progress) pass(h *chunk.Header, skipped bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.known || h.Start() > p.at.ReadTo { // the filter has not seen the chunks before it
+		p.at.Scan.From = h.Start()
+	}
+	p.known = true
+	p.at.ReadTo = h.Next()
+	if skipped {
+		p.at.Scan.To = h.Next()
+		return
+	}
+	p.at.Scan = tracking.Scan{From: h.BaseOffset + 1}
+	if !p.delivered {
+		p.delivered = true
+		p.at.Done = h.BaseOffset
+	}
+}
+
+func (p *progress) credit() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.credited = p.delivered
+}
+
+// position returns nil while it is unknown.
+func (p *progress) position() *Position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.known {
+		return nil
+	}
+	at := p.at
+	if p.credited || !p.delivered {
+		at.Done = at.ReadTo
+	}
+	if at.Scan.To == 0 {
+		at.Scan.From = 0
+	}
+	return &at
+}
+
+// StuckMember is an active member of a group that has a backlog, and has long been without credit.
+type StuckMember struct {
+	VHost      string `json:"vhost"`
+	Stream     string `json:"stream"`
+	Group      string `json:"group"`
+	Connection string `json:"connection"`
+}
+
+// stuckAfter is how long such a member must be without credit, as a multiple of Config.ConsumerUpdateTimeout.
+const stuckAfter = 2
+
+// StuckMembers lists them by connection and stream. It never waits for the disk.
+func (b *Broker) StuckMembers() (stuck []StuckMember) {
+	for _, m := range b.groups.all() {
+		if m.out.withoutCredit(m.sub) < stuckAfter*b.config.ConsumerUpdateTimeout {
+			continue
+		}
+		_, next := m.sub.relay.Committed()
+		if at := m.sub.progress.position(); at != nil && at.ReadTo < next {
+			stuck = append(stuck, StuckMember{VHost: m.group.VHost, Stream: m.group.Stream, Group: m.group.Name, Connection: m.id.Connection})
+		}
+	}
+	slices.SortFunc(stuck, func(x, y StuckMember) int {
+		return cmp.Or(cmp.Compare(x.Connection, y.Connection), cmp.Compare(x.Stream, y.Stream))
+	})
+	return stuck
+}
+
+// withoutCredit returns for how long a subscription that gets deliveries has had no credit.
+func (o *outbox) withoutCredit(sub *subscription) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !sub.attached || sub.credit > 0 {
+		return 0
+	}
+	return time.Since(sub.creditEnded)
+}

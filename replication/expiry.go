@@ -1,0 +1,64 @@
+package replication
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/tracking"
+)
+
+// This file keeps the leader's tracking.Expiry up to date.
+
+// observeExpiry compares all stored offsets with the stream's start, and returns them.
+func (p *pacing) observeExpiry() []tracking.Reference {
+	c := p.core
+	all := slices.DeleteFunc(p.pending.References(c.run.log.Tracking()), func(r tracking.Reference) bool { return reservedForMirror(r.Ref) })
+	if p.accepts() {
+		p.expiry.Observe(all, c.first(c.run.log), c.stream.Settings.Holes, c.monotonic)
+	}
+	return all
+}
+
+// observeStart calls observeExpiry if the stream's start has moved. With tiered storage, that happens outside of turns.
+func (p *pacing) observeStart() {
+	if c := p.core; p.accepts() && c.first(c.run.log) != p.expiry.First() {
+		p.observeExpiry()
+	}
+}
+
+// evictStale returns the stale offsets whose grace period is over, and reports them. The caller leaves them out
+// of a snapshot. A mirror keeps them, because it follows its source.
+func (p *pacing) evictStale() map[string]bool {
+	c := p.core
+	if c.stream.Settings.Mirror {
+		return nil
+	}
+	evicted := map[string]bool{}
+	for _, r := range p.observeExpiry() {
+		if !p.expiry.Due(r.Ref, c.monotonic, c.stream.Settings.grace()) {
+			continue
+		}
+		evicted[r.Ref] = true
+		c.counters.staleEvicted.Add(1)
+		if report := c.node.config.StaleEvicted; report != nil {
+			report(c.stream.Incarnation, r.Ref, p.expiry.Progress(r.Ref).Expired)
+		}
+	}
+	return evicted
+}
+
+// NoteScans tells a leader how far filtered subscriptions have read, by reference. It changes no stored
+// offset, and does not wait. A later BeginTracked shows the result.
+func (r *Replica) NoteScans(scans map[string]tracking.Scan) {
+	r.inbox.call(func(err error) {
+		p := &r.pacing
+		if err != nil || !p.accepts() {
+			return
+		}
+		p.takeStores()
+		for _, stored := range p.observeExpiry() {
+			if scan, ok := scans[stored.Ref]; ok && p.expiry.Scan(stored, scan) {
+				r.counters.scans.Add(1)
+			}
+		}
+	})
+}

@@ -1,0 +1,135 @@
+package tracking
+
+import (
+	"math"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// GraceDefault is how long a stale offset is kept, in milliseconds: seven days.
+const GraceDefault = 7 * 24 * 60 * 60 * 1000
+
+// After returns where a consumer goes on after a stored offset. A client may have stored any number.
+func After(stored chunk.Offset) chunk.Offset {
+	if stored == AtStart {
+		return 0
+	}
+	return min(stored, math.MaxUint64-1) + 1
+}
+
+// Expired counts the deleted messages from a consumer's position on, in a stream that begins at first.
+// A stored offset with such messages is stale.
+func Expired(position, first chunk.Offset, holes chunk.Holes) uint64 {
+	return uint64(first-min(position, first)) - holes.Between(position, first)
+}
+
+// A Scan says that a subscription's filter has skipped all chunks between its last delivery and To. It
+// applies to a consumer whose position has reached From, which is just inside the last delivered chunk.
+type Scan struct {
+	From chunk.Offset `json:"from"`
+	To   chunk.Offset `json:"to"`
+}
+
+// Progress is what a leader knows of a consumer beyond its stored offset.
+type Progress struct {
+	// Scanned is the end of the Scan that follows the stored offset, or 0.
+	Scanned chunk.Offset
+	// Expired counts the messages that were deleted before the consumer had read them.
+	Expired uint64
+}
+
+// Position returns the first offset that the consumer may still want.
+func (p Progress) Position(stored chunk.Offset) chunk.Offset { return max(After(stored), p.Scanned) }
+
+// Expiry counts the messages that expire unread, and times the grace period of stale offsets. It lives
+// in a leader's memory, so each leader counts anew. The zero value is ready.
+type Expiry struct {
+	first chunk.Offset
+	holes chunk.Holes
+	// consumers has only those that have been stale, or have a Scan.
+	consumers map[string]*consumerExpiry
+}
+
+type consumerExpiry struct {
+	Progress
+	last      Reference       // as of the last Observe
+	countedTo chunk.Offset    // no message below it is counted again
+	revocable uint64          // the part of Expired that a late Scan may disprove
+	since     chunk.Timestamp // when the grace period began, if the offset is stale
+}
+
+func (c *consumerExpiry) position() chunk.Offset { return c.Position(c.last.Offset) }
+
+// First returns where the stream began at the last Observe.
+func (e *Expiry) First() chunk.Offset { return e.first }
+
+// Observe takes all stored offsets and the stream's start. Once the start has moved, call it before any
+// offset changes, or a consumer that moves on hides what it has missed. now is monotonic.
+func (e *Expiry) Observe(all []Reference, first chunk.Offset, holes chunk.Holes, now chunk.Timestamp) {
+	before := e.consumers
+	*e = Expiry{first: first, holes: holes}
+	for _, r := range all {
+		c := before[r.Ref]
+		if c == nil {
+			if Expired(After(r.Offset), first, holes) == 0 {
+				continue
+			}
+			c = &consumerExpiry{last: r}
+		}
+		moved := r.Offset != c.last.Offset
+		if moved {
+			c.Scanned = 0
+			c.revocable = 0
+		}
+		wasStale := Expired(c.position(), c.countedTo, holes) > 0
+		if !wasStale || moved || r.Updated != c.last.Updated {
+			c.since = now
+		}
+		c.last = r
+		missed := Expired(max(c.position(), c.countedTo), first, holes)
+		c.Expired += missed
+		c.revocable += missed
+		c.countedTo = max(c.countedTo, first)
+		e.keep(c)
+	}
+}
+
+func (e *Expiry) keep(c *consumerExpiry) {
+	if e.consumers == nil {
+		e.consumers = map[string]*consumerExpiry{}
+	}
+	e.consumers[c.last.Ref] = c
+}
+
+// Scan moves a consumer's position past the chunks that its filter has skipped, and reports whether it
+// has moved. Call Observe first. A new leader may have counted those chunks as expired, so Scan revokes that.
+func (e *Expiry) Scan(r Reference, s Scan) bool {
+	c := e.consumers[r.Ref]
+	if c == nil {
+		c = &consumerExpiry{last: r, countedTo: e.first}
+	}
+	if s.From > max(After(r.Offset), e.first) || s.To <= c.position() {
+		return false
+	}
+	revoked := min(Expired(max(c.position(), s.From), min(c.countedTo, s.To), e.holes), c.revocable)
+	c.Expired -= revoked
+	c.revocable -= revoked
+	c.Scanned = s.To
+	e.keep(c)
+	return true
+}
+
+// Progress returns a consumer's progress as of the last Observe.
+func (e *Expiry) Progress(ref string) Progress {
+	if c := e.consumers[ref]; c != nil {
+		return c.Progress
+	}
+	return Progress{}
+}
+
+// Due reports whether an offset has been stale for grace milliseconds, and was not stored meanwhile.
+// Call Observe first.
+func (e *Expiry) Due(ref string, now chunk.Timestamp, grace int64) bool {
+	c := e.consumers[ref]
+	return c != nil && Expired(c.position(), e.first, e.holes) > 0 && int64(now-c.since) >= grace
+}
