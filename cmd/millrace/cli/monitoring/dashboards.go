@@ -73,7 +73,8 @@ func oneStream() dashboard {
 		// A follower that catches up grows faster than the stream, so only the leader counts.
 		chart("Messages per second", "short",
 			query{"committed", "max(deriv(millrace_stream_used_offsets" + ofStream + "[$__rate_interval]) and millrace_stream_leads" + ofStream + " == 1)"}),
-		chart("Lag in messages", "short", query{"{{reference}}", "max by (reference, reference_base64) (millrace_consumer_lag_messages" + ofConsumers + ")"}),
+		chart("Lag in messages", "short", query{"{{reference}}", "max by (reference, reference_base64) (millrace_consumer_lag_messages" + ofConsumers + ")"},
+			query{"{{reference}}: expired unread", "max by (reference, reference_base64) (millrace_consumer_expired_messages_total" + ofConsumers + ") > 0"}),
 		chart("Lag in time", "s", query{"{{reference}}", "max by (reference, reference_base64) (millrace_consumer_lag_seconds" + ofConsumers + ")"}),
 
 		chart("Offsets", "none", query{"first", "max(millrace_stream_first_offset" + ofStream + ")"}, query{"next", "max(millrace_stream_next_offset" + ofStream + ")"}),

@@ -35,7 +35,7 @@ var (
 	notNames = regexp.MustCompile(`"(\\.|[^"\\])*"|#.*|\$\w+`)
 	shown    = regexp.MustCompile(`\{\{(?: \$labels\.)?(\w+)`)
 
-	promQL       = strings.Fields("absent and by changes count deriv group_left histogram_quantile label_values max max_over_time min on or rate resets sum time topk unless")
+	promQL       = strings.Fields("absent and by changes clamp_max count deriv group_left histogram_quantile label_values max max_over_time min offset on or rate resets sum time topk unless")
 	targetLabels = []string{"cluster", "instance", "job"}
 )
 
@@ -146,7 +146,7 @@ func TestRules_oneAlertForOneCause(t *testing.T) {
 
 func TestRules_byPromtool(t *testing.T) {
 	if os.Getenv("PROMTOOL") == "" {
-		t.Skip("make long STEP=alerts runs this test")
+		t.Skip(".ci/run and make long STEP=alerts run this test")
 	}
 	dir := t.TempDir()
 	var text bytes.Buffer

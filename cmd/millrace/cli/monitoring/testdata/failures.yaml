@@ -68,3 +68,14 @@ tests:
               summary: Prometheus finds no node of Millrace.
               description: Check that the pods exist, and that Prometheus discovers them.
       - {alertname: MillraceAbsent, eval_time: 15m}
+
+  - name: expired messages fire for an hour, and a new leader with the same count does not fire again
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x120}
+      - {series: 'millrace_consumer_expired_messages_total{instance="a", reference="app"}', values: 7x80 stale}
+      - {series: 'millrace_consumer_expired_messages_total{instance="b", reference="app"}', values: _x81 7x20 9x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: &expired [{labels: '{alertname="MillraceUnreadMessagesExpired"}', value: 1}]}
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 110m, exp_samples: *expired}
