@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
 // TestMoveLeader_refused: a leader goes only where it can. That it goes, a real
@@ -98,4 +99,35 @@ func TestDrain_ofALeavingNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Removing the new replica of a move cancels the move, so the stream keeps its replication factor.
+func TestRemoveReplica_cancelsAMove(t *testing.T) {
+	for name, nodeLeaves := range map[string]bool{"an operator's move": false, "off a node that is removed": true} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				c, ctx := openThree(t), within(t)
+				must := func(err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				i := stream(c).Incarnation
+				must(c.AddReplica(ctx, i, "n2"))
+				says(c, protocol.ProposeSettled, "n1")
+				says(c, protocol.ProposePromote, "n2")
+				eventually(t, c, "n2 is a voter", voter(c, "n2"))
+				must(c.MoveReplica(ctx, i, "n2", "n3"))
+				must(c.raft.Do(ctx, &catalog.MarkNode{ID: "n2", Draining: nodeLeaves, Leaving: nodeLeaves}))
+				must(c.RemoveReplica(ctx, i, "n3"))
+				if s := stream(c); s.WantedCopies() != 2 {
+					t.Errorf("the stream wants %d replicas", s.WantedCopies())
+				}
+				if !nodeLeaves {
+					eventually(t, c, "n1 and n2 stay", func(*catalog.State) bool { return stream(c).Staying() == 2 && !stream(c).HasReplica("n3") })
+				}
+			})
+		})
+	}
 }

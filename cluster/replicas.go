@@ -26,13 +26,13 @@ func (c *Cluster) AddReplica(ctx context.Context, stream chunk.Incarnation, node
 }
 
 // RemoveReplica starts to remove the replica on a node, which need not be up. A leader hands over
-// first.
+// first. Removing the learner of a move cancels that move.
 func (c *Cluster) RemoveReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
 		if err := view.CanRemove(s, node, c.Up); err != nil {
 			return err
 		}
-		body := &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: stream, Node: node}}}
+		body := view.RemoveReplica(s, node)
 		if err := c.checkCopies(ctx, body); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -162,4 +163,20 @@ func (s *State) MoveReplicas(moves []Move) *AddReplicas {
 		body.Replicas = append(body.Replicas, Added{Stream: m.Stream, Node: m.To, Instead: m.From, Automatic: s.Agreed() >= Release03})
 	}
 	return body
+}
+
+// RemoveReplica returns the command for an operator's removal of a replica. If that is the learner
+// of a move, the voter that it was to replace stays. Otherwise the stream would lose both.
+func (s *State) RemoveReplica(stream *Stream, node protocol.NodeID) Body {
+	removed, _ := stream.Replica(node)
+	at := slices.IndexFunc(stream.Replicas, Replica.LeavingVoter)
+	retired := Retired{Stream: stream.Incarnation, Node: node}
+	if removed.Voter || removed.Leaving || at < 0 {
+		return &RetireReplicas{Replicas: []Retired{retired}}
+	}
+	old := stream.Replicas[at].Node
+	if s.Agreed() < Release03 { // streams have no replication factor yet that this could change
+		return &RetireReplicas{Replicas: []Retired{{Stream: stream.Incarnation, Node: old, Stay: true}, retired}}
+	}
+	return s.MoveReplicas([]Move{{Stream: stream.Incarnation, From: node, To: old}})
 }

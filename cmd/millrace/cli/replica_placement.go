@@ -19,7 +19,8 @@ import (
 // placementFlags are the flags of the commands that add, remove or move replicas.
 type placementFlags struct {
 	vhostCall
-	wait bool
+	wait  bool
+	added string // the node that gets a replica, if any
 }
 
 func (c *placementFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
@@ -44,6 +45,9 @@ func (c *placementFlags) do(cmd *cobra.Command, t *terminal.Terminal, method, st
 		defer cancel()
 		fetch := func(ctx context.Context) (now []admin.Replica, err error) {
 			err = c.Call(ctx, "GET", at, nil, &now)
+			if _, there := replicaOn(now, c.added); err == nil && c.added != "" && !there {
+				err = terminal.Fail(terminal.Failed, "the new replica on %s was removed before the change was done", c.added)
+			}
 			return now, err
 		}
 		if list, err = poll(ctx, t, fetch, done); err != nil {
@@ -93,6 +97,7 @@ number of replicas rises with it, unless the replica was missing.`,
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c.added = args[1]
 		return c.do(cmd, t, "PUT", args[0], "/"+url.PathEscape(args[1]), counting(args[1]))
 	}
 	return cmd
@@ -107,7 +112,8 @@ func replicaRemove(t *terminal.Terminal) *cobra.Command {
 The command refuses (exit 7) unless most of the other replicas answer, are in sync, and have
 no known damage. If only one stays, the cluster first reads all its bytes.
 The node deletes the replica's files, at once or when it comes back. The stream's wanted
-number of replicas falls with it; millrace replica move keeps the number.`,
+number of replicas falls with it; millrace replica move keeps the number.
+Removing the new replica of a move before it counts cancels the move: the old replica stays.`,
 		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
 	}
 	c.addFlags(cmd, t)
@@ -134,6 +140,7 @@ if too few good copies would stay.`,
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c.added = args[2]
 		path := "/" + url.PathEscape(args[2]) + "?instead=" + url.QueryEscape(args[1])
 		return c.do(cmd, t, "PUT", args[0], path, func(list []admin.Replica) (bool, string) {
 			if ok, missing := counting(args[2])(list); !ok {
