@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"sync/atomic"
@@ -54,7 +55,7 @@ func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
 	case "/healthz":
 		alive(w, req)
 	case "/readyz":
-		readiness(w, h)
+		readiness(w, req, h)
 	case "/metrics":
 		f.metrics.ServeHTTP(w, req)
 	default:
@@ -66,9 +67,19 @@ func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
 // alive answers /healthz, which shows only that the process responds.
 func alive(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") }
 
-// readiness answers /readyz, which shows whether the node serves clients.
-func readiness(w http.ResponseWriter, h Health) {
-	if why := h.unready(); why != "" {
+// readiness answers /readyz, which shows whether the node serves clients. Only a balancer's probe
+// fails on a drained node: an orchestrator would stop its rollout there.
+func readiness(w http.ResponseWriter, req *http.Request, h Health) {
+	why := h.unready()
+	switch req.URL.Query().Get("for") {
+	case "":
+	case "balancer":
+		why = cmp.Or(why, when(h.Drained, "it is drained"))
+	default:
+		http.Error(w, "for must be balancer", http.StatusBadRequest)
+		return
+	}
+	if why != "" {
 		http.Error(w, "not ready: "+why, http.StatusServiceUnavailable)
 		return
 	}

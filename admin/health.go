@@ -124,7 +124,7 @@ type HealthView struct {
 func (v *HealthView) routes() []Route {
 	return []Route{
 		{"GET", "/healthz", Anyone, here, serving(alive)},
-		{"GET", "/readyz", Anyone, here, serving(func(w http.ResponseWriter, _ *http.Request) { readiness(w, v.own()) })},
+		{"GET", "/readyz", Anyone, here, serving(func(w http.ResponseWriter, req *http.Request) { readiness(w, req, v.own()) })},
 		{"GET", "/api/v1/status", Monitor, here, v.showStatus},
 	}
 }

@@ -44,8 +44,11 @@ paths:
     get:
       summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, its disk has failed, or it has withdrawn for a stalled disk."
       security: []
+      parameters:
+        - {name: for, in: query, description: "With balancer, a drained node answers 503 too.", schema: {type: string, enum: [balancer]}}
       responses:
         '200': {$ref: '#/components/responses/Text'}
+        '400': {$ref: '#/components/responses/Text'}
         '503': {$ref: '#/components/responses/Text'}
   /metrics:
     get:

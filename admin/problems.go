@@ -62,6 +62,8 @@ type Health struct {
 
 	// GuestPassword means that guest still has its default password. Every node knows that, so none sends it.
 	GuestPassword bool `json:"-"`
+	// Drained is in the catalog too.
+	Drained bool `json:"-"`
 }
 
 // unready returns why the node serves no clients, or "".

@@ -2,8 +2,13 @@ package broker
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"net/netip"
 	"slices"
+
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/socket"
 )
 
 // proxies are the load balancers that name their clients by the PROXY protocol.
@@ -51,4 +56,16 @@ func (c *Client) learnPeer() error {
 		b.warn(c.conn.Peer, err)
 	}
 	return err
+}
+
+// HTTPProxyHeader lets Proxies send a header on the HTTP ports. It is optional there, because only some
+// balancers send it with their probes. So a client could send one itself, and its address is not used.
+func (config *Config) HTTPProxyHeader() admission.HeaderSkipper {
+	all, _ := parseProxies(config.Proxies) // Validate checks them
+	return func(conn net.Conn) (io.Reader, bool, error) {
+		if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok && all.include(peer.AddrPort().Addr().Unmap()) {
+			return socket.SkipProxyHeader(conn)
+		}
+		return conn, false, nil
+	}
 }

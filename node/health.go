@@ -48,6 +48,9 @@ func (n *Node) Health() admin.Health {
 	}
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
+		if self, member := c.View().Node(c.Node()); member {
+			h.Drained = self.Draining
+		}
 		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())
 	}
 	if m := n.startup.mirrors.Load(); m != nil {

@@ -28,6 +28,7 @@ func (n *Node) serveHealth(context.Context) error {
 	h, guard := &n.http, n.limits.http
 	h.main, h.management = admin.NewFront(n.Health), admin.NewFront(n.Health)
 	h.main.Console = true
+	guard.SkipHeader = n.config.Broker.HTTPProxyHeader()
 	h.serve(guard, h.main, guard.Listen(n.ports.HTTP))
 	h.serve(guard, h.main, n.certificates.WrapHTTP(guard.Listen(n.ports.HTTPTLS)))
 	h.serve(guard, h.management, guard.Listen(n.ports.Management))

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -35,8 +36,14 @@ const (
 	addressPart = 2
 )
 
+// A HeaderSkipper discards the header that a load balancer sends before HTTP or TLS, if there is one.
+type HeaderSkipper func(net.Conn) (rest io.Reader, found bool, err error)
+
 // HTTPGuard bounds what clients of the HTTP ports take.
 type HTTPGuard struct {
+	// SkipHeader may be set before Listen.
+	SkipHeader HeaderSkipper
+
 	most    int
 	memory  *Budget
 	timeout time.Duration
@@ -49,7 +56,8 @@ type HTTPGuard struct {
 // NewHTTPGuard returns an HTTPGuard with a limit on simultaneous connections.
 func NewHTTPGuard(connections int, memory *Budget) *HTTPGuard {
 	return &HTTPGuard{
-		most: connections, memory: memory, timeout: clientTimeout,
+		SkipHeader: func(conn net.Conn) (io.Reader, bool, error) { return conn, false, nil },
+		most:       connections, memory: memory, timeout: clientTimeout,
 		connections: map[*httpConnection]struct{}{}, addresses: map[netip.Addr]int{},
 	}
 }

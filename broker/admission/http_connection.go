@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -17,6 +18,11 @@ type httpConnection struct {
 	// waits is when the node began to wait for the client, in Unix nanoseconds. It is 0
 	// while the client waits for the node.
 	waits atomic.Int64
+
+	// The first Read sets these, under the server's deadline for a request's header.
+	input    io.Reader
+	proxied  bool
+	inputErr error
 
 	reading  sync.Mutex // guards received and closed
 	received int        // bytes of the present request
@@ -39,7 +45,13 @@ const requestBytesMax = 2 * HeaderBytesMax
 
 // Read charges the account for the request.
 func (c *httpConnection) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	if c.input == nil && c.inputErr == nil {
+		c.input, c.proxied, c.inputErr = c.guard.SkipHeader(c.Conn)
+	}
+	if c.inputErr != nil {
+		return 0, c.inputErr
+	}
+	n, err := c.input.Read(b)
 	c.reading.Lock()
 	defer c.reading.Unlock()
 	if n > 0 && !c.closed {

@@ -15,6 +15,10 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 			next.ServeHTTP(w, req)
 			return
 		}
+		if c.proxied { // the clients of a balancer on this machine must not count as local
+			req.Header.Del("X-Forwarded-For")
+			req.Header.Set("Forwarded", "for=unknown")
+		}
 		if req.ContentLength == 0 {
 			c.waits.Store(0)
 		} else {

@@ -58,6 +58,19 @@ func (c *Conn) ReadProxyHeader(until time.Time) error {
 	return c.raw.SetReadDeadline(time.Time{})
 }
 
+// SkipProxyHeader discards a header if the input begins with one. rest has the bytes that follow.
+func SkipProxyHeader(from io.Reader) (rest io.Reader, found bool, err error) {
+	first := make([]byte, 4)
+	if _, err := io.ReadFull(from, first); err != nil {
+		return nil, false, err
+	}
+	rest = io.MultiReader(bytes.NewReader(first), from)
+	if found = LooksProxied(first); found {
+		_, err = readProxyHeader(rest)
+	}
+	return rest, found, err
+}
+
 // readProxyHeader reads no byte beyond the header. The address is invalid if the header names no client.
 func readProxyHeader(from io.Reader) (netip.AddrPort, error) {
 	first := make([]byte, len(proxyText), proxyTextMax)

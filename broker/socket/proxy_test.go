@@ -60,6 +60,15 @@ func FuzzProxyHeader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input string) {
 		in := strings.NewReader(input)
 		client, err := readProxyHeader(in)
+		if rest, found, failed := SkipProxyHeader(strings.NewReader(input)); failed == nil {
+			want := input
+			if found {
+				want = input[len(input)-in.Len():]
+			}
+			if got, _ := io.ReadAll(rest); string(got) != want || found != (err == nil) {
+				t.Errorf("skipping leaves %q of %q", got, input)
+			}
+		}
 		if err != nil {
 			return
 		}

@@ -126,7 +126,7 @@ func (c *Config) settings() []setting {
 		brokerRow("stream.failed_logins_per_minute", &c.Broker.FailedLogins, anyValue, serverOnly,
 			"limit on different wrong passwords per minute for one user from one address other than loopback; it includes the HTTP ports"),
 		brokerRow("stream.proxies", &c.Broker.Proxies, anyValue, serverOnly,
-			"IP addresses or networks of load balancers that must name each client by the PROXY protocol, on the stream and AMQP ports"),
+			"IP addresses or networks of load balancers that must name each client by the PROXY protocol, on the stream and AMQP ports; on the HTTP ports their header is optional"),
 		brokerRow("stream.loopback_users", &c.Broker.LoopbackUsers, anyValue, serverOnly,
 			"users that may log in from loopback alone"),
 		brokerRow("stream.publishers_per_connection", &c.Broker.Publishers, anyValue, serverOnly,
