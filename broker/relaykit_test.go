@@ -32,6 +32,7 @@ type mesh struct {
 	mu      sync.Mutex // guards the fields below, and those of the nodes' faults
 	waiting map[*meshRequest]struct{}
 	cuts    map[[2]string]bool
+	latency func(bytes int) time.Duration // of an answer; nil means hop
 }
 
 type meshNode struct {
@@ -217,7 +218,13 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 	expiry := time.AfterFunc(time.Until(deadline), func() { m.end(q, 0, nil, errors.New("no answer in time")) })
 	answer := func(status broker.Status, body []byte) {
 		expiry.Stop()
-		time.AfterFunc(hop, func() { m.end(q, status, body, nil) })
+		latency := hop
+		m.locked(func() {
+			if m.latency != nil {
+				latency = m.latency(len(body))
+			}
+		})
+		time.AfterFunc(latency, func() { m.end(q, status, body, nil) })
 	}
 	switch {
 	case silent:

@@ -10,6 +10,7 @@
 #   release   one busy stream beside the last release, in 15 rounds
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
 #   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm
+#   distant   a relayed replay with 2 and 10 ms between the nodes, and the limit of the delaying proxy
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   client    the Go client's cost for a message
@@ -141,6 +142,11 @@ bench_mirror() { beside_rabbitmq '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-100
 
 bench_relay() {
   MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -run '^TestRelay$' -count 1 -v -args -relay "${ROUNDS:-7}"
+}
+
+bench_distant() {
+  MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -run '^TestDistantRelay$' -count 1 -v -args -relay "${ROUNDS:-7}"
+  go test ./integration/harness -run '^$' -bench '^BenchmarkLink$' -benchtime 1000x
 }
 
 bench_bucket() {

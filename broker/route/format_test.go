@@ -29,7 +29,9 @@ func goldenRequests() map[string][]byte {
 	}}
 	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}
 	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, part: true, position: 30}
+	pipelined := readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33}
 	return map[string][]byte{
+		"chained":  pipelined.append(nil),
 		"read":     whole.append(nil),
 		"part":     part.append(nil),
 		"chunks":   answerWith(30, 0, userChunk(28, 0, 2)),

@@ -33,6 +33,7 @@ type block struct {
 	waiters  map[*cursor]func()
 	blocked  []func() // wakes the Readers that wait in Next, and so watch nothing
 	err      error    // why it was given up
+	pipelining
 
 	// These fields apply once the block has arrived.
 	contents
@@ -118,6 +119,7 @@ func (b *block) drop() {
 		b.chunks = nil
 	case queued, asked: // the answer frees the memory of one that was asked for
 		b.wake(false)
+		b.endPipeline()
 	}
 	b.state = dropped
 }
@@ -146,6 +148,11 @@ func (l *blockList) find(o chunk.Offset) *block {
 	return nil
 }
 
+func (l *blockList) insert(b *block) {
+	i, _ := l.search(b.from)
+	l.sorted = slices.Insert(l.sorted, i, b)
+}
+
 // remove moves the shorter side, because a busy stream has thousands of small blocks and loses the oldest.
 func (l *blockList) remove(b *block) {
 	i, _ := l.search(b.from)
@@ -167,21 +174,28 @@ func (r *Relay) dropBlocks() {
 // fetch adds a block for an offset that none has.
 func (r *Relay) fetch(from chunk.Offset, bytes int, atTail bool) *block {
 	b := &block{relay: r, from: from, bytes: bytes, atTail: atTail}
-	i, _ := r.blocks.search(from)
-	r.blocks.sorted = slices.Insert(r.blocks.sorted, i, b)
+	r.blocks.insert(b)
 	b.assign()
 	return b
 }
 
-// blocksAhead is how many blocks are fetched before a fast Reader needs them.
+// blocksAhead is how many blocks are fetched before a fast Reader needs them, unless reads are pipelined.
 const blocksAhead = 2
 
-// readAhead fetches the blocks after b, one after the other: only an answer tells where the next begins.
+// readAhead fetches the blocks after b. Without a pipeline, each waits for the answer before it.
 func (r *Relay) readAhead(b *block, count int) {
+	if count > blocksAhead {
+		count = min(count, blocksAhead+r.pipelineDepth(max(b.bytes, readBytesFull)))
+	}
+	pipelined := count > blocksAhead
 	for _, next := r.Committed(); count > 0; count-- {
 		if b.state != arrived {
-			b.ahead = max(b.ahead, count)
-			return
+			if !pipelined || !b.extend() {
+				b.ahead = max(b.ahead, count)
+				return
+			}
+			b = b.successor
+			continue
 		}
 		after := r.blocks.find(b.next)
 		if after == nil {
@@ -189,6 +203,9 @@ func (r *Relay) readAhead(b *block, count int) {
 				return
 			}
 			after = r.fetch(b.next, b.readBytes(readBytesFull), false)
+			if pipelined && after.node != "" {
+				after.pipeline()
+			}
 		}
 		b = after
 	}
@@ -230,5 +247,6 @@ func (b *block) arrive(data *segstore.Chunk, chunks []byte, found contents) {
 	if uint64(found.next) >= r.next.Load() || b.atTail {
 		r.blocks.tailBytes = b.readBytes(2 * b.length)
 	}
+	b.placeSuccessor()
 	r.readAhead(b, b.ahead)
 }

@@ -31,6 +31,7 @@ type cursor struct {
 	held     *segstore.Chunk
 	chunks   []byte // inside held
 	brisk    bool   // it takes full blocks fast enough for reading ahead
+	ahead    int    // how many blocks it can use beyond blocksAhead
 }
 
 // attach starts the cursor in the local replica. It returns nothing if that lacks an offset which another
@@ -211,7 +212,7 @@ func (c *cursor) take(q *segstore.Demand) error {
 			b = r.fetch(c.at, bytes, false)
 		}
 		if c.brisk {
-			r.readAhead(b, blocksAhead)
+			r.readAhead(b, blocksAhead+c.ahead)
 		}
 		if b != c.block {
 			c.block = b
@@ -253,8 +254,18 @@ func (c *cursor) leaveBlock(now time.Time) (bytes int) {
 	c.relay.all.memory.spend(b, now)
 	keepsPace := now.Sub(c.entered) < briskWithin
 	c.brisk = keepsPace && 2*b.length > readBytesFull
+	c.ahead = c.usefulAhead(b, now)
 	if keepsPace {
 		return b.readBytes(2 * b.length)
 	}
 	return b.readBytes(b.length / 4)
+}
+
+// usefulAhead grows with each finished block, and so doubles with each round trip. It ends at what the
+// Reader takes in briskWithin, and at the blocks that the stream probably has left.
+func (c *cursor) usefulAhead(finished *block, now time.Time) int {
+	_, end := c.relay.Committed()
+	left := (max(end, finished.next) - finished.next) / (finished.next - finished.from)
+	pace := briskWithin / max(now.Sub(c.entered), time.Millisecond)
+	return int(min(uint64(c.ahead+1), uint64(pace), uint64(left)))
 }

@@ -25,12 +25,13 @@ type upstream struct {
 	tails, others ring.Queue[*block] // wait to be asked for; they may have been dropped
 	tailsInRow    int
 	askedBytes    int
+	window        readWindow
 	listed        bool // it is in relays.turns
 }
 
 const (
 	// askedBytesMax bounds the answers that are under way from one node; one always fits. Forwarded
-	// publishes share their connection, and their confirms wait behind them.
+	// publishes share their connection, and their confirms wait behind them. readWindow adds to it.
 	askedBytesMax = 1 << 20
 	// tailsInRowMax is how many reads at the tail may overtake another read.
 	tailsInRowMax = 16
@@ -155,7 +156,7 @@ func (u *upstream) front() *ring.Queue[*block] {
 	if u.tails.Len() > 0 && (q.Len() == 0 || u.tailsInRow < tailsInRowMax) {
 		q = &u.tails
 	}
-	if q.Len() == 0 || u.askedBytes > 0 && u.askedBytes+(*q.At(0)).bytes > askedBytesMax {
+	if q.Len() == 0 || u.askedBytes > 0 && u.askedBytes+(*q.At(0)).bytes > askedBytesMax+u.window.extra {
 		return nil
 	}
 	return q
@@ -182,16 +183,26 @@ func (rs *relays) dispatch() {
 		if q == &s.others {
 			s.tailsInRow = 0
 		}
-		b := q.Pop()
-		b.state = asked
-		s.askedBytes += b.bytes
-		s.list()
-		f := &fetch{upstream: s, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes}
-		rs.later = append(rs.later, f.start)
+		s.ask(q.Pop())
 	}
 }
 
-// fetch is one attempt to get a block from one node. Its methods run without the lock.
+func (u *upstream) ask(b *block) {
+	f := &fetch{
+		upstream: u, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes,
+		id: b.id, after: b.after, began: time.Now(), behind: u.askedBytes,
+	}
+	b.state = asked
+	u.askedBytes += b.bytes
+	u.list()
+	if f.id != 0 {
+		f.start() // the lock keeps the reads of a pipeline in order
+	} else {
+		u.all.later = append(u.all.later, f.start)
+	}
+}
+
+// fetch is one attempt to get a block from one node. Only settle needs the lock.
 type fetch struct {
 	upstream *upstream
 	block    *block
@@ -199,6 +210,10 @@ type fetch struct {
 	from     chunk.Offset
 	bytes    int
 	inParts  bool
+
+	id, after uint64 // see pipelining
+	began     time.Time
+	behind    int // the bytes of the reads that were in flight to the node by then
 
 	data *segstore.Chunk
 	got  int // bytes of data
@@ -211,7 +226,7 @@ func (f *fetch) start() {
 
 func (f *fetch) ask() {
 	config := &f.upstream.all.config
-	q := readRequest{stream: f.stream, offset: f.from, bytes: f.bytes}
+	q := readRequest{stream: f.stream, offset: f.from, bytes: f.bytes, id: f.id, after: f.after}
 	if f.inParts {
 		q.bytes = min(f.bytes-f.got, askedBytesMax)
 		q.part = true
@@ -270,16 +285,33 @@ func (f *fetch) finish(chunks []byte, found contents, err error) {
 	defer s.all.unlock()
 	s.askedBytes -= f.bytes
 	s.list()
-	if err == nil && found.next > f.from && b.state != dropped {
+	if err == nil && !f.inParts {
+		s.window.observe(f, time.Now(), s.all.memory.max)
+	}
+	if b.after != 0 && b.state != dropped {
+		b.early = func() { f.settle(chunks, found, err) }
+		return
+	}
+	f.settle(chunks, found, err)
+}
+
+// settle gives the outcome to a block that is placed or dropped.
+func (f *fetch) settle(chunks []byte, found contents, err error) {
+	b := f.block
+	joins := f.after == 0 || found.start == b.from
+	if err == nil && joins && found.next > b.from && b.state != dropped {
 		b.arrive(f.data, chunks, found)
 		return
 	}
-	s.all.memory.free(b)
+	b.endPipeline()
+	b.relay.all.memory.free(b)
 	if err == nil {
 		f.data.Release()
 	}
 	switch {
 	case b.state == dropped:
+	case f.after != 0: // it may only have waited too long for its turn, so the node is not to blame
+		b.assign()
 	case err == nil && found.tooLarge > 0:
 		b.state = queued
 		b.inParts = answerHead+found.tooLarge > readBytesMax

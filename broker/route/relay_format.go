@@ -19,12 +19,18 @@ type readRequest struct {
 	// part asks for the bytes of one chunk from a position on.
 	part     bool
 	position int
+	// id names a pipelined read. after, if set, replaces offset by the end of an earlier one.
+	id, after uint64
 }
 
 func (q *readRequest) append(body []byte) []byte {
 	body = appendU64(body, uint64(q.stream), uint64(q.offset))
 	body = appendFlag(binary.BigEndian.AppendUint32(body, uint32(q.bytes)), q.part)
-	return binary.BigEndian.AppendUint32(body, uint32(q.position))
+	body = binary.BigEndian.AppendUint32(body, uint32(q.position))
+	if q.id != 0 {
+		body = appendU64(body, q.id, q.after)
+	}
+	return body
 }
 
 // chunkBytesMax is the length of the largest chunk.
@@ -32,7 +38,12 @@ const chunkBytesMax = chunk.HeadLengthMax + chunk.DataLengthMax
 
 func decodeRead(body []byte) (readRequest, error) {
 	r := fields.NewReader(body)
-	q := readRequest{chunk.Incarnation(r.U64()), chunk.Offset(r.U64()), int(r.U32()), flagOf(&r), int(r.U32())}
+	q := readRequest{stream: chunk.Incarnation(r.U64()), offset: chunk.Offset(r.U64()), bytes: int(r.U32()), part: flagOf(&r), position: int(r.U32())}
+	if r.More() {
+		q.id = r.U64()
+		q.after = r.U64()
+		r.Require(q.id > q.after && !q.part)
+	}
 	r.Require(q.bytes > 0 && q.bytes <= readBytesMax && q.position >= 0 && q.position < chunkBytesMax)
 	r.Require(q.part || q.position == 0 && q.bytes >= answerHead)
 	return q, endOf(&r)
@@ -48,6 +59,7 @@ func putAnswerHead(answer []byte, next chunk.Offset, tooLarge int) {
 
 // contents describes the chunks of an answer.
 type contents struct {
+	start           chunk.Offset // of the first chunk
 	last, next      chunk.Offset // the last chunk's base offset, and where the following read begins
 	length, largest int          // in bytes: all chunks, and the largest one
 	tooLarge        int          // the length of a first chunk that did not fit, or 0
@@ -90,7 +102,10 @@ func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found 
 		if h.Type != chunk.User || h.Next() <= found.next || found.length > 0 && h.Start() != found.next {
 			return found, fmt.Errorf("%w: a %s chunk at offset %d follows %d", errBadAnswer, h.Type, h.BaseOffset, found.next)
 		}
-		found = contents{last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
+		if found.length == 0 {
+			found.start = h.Start()
+		}
+		found = contents{start: found.start, last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
 		b = b[h.Length():]
 	}
 	return found, nil

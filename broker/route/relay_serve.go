@@ -19,17 +19,29 @@ func (s *Server) Read(node string, body []byte, answer func(Status, *segstore.Ch
 	if err == nil && s.router.context.Err() != nil {
 		err = replication.ErrClosed
 	}
+	var predecessor readEnd
+	end := make(readEnd, 1)
+	if err == nil && q.id != 0 {
+		predecessor = s.subscribers.find(node).chain(&q, end)
+	}
 	refuse := func(status Status, _ []byte) {
+		defer close(end)
 		empty := segstore.NewBlock(0)
 		defer empty.Release()
 		answer(status, empty)
 	}
 	s.asReplica(q.stream, err, refuse, func(replica Replica) {
+		if next, ok := predecessor.await(); ok {
+			q.offset = next
+		} else if q.after != 0 {
+			refuse(statusOf(errNoPredecessor), nil)
+			return
+		}
 		block := segstore.NewBlock(q.bytes)
 		defer block.Release()
-		n, err := s.read(node, replica, &q, block.Data)
+		n, next, err := s.read(node, replica, &q, block.Data)
 		if errors.Is(err, segstore.ErrClosed) { // a parked Reader may be of a log that was opened again
-			n, err = s.read(node, replica, &q, block.Data)
+			n, next, err = s.read(node, replica, &q, block.Data)
 		}
 		if err != nil {
 			refuse(statusOf(err), nil)
@@ -37,28 +49,34 @@ func (s *Server) Read(node string, body []byte, answer func(Status, *segstore.Ch
 		}
 		block.Data = block.Data[:n]
 		answer(statusDone, block)
+		if n > answerHead {
+			end <- next
+		}
+		close(end)
 	})
 }
 
-// read fills an answer, and returns its length.
-func (s *Server) read(node string, replica Replica, q *readRequest, answer []byte) (n int, err error) {
+var errNoPredecessor = errors.New("the read continues one that has brought no chunks")
+
+// read fills an answer. It returns its length, and where the next read begins.
+func (s *Server) read(node string, replica Replica, q *readRequest, answer []byte) (n int, next chunk.Offset, err error) {
 	commit, end := replica.Committed()
 	switch {
 	case q.offset < end:
 	case q.part:
-		return 0, errNoSuchPart
+		return 0, 0, errNoSuchPart
 	default: // Attach would move the start back to the replica's end
 		putAnswerHead(answer, q.offset, 0)
-		return answerHead, nil
+		return answerHead, q.offset, nil
 	}
 	subscriber := s.subscribers.find(node)
 	reader := subscriber.unpark(q.stream, q.offset)
 	if reader == nil {
 		if reader, err = newSourceReader(replica, q.offset); err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 	}
-	next := q.offset
+	next = q.offset
 	if q.part {
 		n = len(answer)
 		err = readPartOf(reader, commit, q.position, answer)
@@ -71,7 +89,7 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 	} else if errors.Is(err, errFetching) {
 		subscriber.park(q.stream, q.offset, reader)
 	}
-	return n, err
+	return n, next, err
 }
 
 // readChunks fills an answer with whole chunks that follow each other. It returns the answer's length,

@@ -40,6 +40,7 @@ type watch struct {
 	// parked has the Readers of earlier reads, by the offset at which the next read will begin. They own no
 	// memory, and save the search in a segment's index.
 	parked map[chunk.Offset]*sourceReader
+	ends   map[uint64]readEnd // of pipelined reads, by their ids
 }
 
 // parkedMax bounds the Readers of a watch.

@@ -29,6 +29,7 @@ type relays struct {
 	upstreams map[string]*upstream
 	turns     ring.Queue[*upstream] // those that may have a block to ask for
 	memory    blockMemory
+	readIDs   uint64   // the last id of a pipelined read
 	counted   int64    // the memory that config.Memory knows of
 	later     []func() // what unlock calls
 	ticking   bool     // a timer will call tick

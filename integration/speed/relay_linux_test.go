@@ -58,6 +58,32 @@ func TestRelay(t *testing.T) {
 	r.measureConfirms()
 }
 
+// TestDistantRelay replays through a relay with and without a round trip between the nodes. Both pass
+// through the same proxy.
+func TestDistantRelay(t *testing.T) {
+	if *relayRounds == 0 {
+		t.Skip("make bench OF=distant runs this test")
+	}
+	c, network := harness.StartPartitionable(t, 2)
+	r := relayBench{broker: brokerOf(t, c.Nodes), leader: c.Nodes[0], away: c.Nodes[1]}
+	check(t, dial(t, r.leader).Create(t.Context(), "old", map[string]string{"queue-leader-locator": "client-local", "initial-cluster-size": "1"}))
+	old := r.publisher(r.leader, "old")
+	old.fill(largeBurst, replayBytes)
+	r.oldMessages = old.messages
+	speed := func(roundTrip time.Duration) func() float64 {
+		return func() float64 {
+			network.Link.SetRoundTrip(roundTrip)
+			time.Sleep(time.Second) // the relay forgets the previous round trip
+			seconds, _ := r.replay(r.away)
+			return replayBytes / 1e6 / seconds
+		}
+	}
+	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 10 * time.Millisecond} {
+		far, near, ratios := inTurn(*relayRounds, speed(roundTrip), speed(0))
+		printRatio(t, fmt.Sprintf("replay with %v between the nodes, to without", roundTrip), ratios, "≥", 0.5, fmt.Sprintf("%.0f and %.0f MB/s", Median(far), Median(near)))
+	}
+}
+
 // printRatio prints the median of some ratios. The goal is a lower bound for ≥, and an upper one for ≤.
 func printRatio(t *testing.T, what string, ratios []float64, relation string, goal float64, detail string) {
 	ratio, verdict := Median(ratios), "met"
