@@ -42,7 +42,7 @@ paths:
       responses: {'200': {$ref: '#/components/responses/Text'}}
   /readyz:
     get:
-      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, its disk has failed, or it has withdrawn for a stalled disk."
+      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, has lost the metadata's leader, its disk has failed, or it has withdrawn for a stalled disk."
       security: []
       parameters:
         - {name: for, in: query, description: "With balancer, a drained node answers 503 too.", schema: {type: string, enum: [balancer]}}
@@ -1548,6 +1548,7 @@ components:
         failure: {type: string, description: why the node must stop}
         removed: {type: boolean, description: the node is no member of its cluster any more}
         waiting: {type: string, description: what the start waits for}
+        stale: {type: boolean, description: "other nodes hear the metadata's leader, and this one does not"}
         no_majority: {type: string, description: the nodes that are missing for a majority}
         disk_failure: {type: string, description: why the disk can't be read or written}
         disk_level: {type: string, enum: [ok, low, alarm]}

@@ -21,6 +21,7 @@ type Health struct {
 	Removed     bool   `json:"removed,omitempty"`      // the node has left its cluster
 	Waiting     string `json:"waiting,omitempty"`      // what the start is waiting for
 	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
+	Stale       bool   `json:"stale,omitempty"`        // other nodes hear the metadata's leader, and this one does not
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
 	DiskPace    string `json:"disk_pace,omitempty"`    // slow, stalled or recovering
@@ -128,6 +129,12 @@ var nodeConditions = []condition[Health]{{
 	kind: "no_majority", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return when(!h.Withdrawn, because("it is without a majority", h.NoMajority)) },
 	remedy: "start the missing nodes or repair the network; if they are lost for good, see millrace cluster recover --help",
+}, {
+	kind: "node_stale", level: LevelCritical, unready: true,
+	text: func(h *Health) string {
+		return when(h.Stale, "it does not hear the metadata's leader, although other nodes do, and so serves no clients")
+	},
+	remedy: "repair the network between NODE and the metadata's leader",
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },

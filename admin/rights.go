@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -86,7 +87,19 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	if !needed.grantedTo(tags) {
 		return fmt.Errorf("%w: it needs the tag %s", ErrNotAllowed, strings.Join(tagsFor[needed], " or "))
 	}
+	if err := s.refuseIfStale(needed, r); err != nil {
+		return err
+	}
 	r.SeesAll, r.IsAdministrator = Monitor.grantedTo(tags), Administrator.grantedTo(tags)
 	r.Request = r.WithContext(actor.With(r.Context(), catalog.Actor{User: r.User, Address: r.clientAddress(), Port: r.port, Node: s.Peers.self}))
 	return nil
+}
+
+// refuseIfStale leaves only monitoring to a node whose users and permissions may be outdated.
+func (s *Server) refuseIfStale(needed Right, r *Request) error {
+	if monitors := needed == Monitor && r.Method == http.MethodGet; monitors || !s.Health.cluster.Stale() {
+		return nil
+	}
+	h := s.Health.own()
+	return fmt.Errorf("%s %w: %s", h.Node, errNotReady, h.unready())
 }

@@ -58,7 +58,7 @@ type Broker struct {
 	port      int // of the first plain listener
 	portTLS   int // of the first TLS listener
 	closed    bool
-	suspended bool // see Suspend
+	suspended Suspension
 }
 
 // ErrClosed is what Serve returns after Close.
@@ -192,7 +192,7 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) 
 	close(ready)
 	b.stats.accepted.Add(1)
 	b.mu.Lock()
-	if b.closed || b.suspended {
+	if b.closed || b.suspended != 0 {
 		b.mu.Unlock()
 		b.admission.Ended(ticket)
 		conn.Close()

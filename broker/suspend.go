@@ -1,13 +1,24 @@
 package broker
 
-// Suspend closes all connections and refuses new ones, or accepts them again. To its clients the
+// Suspension is a set of reasons for which a node serves no clients.
+type Suspension uint8
+
+// The reasons for Suspend.
+const (
+	StalledDisk Suspension = 1 << iota
+	StaleMetadata
+)
+
+// Suspend closes all connections and refuses new ones, until no reason is on. To its clients the
 // node looks as if it had died, so they turn to another one. Suspend waits for nothing.
-func (b *Broker) Suspend(on bool) {
+func (b *Broker) Suspend(reason Suspension, on bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.suspended = on; !on {
+	if !on {
+		b.suspended &^= reason
 		return
 	}
+	b.suspended |= reason
 	for s := range b.sessions {
 		go s.Kill() // closing a socket waits for a send from a file, which may hang
 	}

@@ -9,7 +9,7 @@ import (
 
 // CreateVHost creates a virtual host. If the user exists, it gets all permissions there.
 func (c *Cluster) CreateVHost(ctx context.Context, user, name string) error {
-	return c.raft.Do(ctx, &catalog.CreateVHost{Name: name, Owner: user})
+	return c.define(ctx, &catalog.CreateVHost{Name: name, Owner: user})
 }
 
 // DeleteVHost deletes a virtual host with all its streams. ForGood also purges the streams that
@@ -52,12 +52,12 @@ func (c *Cluster) purgeIn(ctx context.Context, vhost string) error {
 
 // LimitVHost changes the given limits of a virtual host. A negative value removes the limit.
 func (c *Cluster) LimitVHost(ctx context.Context, name string, limits []catalog.Limit) error {
-	return c.raft.Do(ctx, &catalog.LimitVHost{Name: name, Limits: limits})
+	return c.define(ctx, &catalog.LimitVHost{Name: name, Limits: limits})
 }
 
 // LimitUser changes the given limits of a user. A negative value removes the limit.
 func (c *Cluster) LimitUser(ctx context.Context, name string, limits []catalog.Limit) error {
-	return c.raft.Do(ctx, &catalog.LimitUser{Name: name, Limits: limits})
+	return c.define(ctx, &catalog.LimitUser{Name: name, Limits: limits})
 }
 
 // PutUser creates a user, or replaces its hash and tags. An empty hash matches no password.
@@ -65,7 +65,7 @@ func (c *Cluster) PutUser(ctx context.Context, user catalog.User) error {
 	if err := password.Check(user.Hash); err != nil {
 		return err
 	}
-	return c.raft.Do(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags})
+	return c.define(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags})
 }
 
 // CreateUser creates a user, and fails if it exists.
@@ -73,7 +73,7 @@ func (c *Cluster) CreateUser(ctx context.Context, user catalog.User) error {
 	if err := password.Check(user.Hash); err != nil {
 		return err
 	}
-	return c.raft.Do(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags, New: true})
+	return c.define(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags, New: true})
 }
 
 // ChangeUser replaces a user's hash, tags or both. nil keeps the current value.
@@ -83,20 +83,20 @@ func (c *Cluster) ChangeUser(ctx context.Context, name string, hash *string, tag
 			return err
 		}
 	}
-	return c.raft.Do(ctx, &catalog.ChangeUser{Name: name, Hash: hash, Tags: tags})
+	return c.define(ctx, &catalog.ChangeUser{Name: name, Hash: hash, Tags: tags})
 }
 
 // DeleteUser deletes a user and its permissions.
 func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
-	return c.raft.Do(ctx, &catalog.DeleteUser{Name: name})
+	return c.define(ctx, &catalog.DeleteUser{Name: name})
 }
 
 // SetPermission sets what a user may do in a virtual host.
 func (c *Cluster) SetPermission(ctx context.Context, p catalog.SetPermission) error {
-	return c.raft.Do(ctx, &p)
+	return c.define(ctx, &p)
 }
 
 // ClearPermission removes a user's access to a virtual host.
 func (c *Cluster) ClearPermission(ctx context.Context, vhost, user string) error {
-	return c.raft.Do(ctx, &catalog.ClearPermission{VHost: vhost, User: user})
+	return c.define(ctx, &catalog.ClearPermission{VHost: vhost, User: user})
 }

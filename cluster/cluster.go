@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -47,11 +48,13 @@ type Cluster struct {
 	resignations *election.Resignations
 	awaitLeaders func(context.Context, metaraft.None) error
 	uneven       metaraft.Call[metaraft.None, bool]
+	reachOf      func(context.Context, protocol.NodeID) (reach, error)
 	creator      *creator
 	proposer     *proposer
 	surveyor     *surveyor
 	groups       *groups
 	deletions    deletions
+	stale        atomic.Bool
 
 	life   context.Context // ends with stop
 	stop   context.CancelFunc
@@ -74,7 +77,11 @@ func (c *Cluster) Subscribe(notify func([]catalog.Change)) (cancel func()) {
 // Propose applies any command; see metaraft.Raft.Propose.
 func (c *Cluster) Propose(ctx context.Context, body catalog.Body) (catalog.Result, error) {
 	_ = c.announceDeletion(ctx, body, Undoable) // an undoable deletion is never refused
-	return c.raft.Propose(ctx, body)
+	result, err := c.raft.Propose(ctx, body)
+	if changesDefinitions(body) && slices.ContainsFunc(result.Outcomes, func(o catalog.Outcome) bool { return o.Refusal == nil }) {
+		err = c.propagateUnless(ctx, err)
+	}
+	return result, err
 }
 
 // ID returns the cluster's id.

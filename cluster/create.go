@@ -49,7 +49,7 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 		Replicas: []protocol.NodeID{c.node}, Origin: request.Origin, Mirror: request.Mirror,
 	}
 	err = c.raft.LogUnrecorded(ctx, create, &catalog.CreateStreams{Streams: []catalog.NewStream{unplaced}})
-	return c.logOthers(err, request.VHost, request.Name, arguments)
+	return c.logOthers(c.propagateUnless(ctx, err), request.VHost, request.Name, arguments)
 }
 
 // logOthers logs the arguments of a new stream that have no effect. It returns the create's err.
@@ -102,7 +102,7 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 	err = c.raft.LogUnrecorded(ctx, func(ctx context.Context) error {
 		return c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
 	}, &catalog.CreateSuperStream{VHost: request.VHost, Name: name})
-	return c.logOthers(err, request.VHost, name, request.Arguments)
+	return c.logOthers(c.propagateUnless(ctx, err), request.VHost, name, request.Arguments)
 }
 
 // superCreation is the request of MethodCreateSuper.

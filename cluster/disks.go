@@ -83,12 +83,7 @@ const yieldCheckEvery = time.Second
 
 // yieldForDisk runs on the leader of the metadata, and hands over while its disk is full or slow.
 func (c *Cluster) yieldForDisk(ctx context.Context) {
-	for tick := time.Tick(yieldCheckEvery); ; {
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
+	for tick := time.Tick(yieldCheckEvery); nextTick(ctx, tick); {
 		own := c.Disks()[c.node]
 		if !own.Shunned() || c.View().Agreed() < catalog.Release03 {
 			continue

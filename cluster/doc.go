@@ -20,5 +20,6 @@
 // Invariants:
 //
 //   - When a call returns, View shows its effect, on whichever node it was made.
+//   - When a change of definitions returns, every node that answers in time shows it (definitions.go).
 //   - A create succeeds only when the stream's leader has confirmed that it leads.
 package cluster

@@ -163,6 +163,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
 	c.coordinator.Balancing = config.Balancing
 	c.coordinator.Usage = metaraft.RegisterReport(c.raft, metaraft.MethodUsage, config.Usage)
+	c.reachOf = metaraft.RegisterReport(c.raft, metaraft.MethodReach, func() (reach, error) { return c.ownReach(), nil })
 	c.uneven = metaraft.Register(c.raft, metaraft.MethodUneven, func(context.Context, metaraft.None) (bool, error) { return c.coordinator.Uneven(), nil })
 	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
@@ -206,7 +207,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 			return err
 		}
 		config.Network.Open(c.local)
-		leaderTasks = append(leaderTasks, c.members.Run, c.groups.watchNodes, c.yieldForDisk)
+		leaderTasks = append(leaderTasks, c.members.Run, c.groups.watchNodes, c.yieldForDisk, c.yieldForReach)
 	}
 	if err := c.local.FindCluster(ctx); err != nil {
 		return err

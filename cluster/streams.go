@@ -9,14 +9,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// SetRetention changes a stream's retention limits. This node knows them when the call returns,
-// and the other nodes soon after.
+// SetRetention changes a stream's retention limits.
 func (c *Cluster) SetRetention(ctx context.Context, vhost, name string, change catalog.RetentionChange) error {
 	stream, ok := c.View().Stream(vhost, name)
 	if !ok {
 		return missing(vhost, name)
 	}
-	return c.raft.Do(ctx, &catalog.SetRetention{VHost: vhost, Name: name, Incarnation: stream.Incarnation, Change: change})
+	return c.define(ctx, &catalog.SetRetention{VHost: vhost, Name: name, Incarnation: stream.Incarnation, Change: change})
 }
 
 // Finality says whether a deletion can be undone.
@@ -49,7 +48,7 @@ func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) err
 	if err := c.announceDeletion(ctx, body, f); err != nil {
 		return err
 	}
-	return c.raft.Do(ctx, body)
+	return c.define(ctx, body)
 }
 
 // announceDeletion tells Config.Deleting which saved streams a command would delete.

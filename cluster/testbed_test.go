@@ -32,6 +32,7 @@ import (
 type testbed struct {
 	t       *testing.T
 	network nettest.Network
+	faults  linkFaults
 	secret  byte
 	// groupTimeout is its nodes'; 0 is the default.
 	groupTimeout time.Duration
@@ -186,7 +187,7 @@ func (n *wire) Open(h Host) {
 	secret := make([]byte, 32)
 	secret[0] = n.site.testbed.secret
 	m, err := link.NewMux(link.MuxConfig{
-		Listener: n.listener, Dial: n.site.testbed.network.DialContext, Resolve: noNames,
+		Listener: n.listener, Dial: n.site.testbed.dialFrom(n.listener.Addr().String()), Resolve: noNames,
 		Node: n.site.name, Security: shared{secret}, Address: h.Address, ServeOneShot: h.ServeOneShot,
 		Member:  func(_ link.Purpose, node protocol.NodeID) error { return h.Member(node) },
 		Refused: func(_ net.Addr, err error) { n.site.log.Info("refused", "error", err) },

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/internal/wait"
@@ -69,7 +70,7 @@ func (n *Node) watchStalls() {
 // withdraw closes this node to clients and other nodes, or opens it again. Clients go first: other nodes
 // replace its single active consumers as soon as its links are gone.
 func (n *Node) withdraw(on bool) {
-	n.broker.Suspend(on)
+	n.broker.Suspend(broker.StalledDisk, on)
 	n.network.links.Suspend(on)
 }
 

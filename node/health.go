@@ -51,6 +51,7 @@ func (n *Node) Health() admin.Health {
 		if self, member := c.View().Node(c.Node()); member {
 			h.Drained = self.Draining
 		}
+		h.Stale = c.Stale()
 		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())
 	}
 	if m := n.startup.mirrors.Load(); m != nil {

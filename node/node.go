@@ -209,6 +209,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	n.tasks.run(n.returnMemory)
 	n.watchStalls()
 	n.watchDelays()
+	n.tasks.run(n.watchStale)
 	return nil
 }
 

@@ -27,7 +27,9 @@ const NoNode = "\x00"
 // since NewPlan and refuses a command, the Report shows that entry as skipped. Any other
 // error stops the import.
 func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry)) error {
-	return p.apply(func(s *step) error { return s.run(ctx, c) }, applied)
+	return c.InBulk(ctx, func(ctx context.Context) error {
+		return p.apply(func(s *step) error { return s.run(ctx, c) }, applied)
+	})
 }
 
 // errCreatedMeanwhile means that somebody else created the stream during the import. Its limits were

@@ -38,6 +38,7 @@ type linkState struct {
 	up    bool
 	wasUp bool          // at some time since this process started
 	since time.Time     // when up was last set
+	lost  time.Time     // when the link broke, or the tracking began
 	gone  bool          // the result of the last Check
 	back  chan struct{} // closed to end AwaitLink; nil while nobody waits
 }
@@ -52,7 +53,7 @@ func (t *Presence) Expect(node protocol.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.links[node] == nil {
-		t.links[node] = &linkState{since: time.Now()}
+		t.links[node] = &linkState{since: time.Now(), lost: time.Now()}
 	}
 }
 
@@ -70,6 +71,8 @@ func (t *Presence) SetLinked(node protocol.NodeID, up bool) {
 	}
 	if up {
 		l.release()
+	} else if l.up {
+		l.lost = time.Now()
 	}
 	l.up, l.wasUp, l.since = up, l.wasUp || up, time.Now()
 }
@@ -157,6 +160,14 @@ func (t *Presence) get(node protocol.NodeID) linkState {
 
 // Linked tells whether a node has a link now.
 func (t *Presence) Linked(node protocol.NodeID) bool { return t.get(node).up }
+
+// Unlinked returns how long a tracked node has been without a link, or 0.
+func (t *Presence) Unlinked(node protocol.NodeID) time.Duration {
+	if l := t.get(node); !l.up && !l.lost.IsZero() {
+		return time.Since(l.lost)
+	}
+	return 0
+}
 
 // Up tells whether a node does not count as gone. Untracked nodes, such as this one, are up.
 func (t *Presence) Up(node protocol.NodeID) bool { return !t.get(node).gone }

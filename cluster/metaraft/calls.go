@@ -24,9 +24,12 @@ const (
 	MethodUneven      uint16 = 0x010b
 	MethodRemoveAll   uint16 = 0x010c
 	MethodOnBehalf    uint16 = 0x010d
+	MethodPropagate   uint16 = 0x010e
 	// Every node answers these itself.
-	MethodWho   uint16 = 0x0110
-	MethodUsage uint16 = 0x0111
+	MethodWho     uint16 = 0x0110
+	MethodUsage   uint16 = 0x0111
+	MethodApplied uint16 = 0x0112
+	MethodReach   uint16 = 0x0113
 )
 
 // Statuses of the answers.
@@ -107,11 +110,14 @@ func (r *Raft) Serve(ctx context.Context, method uint16, body []byte) (uint16, [
 	if report := r.reports[method]; report != nil {
 		return report()
 	}
+	if method == MethodApplied {
+		return r.serveApplied(ctx, body)
+	}
 	handle := r.handlers[method]
 	switch {
 	case handle == nil:
 		return StatusFailed, Encode(Failure{Text: fmt.Sprintf("this node knows no request %#x; it may be of an older version", method)})
-	case r.current.Load() == nil:
+	case !r.IsOpen():
 		return StatusElsewhere, nil
 	case !r.Leads():
 		leader, _ := r.Leader()

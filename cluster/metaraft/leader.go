@@ -38,6 +38,7 @@ func (r *Raft) WhileLeading(tasks ...func(context.Context)) {
 			running.Go(func() { r.announceCommits(ctx) })
 			running.Go(func() {
 				if r.AwaitLeading(ctx) == nil {
+					r.trackFollowers(ctx)
 					for _, task := range tasks {
 						running.Go(func() { task(ctx) })
 					}

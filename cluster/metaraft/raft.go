@@ -77,9 +77,11 @@ type Raft struct {
 	reports   map[uint16]func() (status uint16, answer []byte)
 	propose   Call[proposal, []catalog.Result]
 	barrier   Call[None, None]
-	nextPeer  atomic.Uint32 // chooses the node to ask while the leader is unknown
-	announce  watermark     // the commit index that followers should learn
-	announced uint64        // owned by announceCommits
+	propagate func(ctx context.Context, index uint64) error
+	followers atomic.Pointer[followers] // of the last term that this node has led
+	nextPeer  atomic.Uint32             // chooses the node to ask while the leader is unknown
+	announce  watermark                 // the commit index that followers should learn
+	announced uint64                    // owned by announceCommits
 }
 
 // instance is one run of the raft library on the store.
@@ -94,6 +96,7 @@ func New(life context.Context, config Config) *Raft {
 	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
+	r.propagate = RegisterAction(r, MethodPropagate, r.propagateHere)
 	r.handlers[MethodOnBehalf] = r.serveOnBehalf
 	r.barrier = Register(r, MethodBarrier, func(ctx context.Context, _ None) (None, error) { return None{}, r.Barrier(ctx) })
 	return r
@@ -218,11 +221,14 @@ func (r *Raft) Store() *raftstore.Store { return r.store }
 // CheckDir returns an error if the data directory is no longer the one that was opened.
 // Nothing may be written there, because it may belong to another node.
 func (r *Raft) CheckDir() error {
-	if r.current.Load() == nil {
+	if !r.IsOpen() {
 		return nil
 	}
 	return r.store.Found()
 }
+
+// IsOpen tells whether Open has started raft.
+func (r *Raft) IsOpen() bool { return r.current.Load() != nil }
 
 // Instance returns the running raft, for reading its state. Calls that wait need With.
 func (r *Raft) Instance() *raft.Raft { return r.current.Load().Raft }

@@ -135,9 +135,12 @@ func TestLagging_aloneWithoutTheOthers(t *testing.T) {
 	}
 	made := c.Dial(c.Cluster.Nodes[0])
 	defer made.Close()
-	if err := made.Create(t.Context(), "meanwhile", nil); err != nil {
-		t.Fatal(err)
-	}
+	// The answer waits for n3, which would send its consumers away if the cut lasted that long.
+	created := make(chan error, 1)
+	go func() { created <- made.Create(t.Context(), "meanwhile", nil) }()
+	rig.Eventually(t, "the stream exists, and n3 has noticed the cut", func() bool {
+		return c.Cluster.Nodes[0].Request("GET", "/api/v1/streams/%2F/meanwhile", nil).Status == 200 && n3.Request("GET", "/readyz", nil).Status == 503
+	})
 	conn := c.Dial(n3)
 	defer conn.Close()
 	for what, ask := range map[string]func(stream string) error{
@@ -153,6 +156,7 @@ func TestLagging_aloneWithoutTheOthers(t *testing.T) {
 		}
 	}
 	network.Heal()
+	harness.Must(t, <-created)
 	wantFirst(t, readers, map[string]int64{"offset": 1950, "time": 1900, "held": 950, "last": 999})
 }
 
