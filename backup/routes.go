@@ -58,6 +58,8 @@ type Stream struct {
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
 	// Timeline is missing before 0.5, where the incarnation takes its place.
 	Timeline catalog.Timeline `json:"timeline,omitzero"`
+	// Skips are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
+	Skips chunk.Holes `json:"skips,omitzero"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -151,7 +153,11 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s), s.Stored.Next, new(s.Trim.Before), s.Timeline()}
+	return &Stream{
+		VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Origin: s.Origin.ID, Restoring: s.Restoring(),
+		Mirror: s.Mirrored(), Home: s.Mirror.Home, Readable: true, Nodes: nodesOf(s), SavedNext: s.Stored.Next, TrimmedBefore: new(s.Trim.Before),
+		Timeline: s.Timeline(),
+	}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.
@@ -194,7 +200,9 @@ func (s *service) lookUp(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	if stream, ok := r.View.Stream(r.Query("vhost"), r.Query("name")); ok {
-		return describe(stream), nil
+		found := describe(stream)
+		found.Skips = append(chunk.Holes{}, stream.Holes...)
+		return found, nil
 	}
 	_, err := r.VHost(r.Query("vhost"))
 	return (*Stream)(nil), err

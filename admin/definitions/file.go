@@ -157,6 +157,15 @@ func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
 	return catalog.ParseRetention(limits)
 }
 
+// Stream returns the stream that an exported entry defines, with the preset of its policy.
+func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
+	arguments, unused, errArguments := q.Declaration().SplitArguments()
+	arguments, errUnused := arguments.WithOthers(unused)
+	arguments = policies.Preset(q.Name, arguments)
+	changed, errChanged := q.changedLimits()
+	return catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments}.With(changed), cmp.Or(errArguments, errUnused, errChanged)
+}
+
 // isDurable takes a missing flag for true.
 func (r *Resource) isDurable() bool { return r.Durable == nil || isTrue(r.Durable) }
 

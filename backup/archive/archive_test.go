@@ -67,7 +67,7 @@ func streamFile(t *testing.T) []byte {
 
 func manifestFile(t *testing.T) []byte {
 	var file bytes.Buffer
-	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7, false, ""}}, nil, false, []byte(`{"vhosts":[{"name":"/"}]}`), Version1}
+	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7, false, false, ""}}, nil, false, []byte(`{"vhosts":[{"name":"/"}]}`), Version1}
 	must(t, m.Write(&file))
 	return file.Bytes()
 }
@@ -227,7 +227,7 @@ func TestMalformed_isRefusedDespiteGoodChecksums(t *testing.T) {
 		"filter":                   func(b *Batch) { b.Chunks[0].Filter = []byte{1} },
 		"too few":                  func(b *Batch) { b.Chunks[0].Entries = 0 },
 		"left over":                func(b *Batch) { b.Chunks[0].Records = 2 },
-		"truncated":                func(b *Batch) { b.Chunks[4].Entries = 2 },
+		"cut short":                func(b *Batch) { b.Chunks[4].Entries = 2 },
 		"offset 100 has an offset": func(b *Batch) { b.Chunks[0].Hole = 101 },
 		"fields":                   func(b *Batch) { b.Offsets[0].Reference = "" },
 		"digest":                   func(b *Batch) { b.Description.Digest = "sha256:0" },

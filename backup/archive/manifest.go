@@ -42,6 +42,8 @@ type Entry struct {
 	Checksum    uint32            `json:"checksum"`
 	// Restored means that a restore or an import has made the stream.
 	Restored bool `json:"restored,omitempty"`
+	// Aligned means that the stream's stored offsets were read before the end of any stream of the backup.
+	Aligned bool `json:"aligned_offsets,omitempty"`
 	// MayLack is set in a bucket's manifest if the stream is no longer saved. It says why.
 	MayLack string `json:"may_lack,omitempty"`
 }

@@ -92,14 +92,11 @@ func (r *rewinder) rewind(c *Contents) {
 	c.Sequences = sequences
 }
 
-// RewindOffsets moves the stored offsets beyond the stream's end back to its last message.
+// RewindOffsets moves the stored offsets beyond the stream's end back to its last message, or to the start.
 func (c *Contents) RewindOffsets() {
-	if c.Next == 0 {
-		c.Offsets = slices.DeleteFunc(c.Offsets, func(o Offset) bool { return !o.AtStart() })
-	}
 	for i, o := range c.Offsets {
-		if !o.AtStart() {
-			c.Offsets[i].Offset = min(o.Offset, c.Next-1)
+		if o.resumesAt() > c.Next {
+			c.Offsets[i].Offset = tracking.Before(c.Next)
 		}
 	}
 }

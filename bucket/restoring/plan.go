@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -26,7 +27,7 @@ type Basis int
 const (
 	// EarlierRestorePoint is the last restore point within the bounds. The marks of later chunks raise its sequences.
 	EarlierRestorePoint Basis = iota
-	// NewStream had no restore point yet. It gets no stored offsets.
+	// NewStream had no restore point yet. Its consumers begin at its first message.
 	NewStream
 	// LaterRestorePoint is the oldest restore point, because the earlier ones are swept. Its state is moved back.
 	LaterRestorePoint
@@ -68,6 +69,8 @@ type Plan struct {
 	sure, vouched chunk.Offset
 	// stop is where an interrupted restore ends.
 	stop chunk.Offset
+	// offsetsUntil is the time of LimitOffsets.
+	offsetsUntil chunk.Timestamp
 }
 
 // Origin identifies what a restore has taken from a bucket. The target keeps it with the stream, so
@@ -105,7 +108,7 @@ func (p *Plan) RestorePointChecksum() uint32 {
 // plan chooses a stream's objects. isNew means that the stream's first restore point can't have been swept.
 // begun is nil unless a restore is continued. The result is nil if the restore point of that restore is gone.
 func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
-	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd}
+	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd, offsetsUntil: archive.Forever}
 	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
 	p.chosen = lastIndex(p.restorePoints, within)
 	if p.chosen < 0 && len(p.restorePoints) > 0 {

@@ -204,7 +204,11 @@ func restored(ctx context.Context, s *Source, q Query) string {
 	}
 	text := fmt.Sprintf("%d-%d", c.First, c.Next)
 	for _, o := range c.Offsets {
-		text += fmt.Sprintf(" %s@%d", o.Reference, o.Offset)
+		if o.AtStart() {
+			text += " " + o.Reference + "@start"
+		} else {
+			text += fmt.Sprintf(" %s@%d", o.Reference, o.Offset)
+		}
 	}
 	for _, q := range c.Sequences {
 		text += fmt.Sprintf(" %s=%d", q.Reference, q.Sequence)
@@ -257,9 +261,9 @@ func TestScan(t *testing.T) {
 		{"earlier restore points are swept", named + "part 0 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
 		{"a sequence is never ahead", named + "part 2 8; cut 100 2 8 10", until(55), "2-6 reader@5 idle=77 inexact"},
 		{"nor is that of a later log", named + "part 0 8; log 8; cut 100 0 8 10", until(55), "0-6 reader@5 idle=77 writer=6 inexact"},
-		{"an outage has delayed its manifest too", "manifest 0; created 1; cut 100 0 0 10; manifest 101 orders=1", until(55), "0-6 idle=77 writer=6"},
-		{"it has replaced a namesake meanwhile", named + "cut 1 0 0 1; stream 2 orders; created 2; cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
-		{"a new stream had no restore point yet", fresh + "cut 100 0 0 10", until(55), "0-6 idle=77 writer=6"},
+		{"an outage has delayed its manifest too", "manifest 0; created 1; cut 100 0 0 10; manifest 101 orders=1", until(55), "0-6 reader@start idle=77 writer=6"},
+		{"it has replaced a namesake meanwhile", named + "cut 1 0 0 1; stream 2 orders; created 2; cut 100 0 0 10", until(55), "0-6 reader@start idle=77 writer=6"},
+		{"a new stream had no restore point yet", fresh + "cut 100 0 0 10", until(55), "0-6 reader@start idle=77 writer=6"},
 	} {
 		if got := restored(t.Context(), &Source{folder: write(t, row.folder)}, Query{Bounds: row.bounds}); got != row.want {
 			t.Errorf("%s:\n got %s\nwant %s", row.name, got, row.want)

@@ -34,7 +34,12 @@ func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*arc
 		if point.err != nil {
 			return nil, p.withEarlier(point.err)
 		}
+		offsets, err := p.limitedOffsets(ctx, point.Offsets)
+		if err != nil {
+			return nil, err
+		}
 		s.state = point.Contents
+		s.state.Offsets = offsets
 	}
 	for o, c := range p.source.readAll(ctx, p.pieces) {
 		more, err := s.take(o, c)
@@ -119,7 +124,7 @@ func (s *pass) contents() *archive.Contents {
 	c := &archive.Contents{Description: s.state.Description, Offsets: s.state.Offsets, Sequences: s.sequences()}
 	c.Extent = s.digester.Extent()
 	if s.Basis == NewStream {
-		c.Offsets = nil
+		c.Offsets = archive.Lower(c.Offsets, nil, c.First)
 	} else if s.Basis == LaterRestorePoint && c.Next < s.state.Next {
 		c.RewindOffsets()
 	}

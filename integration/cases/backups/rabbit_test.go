@@ -121,7 +121,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	o.Node = c.Others(leader)[0]
 	folder := t.TempDir()
 	same(t, "digests of the backup", o.report("backup", folder).digests(), digests)
-	same(t, "digests of the restore", other.report("restore", folder).digests(), digests)
+	same(t, "digests of the restore", other.report("restore --no-gap", folder).digests(), digests)
 	for _, r := range []*recorded{whole, retained} {
 		o.wantRecorded(r)
 		other.wantRecorded(r)

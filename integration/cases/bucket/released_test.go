@@ -3,6 +3,7 @@
 package bucket
 
 import (
+	"encoding/json"
 	"flag"
 	"os"
 	"os/exec"
@@ -88,6 +89,12 @@ func openReleased(t *testing.T, release *harness.Release) {
 	n, store, folders := prepareReleased(t)
 	runTar(t, folders, "-xzf", releasedArchive(release), "--no-same-owner")
 	restored := saverOf(t, harness.Start(t), store)
+	// The recorded offset may be newer than the last claim. Only a restore of the stream alone keeps it then.
+	var plan struct {
+		Streams []struct{ Incarnation string }
+	}
+	harness.Must(t, json.Unmarshal([]byte(restored.restore(store, "", "--dry-run -o json").Want(0)), &plan))
+	restored.restore(store, "", "--no-gap --incarnation "+plan.Streams[0].Incarnation).Want(0)
 	restored.restore(store, "", "").Want(0)
 	restored.wantReleased()
 

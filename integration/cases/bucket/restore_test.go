@@ -70,7 +70,7 @@ func (s *saver) want(stream string, first, next int, billing uint64) {
 	}
 }
 
-// storeOffset returns when the bucket has the offset of "billing".
+// storeOffset returns when a restore would give "billing" the offset.
 func (s *saver) storeOffset(stream string, offset int) {
 	s.T.Helper()
 	s.run(0, fmt.Sprintf("tracking set %s billing %d --yes", stream, offset))
@@ -82,6 +82,7 @@ func (s *saver) storeOffset(stream string, offset int) {
 		c, err := saving.ReadRestorePoint(s.T.Context(), s.folder(), point, nil)
 		return err == nil && len(c.Offsets) == 1 && int(c.Offsets[0].Offset) == offset
 	})
+	s.awaitComplete(i, instant(s.T))
 }
 
 // awaitManifest waits for definitions that contain some texts, and whose streams are all saved.
@@ -175,7 +176,7 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 	oldFolder := old.folderName()
 	old.Node.Kill()
 	before := old.keys(oldFolder[1:])
-	second.restore(config, "", "").Want(0, "continues it with the same state")
+	second.restore(config, "", "--no-gap").Want(0, "continues it with the same state")
 	second.want("orders", 0, 410, 7)
 	second.run(0, "super describe sales", "sales-1")
 	second.run(0, "user list", "ada")
@@ -204,7 +205,7 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 
 	third := startSaver(t, config, smallDisk...)
 	third.restore(config, "", "").Want(2, "several clusters", oldFolder, secondFolder)
-	third.restore(config, secondFolder, "").Want(0, "restored 4 streams, 500 messages")
+	third.restore(config, secondFolder, "--no-gap").Want(0, "restored 4 streams, 500 messages")
 	third.restore(config, secondFolder, "").Want(0, "4 streams had been restored before")
 	if got := portrait(third); got != seen {
 		t.Errorf("clients see\n%.300s\nin place of\n%.300s", got, seen)
@@ -265,7 +266,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	other := saverOf(t, harness.Start(t), config)
 	other.restore(config, "", "--dry-run").Want(0, `a deleted stream "purged"`, "--incarnation "+incarnations["purged"].String())
 	other.restore(config, "", fmt.Sprint("--until @", beforeSaving)).Want(7, "--inexact")
-	other.restore(config, "", until).Want(0, "restored 3 streams, 930 messages")
+	other.restore(config, "", "--no-gap"+until).Want(0, "restored 3 streams, 930 messages")
 	other.want("busy", 0, 320, 10)
 	other.want("quiet", 0, 300, 11)
 	other.want("purged", 0, 310, 12)

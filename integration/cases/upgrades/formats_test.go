@@ -108,7 +108,7 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
 		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
 		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y")
-		n.Run(t, "restore", filepath.Join(dir, "backup")).Want(0)
+		n.Run(t, "restore", "--no-gap", filepath.Join(dir, "backup")).Want(0)
 		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
 		var want, got map[string]any
 		if err := errors.Join(err, json.Unmarshal(original, &want), json.Unmarshal([]byte(newReleasedData(t, n).lookAsJSON()), &got)); err != nil {

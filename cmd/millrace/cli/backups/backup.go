@@ -38,13 +38,14 @@ then saves the other streams, names what is or may be missing, and exits with 8.
 	})
 }
 
-func (s *session) backUp(ctx context.Context, folder string, skip []string) (*clusterReport, error) {
+func (s *session) backUp(ctx context.Context, folder string, skip []string) (_ *clusterReport, err error) {
 	report := &clusterReport{Backup: folder, Time: time.Now().UTC().Truncate(time.Second), DryRun: s.dryRun, verb: "would save"}
-	var all backup.Catalog
-	err := s.orStale(ctx, func() (err error) {
-		all, err = s.catalog(ctx)
-		return err
-	})
+	if !s.dryRun {
+		if s.early, err = s.readEarlyOffsets(ctx, skip); err != nil {
+			return nil, err
+		}
+	}
+	all, err := s.catalogOrStale(ctx) // after the offsets, because their consumers may have published to a new stream
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +86,14 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 	report.verb = "saved"
 	report.Backup, err = draft.commit(manifest)
 	return report, err
+}
+
+func (s *session) catalogOrStale(ctx context.Context) (all backup.Catalog, err error) {
+	err = s.orStale(ctx, func() (err error) {
+		all, err = s.catalog(ctx)
+		return err
+	})
+	return all, err
 }
 
 // versionOf returns the lowest version of the archive that holds a backup.
@@ -159,6 +168,7 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		}
 		entry := entryOf(&streams[i])
 		entry.Checksum = saved.checksum
+		entry.Aligned = s.early.aligns(&streams[i]) && !s.stale
 		report.Streams, entries = append(report.Streams, saved), append(entries, *entry)
 	}
 	if err == nil && len(entries) == 0 {

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -35,8 +36,10 @@ type streamReport struct {
 	Messages uint64 `json:"messages"`
 	Resumed  uint64 `json:"resumed_messages"` // that an interrupted run had copied
 	archive.Extent
-	StoredOffsets int `json:"stored_offsets"`
-	Sequences     int `json:"sequences"`
+	// ContinuesAt is the offset of the first new message after an import or a restore.
+	ContinuesAt   *chunk.Offset `json:"continues_at,omitempty"`
+	StoredOffsets int           `json:"stored_offsets"`
+	Sequences     int           `json:"sequences"`
 	// ReadFrom names the node whose copy this run has read in place of a leader's.
 	ReadFrom string `json:"read_from,omitempty"`
 	MayLack  string `json:"may_lack,omitempty"`
@@ -49,6 +52,13 @@ type streamReport struct {
 }
 
 func (r *streamReport) key() key { return key{r.VHost, r.Name} }
+
+// isNew reports whether this run opens the stream, or would.
+func (r *streamReport) isNew() bool {
+	return r.Outcome == imported || r.Outcome == wouldImport || r.Outcome == empty
+}
+
+func (r *streamReport) hasGap() bool { return r.ContinuesAt != nil && *r.ContinuesAt > r.Next }
 
 func reportOf(outcome string, c *archive.Contents) *streamReport {
 	return &streamReport{
@@ -103,7 +113,8 @@ type clusterReport struct {
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
 	Stale       bool                `json:"stale_metadata,omitempty"`      // as in archive.Manifest
 	// Complete is the time up to which a bucket is known to have every change.
-	Complete time.Time `json:"complete_until,omitzero"`
+	Complete time.Time              `json:"complete_until,omitzero"`
+	Ahead    []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
 
 	verb       string
 	fromBucket bool
@@ -148,7 +159,7 @@ func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 		}
 	}
 	if s.format == "csv" || s.format == "name" {
-		return list.Print(s.Terminal.Out, s.format)
+		return errors.Join(list.Print(s.Terminal.Out, s.format), r.printOffsets(s.Terminal.Err))
 	}
 	return output.PrintOne(s.Terminal.Out, s.format, r, func(w io.Writer) error {
 		if len(r.Streams) > 0 {
@@ -166,9 +177,26 @@ func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 		if len(r.Skipped) > 0 {
 			fmt.Fprintf(w, "the backup lacks %d of the cluster's streams and super streams; the notes name them\n", len(r.Skipped))
 		}
+		if err := r.printOffsets(w); err != nil {
+			return err
+		}
 		_, err := terminal.Fprintf(w, "%s\n", r.sourceText())
 		return err
 	})
+}
+
+// printOffsets says where restored streams continue, and which consumers may be ahead.
+func (r *clusterReport) printOffsets(w io.Writer) error {
+	var ends []chunk.Offset
+	for _, stream := range r.Streams {
+		if stream.isNew() && stream.hasGap() {
+			ends = append(ends, *stream.ContinuesAt)
+		}
+	}
+	if len(ends) > 0 {
+		fmt.Fprintf(w, "new messages follow an offset gap, at offset %d or above, so that no consumer skips them\n", slices.Min(ends))
+	}
+	return output.PrintAhead(w, r.Ahead)
 }
 
 func (r *clusterReport) sourceText() string {

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -31,6 +32,10 @@ first, and changes nothing if one is damaged, a stream's name is taken or the di
 Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.
 If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
 the command lists the backups to choose from and exits with 7.
+
+New messages follow an offset gap, so that consumers that have read lost messages miss no new one.
+Stored offsets are no newer than any stream's messages, or the command names their consumers.
+Stop running consumers first, unless they use Millrace's Go client.
 
 URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
@@ -49,6 +54,8 @@ complete. It exits with 8 if a stream is incomplete, or was not saved.`,
 	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
 	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
 	skipUsers := cmd.Flags().Bool("skip-users", false, "leave out users and permissions")
+	var noGap bool
+	command.AddNoGap(cmd, &noGap)
 	guard := addRetentionGuard(cmd)
 	bucket := addBucketFlags(cmd.Flags(), t)
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
@@ -57,11 +64,15 @@ complete. It exits with 8 if a stream is incomplete, or was not saved.`,
 				return nil, terminal.Usage("--%s is empty", name)
 			}
 		}
-		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.At, retention: guard}
+		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, noGap: noGap, chosen: chosen, until: until.At, retention: guard}
 		if err := r.prepare(ctx, args[0], bucket); err != nil || s.dryRun {
 			return &r.report, err
 		}
-		return &r.report, r.run(ctx)
+		if err := r.run(ctx); err != nil {
+			return nil, err
+		}
+		r.noteMissingGaps()
+		return &r.report, nil
 	})
 }
 
@@ -71,6 +82,7 @@ type restore struct {
 	skipExisting bool
 	skipDamaged  bool
 	skipUsers    bool
+	noGap        bool
 	chosen       selection
 	until        chunk.Timestamp
 	retention    *retentionGuard
@@ -81,6 +93,11 @@ type restore struct {
 	entries     []archive.Entry // one for each job, unless they read a bucket
 	unsaved     []*streamReport // of the streams that a bucket only defines
 	report      clusterReport
+	// saved names the backup's streams, selected or not. behind names those that lack messages from
+	// before the time of its stored offsets.
+	saved, behind []key
+
+	empties []*importJob // for the unsaved streams that return; check sets them
 }
 
 // prepare chooses the backup and checks it. It changes nothing.
@@ -154,9 +171,16 @@ func (r *restore) load(path string) error {
 		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
 	}
 	targets, err := r.chosen.apply(r.definitions)
+	r.saved = nil
+	r.behind = lackedStreams(manifest.Skipped)
 	for _, entry := range manifest.Streams {
-		if to, ok := targets[key{entry.VHost, entry.Name}]; ok {
-			r.jobs = append(r.jobs, &importJob{path: filepath.Join(path, entry.File()), vhost: to.vhost, name: to.name, until: r.until})
+		name := key{entry.VHost, entry.Name}
+		r.saved = append(r.saved, name)
+		if to, ok := targets[name]; ok {
+			r.jobs = append(r.jobs, &importJob{
+				path: filepath.Join(path, entry.File()), vhost: to.vhost, name: to.name, until: r.until,
+				savedAs: name, leavesGap: !r.noGap, aligned: entry.Aligned && r.until == archive.Forever,
+			})
 			r.entries = append(r.entries, entry)
 		}
 	}
@@ -187,6 +211,7 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if err := r.tryStreams(ctx, existing); err != nil {
 		return err
 	}
+	r.report.Ahead = r.consumersAhead(ctx, existing)
 	available := map[key]bool{}
 	for _, job := range r.jobs {
 		available[job.key()] = job.report.Outcome != skipped || existing[job.key()] != nil
@@ -199,7 +224,6 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 		r.report.Streams = append(r.report.Streams, stream)
 	}
 	r.jobs = slices.DeleteFunc(r.jobs, func(j *importJob) bool { return j.report.Outcome == skipped })
-	r.noteUnfinished(cluster.Streams)
 	if _, err := r.keepAvailable(ctx, r.definitions, available); err != nil {
 		return err
 	}
@@ -211,6 +235,10 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if err != nil {
 		return err
 	}
+	if r.empties, err = r.emptyJobs(); err != nil {
+		return err
+	}
+	r.noteUnfinished(cluster.Streams)
 	if err := r.retention.check(r.session, r.jobs...); err != nil {
 		return err
 	}
@@ -219,12 +247,15 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	}
 	access, err := r.tryAccess(ctx, cluster.Definitions)
 	r.report.Definitions = slices.Concat(access, policies, supers)
+	if err == nil && slices.ContainsFunc(unfinished(r.jobs), func(j *importJob) bool { return j.report.StoredOffsets > 0 }) {
+		r.note("%s", output.StopConsumers)
+	}
 	return err
 }
 
 // noteUnfinished names the streams that will still refuse clients after this run.
 func (r *restore) noteUnfinished(streams []backup.Stream) {
-	jobs := indexBy(r.jobs, (*importJob).key)
+	jobs := indexBy(slices.Concat(r.jobs, r.empties), (*importJob).key)
 	for _, s := range streams {
 		if s.Restoring && jobs[key{s.VHost, s.Name}] == nil {
 			r.note("%q in %q is being restored, and this run does not finish it", s.Name, s.VHost)
@@ -294,10 +325,9 @@ func (r *restore) run(ctx context.Context) error {
 	if err := r.retention.restore(ctx, r.session); err != nil {
 		return err
 	}
-	if queues := r.emptyQueues(); len(queues) > 0 {
-		if err := r.apply(ctx, &definitions.File{Queues: queues}); err != nil {
-			return err
-		}
+	err := r.each(ctx, len(r.empties), func(ctx context.Context, s *session, i int) error { return r.empties[i].createEmpty(ctx, s) })
+	if err != nil {
+		return err
 	}
 	r.report.verb = "restored"
 	return r.importAll(ctx, r.jobs, func() error {

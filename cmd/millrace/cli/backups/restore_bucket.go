@@ -229,6 +229,15 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 	if err != nil {
 		return err
 	}
+	alignment, err := state.Align(ctx)
+	if err != nil {
+		return remote.BucketProblem(source, err)
+	}
+	r.saved = names
+	r.behind = lackedStreams(state.Skipped)
+	for _, s := range alignment.Behind {
+		r.behind = append(r.behind, key{s.VHost, s.Name})
+	}
 	saved := indexBy(state.Streams, func(s restoring.Stream) key { return key{s.VHost, s.Name} })
 	reasons := indexBy(state.Skipped, func(s archive.Skipped) key { return key{s.VHost, s.Name} })
 	for _, name := range names {
@@ -244,11 +253,15 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 			}
 		}
 		if plan == nil {
-			r.addUnsaved(to, reasons[name].Reason, existing[to] != nil)
+			r.addUnsaved(to, reasons[name].Reason, existing[to])
 			continue
 		}
+		plan.LimitOffsets(alignment.Time)
 		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
-		r.jobs = append(r.jobs, &importJob{path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{plan, source, origin}})
+		r.jobs = append(r.jobs, &importJob{
+			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{plan, source, origin},
+			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,
+		})
 	}
 	if len(names) == 0 && source.Aside {
 		return terminal.Fail(terminal.NotFound, "%s holds no stream", source)
@@ -258,7 +271,9 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 
 // addUnsaved deals with a stream of which the bucket has only the definition. One whose restore had
 // not finished is left out, because an empty stream would take its name from a repeat of that restore.
-func (r *restore) addUnsaved(to key, reason string, exists bool) {
+func (r *restore) addUnsaved(to key, reason string, existing *backup.Stream) {
+	interrupted := existing != nil && existing.Restoring && existing.Origin == unsavedOrigin
+	exists := existing != nil && !interrupted
 	if reason == "" {
 		reason = "the bucket has no object of it"
 	}

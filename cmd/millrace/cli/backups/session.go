@@ -37,7 +37,8 @@ type session struct {
 	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
 	notes                  *sync.Mutex    // guards standard error
 	waits                  *waits
-	stale                  bool // the metadata has no majority; see orStale
+	stale                  bool         // the metadata has no majority; see orStale
+	early                  earlyOffsets // set only by a backup
 }
 
 // A result is what a command prints.

@@ -91,18 +91,21 @@ func (s *session) unreadable(stream *backup.Stream) error {
 }
 
 func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {
-	return s.fromBestSource(ctx, stream, func(from *survivor) (_ *streamReport, err error) {
-		var point *archive.Batch
-		if from == nil {
-			point, err = s.restorePoint(ctx, stream)
-		} else {
-			point, err = s.survivorRestorePoint(ctx, stream, from)
-		}
+	return s.fromBestSource(ctx, stream, func(from *survivor) (*streamReport, error) {
+		point, err := s.restorePointFrom(ctx, stream, from)
 		if err != nil {
 			return nil, err
 		}
 		return reportOf(wouldExport, &archive.Contents{Description: *point.Description, Offsets: point.Offsets, Sequences: point.Sequences}), nil
 	})
+}
+
+// restorePointFrom asks a surviving copy, or the leader if that is nil.
+func (s *session) restorePointFrom(ctx context.Context, stream *backup.Stream, from *survivor) (*archive.Batch, error) {
+	if from == nil {
+		return s.restorePoint(ctx, stream)
+	}
+	return s.survivorRestorePoint(ctx, stream, from)
 }
 
 // export writes a stream to a file and syncs it.
@@ -146,9 +149,12 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 		return nil, err
 	}
 	var keep int64
+	first := point.Description.First
 	if resumes {
 		keep = prefix.Length
+		first = prefix.First()
 	}
+	point.Offsets = s.early.lower(stream, point.Offsets, first)
 	buffer, err := bufferAt(file, keep)
 	if err != nil {
 		return nil, err
@@ -157,7 +163,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if resumes {
 		w = prefix.Continue(buffer)
 	} else {
-		w = archive.NewWriter(buffer, point.Description.Version(), stream.Incarnation, point.Description.First)
+		w = archive.NewWriter(buffer, point.Description.Version(), stream.Incarnation, first)
 	}
 	resumed := w.Messages()
 	if err := s.read(ctx, stream, w.Next(), point.Description.Next, w.Add); err != nil {

@@ -72,11 +72,17 @@ type importJob struct {
 	rabbit *rabbitFolder
 	bucket *bucketStream
 
+	// Only a restore sets these.
+	savedAs   key
+	leavesGap bool
+	aligned   bool // as archive.Entry.Aligned
+
 	// check sets these.
-	begin  backup.Begin
-	end    backup.Finish
-	report *streamReport
-	need   need
+	consumers []string // that have read some of the messages
+	begin     backup.Begin
+	end       backup.Finish
+	report    *streamReport
+	need      need
 
 	stream *backup.Stream // set by create
 	// unsavedMax bounds the sent bytes that the cluster's own bucket lacks, or is 0. checkSpace sets it.
@@ -161,11 +167,16 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
 	j.begin.Created = 0  // earlier releases refuse this field too
-	j.end.Skips = contents.Skips.Reached(contents.Next)
 	if !contents.EndsBeforeHole() {
 		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
 	}
 	j.report = reportOf(wouldImport, contents)
+	j.planGap(contents.Skips)
+	for _, o := range contents.Offsets {
+		if !o.AtStart() && o.Offset >= contents.First {
+			j.consumers = append(j.consumers, o.Reference)
+		}
+	}
 	if j.bucket != nil {
 		j.begin.Origin = j.bucket.originOf(contents, existing)
 		j.report.Incarnation = j.bucket.Stream
@@ -178,10 +189,11 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	if existing == nil {
 		return nil
 	}
-	if !existing.Restoring {
-		j.report.Outcome = importedBefore
+	if err := j.checkOrigin(existing); err != nil || existing.Restoring {
+		return err
 	}
-	return j.checkOrigin(existing)
+	j.report.Outcome = importedBefore
+	return j.readGap(ctx, s)
 }
 
 func (j *importJob) checkOrigin(existing *backup.Stream) error {
@@ -282,8 +294,7 @@ func (j *importJob) finish(ctx context.Context, s *session) error {
 		return err
 	}
 	j.report.Outcome = imported
-	_, err := s.lookUp(ctx, j.vhost, j.name) // the node that we talk to then knows the result too
-	return err
+	return j.readGap(ctx, s)
 }
 
 // send appends a batch. It sends a batch in halves if a proxy refuses its size.

@@ -90,7 +90,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 			last = c.LSN
 		}
 	}
-	saved := archive.Contents{Offsets: point.Offsets}
+	saved := archive.Contents{Offsets: s.early.lower(stream, point.Offsets, point.Description.First)}
 	saved.Next = w.Next()
 	saved.RewindOffsets()
 	point.Offsets = saved.Offsets

@@ -1,0 +1,51 @@
+package restoring
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// The consumer of orders gets no offset that is newer than the messages of invoices.
+func TestAlign(t *testing.T) {
+	t.Parallel()
+	const (
+		both   = "manifest 0 orders=1 invoices=2; "
+		orders = "cut 30 0 0 3; cut 50 0 0 5; cut 100 0 0 10; stream 2 invoices; "
+	)
+	for name, row := range map[string]struct {
+		folder  string
+		damaged bool // the restore point of time 50
+		offset  chunk.Offset
+		behind  int
+	}{
+		"invoices lags":              {folder: both + orders + "cut 60 0 0 5; claim 20 20; manifest 110 orders=1 invoices=2", offset: 4},
+		"that offset is damaged":     {folder: both + orders + "cut 60 0 0 5; claim 110 60", damaged: true, offset: 2},
+		"invoices is idle":           {folder: both + orders + "cut 10 0 0 1; claim 110 110", offset: 9},
+		"a stream may be unknown":    {folder: both + orders + "cut 120 0 0 9; claim 40 40", offset: 2},
+		"the consumer is newer":      {folder: both + orders + "cut 10 0 0 1; claim 110 20", offset: tracking.AtStart},
+		"and retention has advanced": {folder: both + "cut 100 6 6 10; stream 2 invoices; cut 10 0 0 1; claim 110 20", offset: 5},
+		"invoices is halted":         {folder: "manifest 0 orders=1 invoices=2!why; " + orders + "cut 10 0 0 1; claim 110 10", offset: 9, behind: 1},
+		"invoices has no object":     {folder: both + orders + "claim 110 0", offset: 9, behind: 1},
+		"no claim":                   {folder: both + orders + "cut 10 0 0 1", offset: 9, behind: 2},
+	} {
+		f := write(t, row.folder)
+		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: everything})
+		f.must(err)
+		aligned, err := state.Align(t.Context())
+		f.must(err)
+		p, err := state.Plan(t.Context(), state.Streams[0])
+		f.must(err)
+		if row.damaged {
+			f.put(p.restorePoints[1].restorePoint.Key(), []byte("damaged"))
+		}
+		p.LimitOffsets(aligned.Time)
+		c, err := p.Scan(t.Context(), func(*archive.Chunk) error { return nil })
+		f.must(err)
+		if c.Next != 10 || c.Offsets[0].Offset != row.offset || len(aligned.Behind) != row.behind {
+			t.Errorf("%s: messages up to %d, %v and %+v", name, c.Next, c.Offsets, aligned)
+		}
+	}
+}

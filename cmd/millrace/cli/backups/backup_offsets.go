@@ -1,0 +1,71 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// earlyOffsets holds the stored offsets from before a backup has read any stream's end. All that a consumer
+// had published when it stored such an offset is in the backup. A stream without an entry is newer.
+type earlyOffsets map[chunk.Incarnation]*streamOffsets
+
+type streamOffsets struct {
+	known bool
+	list  []archive.Offset
+}
+
+// readEarlyOffsets passes over a stream that fails, because its export deals with that.
+func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOffsets, error) {
+	all, err := s.catalogOrStale(ctx)
+	if err != nil {
+		return nil, err
+	}
+	early := earlyOffsets{}
+	for _, stream := range all.Streams {
+		early[stream.Incarnation] = new(streamOffsets)
+	}
+	return early, s.each(ctx, len(all.Streams), func(ctx context.Context, s *session, i int) error {
+		stream := &all.Streams[i]
+		if stream.Restoring || slices.Contains(skip, shortName(stream)) || slices.Contains(skip, fullName(stream)) {
+			return nil
+		}
+		var point *archive.Batch
+		from, err := s.awaitSource(ctx, stream)
+		if err == nil {
+			point, err = s.restorePointFrom(ctx, stream, from)
+		}
+		if errors.Is(err, errNoAnswer) {
+			return about(stream.VHost, stream.Name, err)
+		}
+		if err == nil {
+			*early[stream.Incarnation] = streamOffsets{known: true, list: point.Offsets}
+		}
+		return nil
+	})
+}
+
+// lower returns the stored offsets for a file that begins at first. The export of a single stream has
+// no early offsets, and keeps the newest.
+func (e earlyOffsets) lower(stream *backup.Stream, newest []archive.Offset, first chunk.Offset) []archive.Offset {
+	switch early := e[stream.Incarnation]; {
+	case e == nil:
+	case early == nil:
+		return archive.Lower(newest, nil, first)
+	case early.known:
+		return archive.Lower(newest, early.list, first)
+	}
+	return newest
+}
+
+// aligns reports whether a stream's saved offsets are no newer than any saved stream. That is unknown
+// for a mirror, because each mirror has its own lag.
+func (e earlyOffsets) aligns(stream *backup.Stream) bool {
+	early := e[stream.Incarnation]
+	lowered := early == nil || early.known
+	return lowered && !stream.Mirror
+}

@@ -1,0 +1,85 @@
+package backups
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// The lost stream may have grown after it was saved. Its consumers would skip new messages that got the
+// same offsets again, so a restored stream continues after an offset gap.
+
+// planGap decides where the stream continues. saved are the gaps that it had.
+func (j *importJob) planGap(saved chunk.Holes) {
+	next := j.begin.Next
+	j.end.Skips = saved.Reached(next)
+	if holes, ok := saved.Skip(next, 0, chunk.Timestamp(time.Now().UnixMilli())); ok && j.leavesGap {
+		j.end.Skips = holes
+	}
+	j.report.ContinuesAt = new(max(next, j.end.Skips.End()))
+}
+
+// readGap reports the gap that a finished stream has got. It differs from the plan if an earlier run has
+// finished the stream, or if the cluster is too old for gaps.
+func (j *importJob) readGap(ctx context.Context, s *session) error {
+	stream, err := s.lookUp(ctx, j.vhost, j.name) // the node that we talk to then knows the result too
+	if err != nil || stream == nil {
+		return err
+	}
+	if stream.Skips == nil {
+		point, err := s.restorePoint(ctx, stream)
+		if err != nil && !hasCode(err, terminal.NotAllowed) { // that is release 0.2, which has no gaps
+			return err
+		}
+		if err == nil {
+			stream.Skips = point.Description.Skips
+		}
+	}
+	j.report.ContinuesAt = new(max(j.begin.Next, stream.Skips.Reached(j.begin.Next).End()))
+	return nil
+}
+
+// noteMissingGaps warns if a new stream has not got its gap.
+func (r *restore) noteMissingGaps() {
+	at := slices.IndexFunc(r.report.Streams, func(s *streamReport) bool { return s.isNew() && !s.hasGap() })
+	if at >= 0 && !r.noGap {
+		r.note("streams such as %q have no offset gap, which needs version 0.4.0 on all nodes and unused offsets; "+
+			"consumers that have read lost messages will skip new ones", r.report.Streams[at].Name)
+	}
+}
+
+// unsavedOrigin is the origin of a stream of which a bucket had only the definition.
+const unsavedOrigin = "unsaved"
+
+// emptyJobs plans the streams that get no messages. They need a gap like all others.
+func (r *restore) emptyJobs() (jobs []*importJob, _ error) {
+	reports := indexBy(r.unsaved, (*streamReport).key)
+	for _, q := range r.emptyQueues() {
+		stream, err := q.Stream(r.retention.policies[q.VHost])
+		if err != nil {
+			return nil, about(q.VHost, q.Name, err)
+		}
+		job := &importJob{vhost: q.VHost, name: q.Name, leavesGap: !r.noGap, report: reports[key{q.VHost, q.Name}]}
+		job.begin = backup.Begin{Description: *backup.DescriptionOf(stream), Origin: unsavedOrigin}
+		job.begin.First = chunk.Offset(stream.Arguments.InitialOffset.Value)
+		job.begin.Next = job.begin.First
+		job.report.Extent = job.begin.Extent
+		job.planGap(nil)
+		jobs = append(jobs, job)
+	}
+	return jobs, nil
+}
+
+// createEmpty creates and opens the stream of one of emptyJobs.
+func (j *importJob) createEmpty(ctx context.Context, s *session) error {
+	err := j.create(ctx, s)
+	if err == nil {
+		err = j.finish(ctx, s)
+	}
+	j.report.Outcome = empty
+	return about(j.vhost, j.name, err)
+}
