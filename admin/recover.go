@@ -85,11 +85,12 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 		return nil, err
 	}
 	out := Recovered{DryRun: body.DryRun, Streams: []RecoveredStream{}}
+	now := chunk.Timestamp(time.Now().UnixMilli())
 	var steps []catalog.Recovery // by the index in out.Streams; zero with an error
 	for part := range slices.Chunk(streams, recoverBatch) {
 		answers := a.survey(r, part)
 		for _, s := range part {
-			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoHole); needed {
+			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoHole, now); needed {
 				out.Streams = append(out.Streams, entry)
 				steps = append(steps, step)
 			}
@@ -196,7 +197,7 @@ func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Inc
 
 // planRecovery decides how a stream continues. It never gives up a replica whose node is up and that
 // it can't judge, because that may be the best one.
-func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out RecoveredStream, step catalog.Recovery, needed bool) {
+func planRecovery(s *catalog.Stream, answers []remains, noHole bool, now chunk.Timestamp) (out RecoveredStream, step catalog.Recovery, needed bool) {
 	var usable []protocol.Remains
 	var unknown []string
 	for i := range answers {
@@ -223,7 +224,7 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out Recove
 			step.FirstOffset = s.FirstAfterLoss()
 		}
 		next := max(plan.Best.Next, s.Origin.FirstOffset, step.FirstOffset)
-		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole)...)) // never null in JSON
+		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole, now)...)) // never null in JSON
 		out.NextOffset = uint64(next)
 		out.ContinuesAt = uint64(max(next, step.Holes.Reached(next).End()))
 		out.Complete = plan.Complete
@@ -235,12 +236,13 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out Recove
 	return out, step, true
 }
 
-// fingerprint is equal for two plans that keep and lose the same.
+// fingerprint is equal for two plans that keep and lose the same. It leaves out where a gap ends, because
+// that rises with the time.
 func fingerprint(streams []RecoveredStream, steps []catalog.Recovery) string {
 	sum := sha256.New()
 	for i := range streams {
 		if s := &streams[i]; s.Error == "" {
-			fmt.Fprintf(sum, "%s %q %d %d %t %d %q\n", steps[i].Stream, s.From, s.NextOffset, s.ContinuesAt, s.Complete, s.DamagedSegments, s.GivenUp)
+			fmt.Fprintf(sum, "%s %q %d %t %t %d %q\n", steps[i].Stream, s.From, s.NextOffset, s.ContinuesAt > s.NextOffset, s.Complete, s.DamagedSegments, s.GivenUp)
 		}
 	}
 	return hex.EncodeToString(sum.Sum(nil)[:12])

@@ -348,7 +348,7 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 		voting(t, sites, 3, 0)
 		create(t, sites[0].Cluster, "everywhere")
 		left := sites[2]
-		if err := membership.Recover(left.dir); err == nil || !strings.Contains(err.Error(), "in use") {
+		if err := membership.Recover(left.dir, nil); err == nil || !strings.Contains(err.Error(), "in use") {
 			t.Errorf("beside the running node: %v", err)
 		}
 		eventually(t, left.Cluster, "the last sees the stream", func(v *catalog.State) bool { _, ok := v.Stream("/", "everywhere"); return ok })
@@ -362,7 +362,7 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 		}
 		for range 2 { // it may be interrupted and repeated
 			time.Sleep(time.Millisecond) // raft names a snapshot by the millisecond
-			if err := membership.Recover(left.dir); err != nil {
+			if err := membership.Recover(left.dir, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -35,20 +35,22 @@ func TestHoles_comeWithThePromotionOrNotAtAll(t *testing.T) {
 }
 
 func TestHoles_afterARecovery(t *testing.T) {
+	const now = 1.8e12
 	earlier := chunk.Holes{{From: 900, To: 1e12}}
+	skipped, _ := earlier.Skip(800, 0, now)
 	for name, row := range map[string]struct {
 		mirror           Mirror
 		complete, noHole bool
 		want             chunk.Holes
 	}{
-		"a copy from before a hole": {want: chunk.Holes{{From: 800, To: 2e12}}},
-		"a demoted stream":          {mirror: Mirror{Since: 1, Demoted: true}, want: chunk.Holes{{From: 800, To: 2e12}}},
+		"a copy from before a hole": {want: skipped},
+		"a demoted stream":          {mirror: Mirror{Since: 1, Demoted: true}, want: skipped},
 		"a complete copy":           {complete: true, want: earlier},
 		"a mirror":                  {mirror: Mirror{Since: 1}, want: earlier},
 		"no hole":                   {noHole: true},
 	} {
 		s := Stream{Holes: earlier, Mirror: row.mirror}
-		if got := s.HolesAfterRecovery(800, row.complete, row.noHole); !slices.Equal(got, row.want) {
+		if got := s.HolesAfterRecovery(800, row.complete, row.noHole, now); !slices.Equal(got, row.want) {
 			t.Errorf("%s: %v, want %v", name, got, row.want)
 		}
 	}

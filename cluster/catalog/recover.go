@@ -86,15 +86,37 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 // HolesAfterRecovery returns the offset gaps (holes) with which a stream continues from a copy that ends
 // at next. Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A
 // mirror and a restore need no hole, because they copy the lost messages again.
-func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool) chunk.Holes {
+func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool, now chunk.Timestamp) chunk.Holes {
 	switch {
 	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:
 		return s.Holes
 	case noHole:
 		return s.Holes.Before(next)
 	}
-	holes, _ := s.Holes.Leave(next, 0) // they stay as they are if the offsets are used up
+	holes, _ := s.Holes.Skip(next, 0, now) // they stay as they are if the offsets are used up
 	return holes
+}
+
+// CompleteAlone tells whether one replica has every confirmed message, if all others are lost.
+func (s *Stream) CompleteAlone(own protocol.Remains) bool {
+	answers := []protocol.Remains{own}
+	return !s.NeedsRecovery(answers) || s.PlanRecovery(answers).Complete
+}
+
+// WithHoles returns the state with other offset gaps for some streams. It is no command, because it is
+// only for the snapshot with which a stopped node continues alone. It needs Release04.
+func (s *State) WithHoles(holes map[chunk.Incarnation]chunk.Holes) (*State, error) {
+	e := &edit{State: *s}
+	for old := range s.Streams() {
+		if list, changed := holes[old.Incarnation]; changed {
+			stream := *old
+			if r := stream.setHoles(list); r != nil {
+				return nil, r
+			}
+			e.putStream(&stream)
+		}
+	}
+	return &e.State, nil
 }
 
 // FirstAfterLoss returns where a new log begins if no copy of the old one is left. It follows the bucket's

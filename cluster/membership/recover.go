@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/raftstore"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -24,6 +25,8 @@ type Recovery struct {
 	// Kept counts the streams with a replica on the node. Lost names the others.
 	Kept int      `json:"kept_streams"`
 	Lost []string `json:"lost_streams"`
+	// Catalog is the metadata before the recovery.
+	Catalog *catalog.State `json:"-"`
 }
 
 // PlanRecovery tells what Recover would do with the data directory of a stopped node.
@@ -37,7 +40,7 @@ func PlanRecovery(dir string) (_ Recovery, err error) {
 	if err != nil {
 		return Recovery{}, err
 	}
-	r := Recovery{Node: id.Node, Cluster: id.Cluster, GivenUp: []protocol.NodeID{}, Lost: []string{}}
+	r := Recovery{Node: id.Node, Cluster: id.Cluster, GivenUp: []protocol.NodeID{}, Lost: []string{}, Catalog: state}
 	for n := range state.Nodes() {
 		if n.ID != id.Node {
 			r.GivenUp = append(r.GivenUp, n.ID)
@@ -57,8 +60,8 @@ func PlanRecovery(dir string) (_ Recovery, err error) {
 // Recover makes a stopped node the only member of its cluster, after a majority of the voters was
 // lost for good. Every entry in its log counts as committed. At the next start the catalog drops
 // the other nodes, and every stream without a replica on this one. The other nodes must never
-// return with their old data.
-func Recover(dir string) (err error) {
+// return with their old data. holes replaces the offset gaps of some streams.
+func Recover(dir string, holes map[chunk.Incarnation]chunk.Holes) (err error) {
 	id, store, err := openForRecovery(dir)
 	if err != nil {
 		return err
@@ -70,7 +73,7 @@ func Recover(dir string) (err error) {
 	if err := id.Write(dir); err != nil {
 		return err
 	}
-	if err := metaraft.ForceAlone(store, id.Node); err != nil {
+	if err := metaraft.ForceAlone(store, id.Node, holes); err != nil {
 		return err
 	}
 	return errors.Join(identity.RemoveAddressBook(dir), vfs.OS{}.SyncDir(dir))

@@ -10,19 +10,33 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/raftstore"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // ForceAlone makes node the only voter in a stopped node's store. Every entry in the store
-// then counts as committed.
-func ForceAlone(s *raftstore.Store, node protocol.NodeID) error {
+// then counts as committed. The same snapshot gives streams their offset gaps, so no crash can separate the two.
+func ForceAlone(s *raftstore.Store, node protocol.NodeID, holes map[chunk.Incarnation]chunk.Holes) error {
 	m, failed := offlineMachine()
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = raft.ServerID(node), hclog.NewNullLogger()
-	if err := raft.RecoverCluster(config, m, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
+	if err := raft.RecoverCluster(config, recoveringMachine{m, holes}, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
 		return fmt.Errorf("recover metadata: %w", errors.Join(err, *failed))
 	}
 	return nil
+}
+
+// recoveringMachine adds offset gaps to a machine's snapshot.
+type recoveringMachine struct {
+	*machine
+	holes map[chunk.Incarnation]chunk.Holes
+}
+
+func (m recoveringMachine) Snapshot() (_ raft.FSMSnapshot, err error) {
+	if m.state, err = m.state.WithHoles(m.holes); err != nil {
+		return nil, err
+	}
+	return m.machine.Snapshot()
 }
 
 // offlineMachine returns a machine without subscribers, and a pointer to the error with which it fails.

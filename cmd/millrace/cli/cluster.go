@@ -16,7 +16,6 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -332,73 +331,6 @@ func noMember(name string, c admin.Cluster) error {
 		names = append(names, m.Node)
 	}
 	return terminal.Fail(terminal.NotFound, "%q is not a member of the cluster", name).Because("its members are " + strings.Join(names, ", "))
-}
-
-func clusterRecover(t *terminal.Terminal) *cobra.Command {
-	var dir, format string
-	var sure, dryRun bool
-	cmd := &cobra.Command{
-		Use: "recover", Short: "rebuild the cluster from one node after a majority is lost for good", Args: command.Arguments(0, 0),
-		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
-so many of the nodes that vote on metadata are lost for ever that no majority can come
-back.
-
-You lose the messages, stored offsets and changes that the lost nodes have confirmed and
-this one has not got. You also lose every stream without a replica on this node. A damaged
-replica goes on with the messages before its damaged end. The other nodes are no longer
-members. They must never come back with their old data, but they can join again with an
-empty directory. If only some streams have lost their majority, use millrace stream recover.
-
-Choose the node with the newest data, and start it afterwards as usual. Run the command as
-root or as the node's user; the files keep their owner.`,
-		Example: command.Examples(
-			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what would be lost",
-			"millrace cluster recover --data-dir /var/lib/millrace", "asks for the node's name first"),
-	}
-	cmd.Flags().StringVar(&dir, "data-dir", dataDirOf(t), "the stopped node's folder (MILLRACE_DATA__DIR)")
-	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
-	command.AddFormat(cmd, &format)
-	cmd.RunE = func(*cobra.Command, []string) error {
-		plan, err := membership.PlanRecovery(dir)
-		if err != nil {
-			return recoveryProblem(err)
-		}
-		if dryRun {
-			return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "would be") })
-		}
-		if !sure {
-			var warning strings.Builder
-			_ = showRecovery(&warning, plan, "will be")
-			if !t.InTTY {
-				return terminal.Usage("there is no terminal to confirm on:\n%s", terminal.Paragraph(strings.TrimRight(warning.String(), "\n"))).Suggest("--i-understand-data-loss   to skip the confirmation")
-			}
-			if err := terminal.Confirm(t, warning.String(), string(plan.Node)); err != nil {
-				return err
-			}
-		}
-		if err := membership.Recover(dir); err != nil {
-			return recoveryProblem(err)
-		}
-		return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "are") })
-	}
-	return cmd
-}
-
-func recoveryProblem(err error) error {
-	return terminal.Fail(terminal.Failed, "the metadata can't be recovered: %w", err).
-		Because("it is safe to try again").
-		Suggest("stop the node first; --data-dir must be the folder that it was started with")
-}
-
-func showRecovery(w io.Writer, r membership.Recovery, tense string) error {
-	var nodes []string
-	for _, n := range r.GivenUp {
-		nodes = append(nodes, string(n))
-	}
-	_, err := terminal.Fprintf(w, "Node %s goes on alone as cluster %s.\nGiven up %s: %s\nStreams: %d kept, %d %s lost%s\n",
-		r.Node, r.Cluster, tense, cmp.Or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, nameList(r.Lost))
-	return err
 }
 
 // nameList formats the first few names in parentheses.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,8 +29,8 @@ It leaves all other streams alone. A super stream stands for its partitions.
 
 Use it only if the missing replicas are lost for good, and make sure that their nodes are
 stopped. You lose the messages and stored offsets that only they have, and the damaged end of
-the copy. New messages follow a hole of at least 10^11 offsets, so that running consumers miss
-none. The command says where each stream goes on, and asks.
+the copy. New messages follow an offset gap, so that no consumer skips one. The command says
+where each stream goes on and which consumers of other streams may be ahead, and asks.
 
 The stream then has one replica until the cluster has copied it. A node that returns later
 moves its old replica to the folder quarantine in its data directory.`,
@@ -42,7 +43,8 @@ moves its old replica to the folder quarantine in its data directory.`,
 	q.DefaultTimeout(cmd, time.Minute)
 	cmd.Flags().BoolVar(&request.All, "all", false, "every stream that needs it, in all virtual hosts unless --vhost is given")
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only say what may be lost")
-	cmd.Flags().BoolVar(&request.NoHole, "no-hole", false, "reuse the offsets of the lost messages; consumers that have read those then skip new ones")
+	command.AddNoGap(cmd, &request.NoHole)
+	cmd.Flags().BoolVar(&request.NoHole, "no-hole", false, "the same as --no-gap")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if request.All == (len(args) > 0) {
@@ -60,8 +62,8 @@ moves its old replica to the folder quarantine in its data directory.`,
 				return err
 			}
 		}
-		var done admin.Recovered
-		if err := q.Call(cmd.Context(), "POST", recoverPath, request, &done); err != nil {
+		done, err := q.recoverStreams(cmd.Context(), request)
+		if err != nil {
 			return err
 		}
 		if err := output.PrintOne(t.Out, q.format, done, func(w io.Writer) error { return showRecovered(w, done) }); err != nil {
@@ -75,11 +77,37 @@ moves its old replica to the folder quarantine in its data directory.`,
 	return cmd
 }
 
+// streamRecovery is the plan or the result of stream recover.
+type streamRecovery struct {
+	admin.Recovered
+	Ahead []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
+}
+
+func (q *vhostCall) recoverStreams(ctx context.Context, request admin.Recover) (r streamRecovery, err error) {
+	err = q.Call(ctx, "POST", recoverPath, request, &r.Recovered)
+	if err == nil && slices.ContainsFunc(r.Streams, isShortened) {
+		r.Ahead = q.ConsumersAhead(ctx, besideShortened(r.Streams))
+	}
+	return r, err
+}
+
+// isShortened reports whether a recovery may lose confirmed messages of a stream.
+func isShortened(s admin.RecoveredStream) bool { return s.From != "" && !s.Complete }
+
+// besideShortened selects the streams whose consumers may have published what another stream loses. A
+// stream's own offsets are in its log, so they are never ahead of it.
+func besideShortened(streams []admin.RecoveredStream) func(vhost, stream string) bool {
+	shortened := slices.DeleteFunc(slices.Clone(streams), func(s admin.RecoveredStream) bool { return !isShortened(s) })
+	return func(vhost, stream string) bool {
+		return slices.ContainsFunc(shortened, func(s admin.RecoveredStream) bool { return s.VHost != vhost || s.Stream != stream })
+	}
+}
+
 // confirmRecover shows the plan and asks the user. It returns the plan that the user has seen.
 func (q *vhostCall) confirmRecover(ctx context.Context, t *terminal.Terminal, request admin.Recover) (string, error) {
-	var plan admin.Recovered
 	request.DryRun = true
-	if err := q.Call(ctx, "POST", recoverPath, request, &plan); err != nil || continuing(plan) == 0 {
+	plan, err := q.recoverStreams(ctx, request)
+	if err != nil || continuing(plan) == 0 {
 		return plan.Plan, err
 	}
 	if err := showRecovered(t.Err, plan); err != nil {
@@ -94,7 +122,7 @@ func (q *vhostCall) confirmRecover(ctx context.Context, t *terminal.Terminal, re
 	return plan.Plan, terminal.Confirm(t, warning, name)
 }
 
-func continuing(r admin.Recovered) (count int) {
+func continuing(r streamRecovery) (count int) {
 	for i := range r.Streams {
 		if r.Streams[i].Error == "" {
 			count++
@@ -103,22 +131,33 @@ func continuing(r admin.Recovered) (count int) {
 	return count
 }
 
-func showRecovered(w io.Writer, r admin.Recovered) error {
+func showRecovered(w io.Writer, r streamRecovery) error {
 	if len(r.Streams) == 0 {
 		_, err := fmt.Fprintln(w, "nothing to do: no stream lacks a majority")
 		return err
 	}
 	for i := range r.Streams {
-		s := &r.Streams[i]
-		name := s.Stream
-		if s.VHost != "/" {
-			name += " in " + s.VHost
-		}
-		if _, err := terminal.Fprintf(w, "%s: %s\n", name, recoveredText(s, r.DryRun)); err != nil {
+		if err := showRecoveredStream(w, &r.Streams[i], r.DryRun); err != nil {
 			return err
 		}
 	}
-	return nil
+	return showConsumerAdvice(w, r.Streams, r.Ahead)
+}
+
+func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) error {
+	name := s.Stream
+	if s.VHost != "/" {
+		name += " in " + s.VHost
+	}
+	_, err := terminal.Fprintf(w, "%s: %s\n", name, recoveredText(s, dryRun))
+	return err
+}
+
+func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead) error {
+	if slices.ContainsFunc(streams, isShortened) {
+		fmt.Fprintln(w, output.StopConsumers)
+	}
+	return output.PrintAhead(w, ahead)
 }
 
 func recoveredText(s *admin.RecoveredStream, dryRun bool) string {
@@ -143,6 +182,9 @@ func recoveredText(s *admin.RecoveredStream, dryRun bool) string {
 	}
 	if s.ContinuesAt > s.NextOffset {
 		text += fmt.Sprintf("; new ones begin at offset %d", s.ContinuesAt)
+		if dryRun {
+			text += " or above"
+		}
 	}
 	if s.DamagedSegments > 0 {
 		text += "; it has " + output.Plural(s.DamagedSegments, "damaged segment")

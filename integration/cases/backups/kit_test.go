@@ -40,6 +40,9 @@ type report struct {
 	Next                 uint64 `json:"next_offset"`
 	Resumed              uint64 `json:"resumed_messages"`
 	Streams              []report
+	Stream               string
+	ContinuesAt          uint64                                       `json:"continues_at"`
+	Ahead                []struct{ Stream, Reference, Rewind string } `json:"consumers_ahead"`
 }
 
 func (r report) digests() map[string]string {

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// awaitComplete waits for a claim that says that the bucket lacks nothing of a stream up to a time.
+// awaitComplete waits for a claim that says that the bucket lacks nothing up to a time, and that names a stream.
 func (s *saver) awaitComplete(stream chunk.Incarnation, at int64) {
 	s.T.Helper()
 	rig.Eventually(s.T, "a claim that covers the time", func() bool {
@@ -28,7 +28,14 @@ func (s *saver) awaitComplete(stream chunk.Incarnation, at int64) {
 			return false
 		}
 		c, err := saving.ReadClaim(s.T.Context(), s.folder(), v.Claims[len(v.Claims)-1])
-		return err == nil && int64(min(c.Manifest.Complete, c.Streams[stream].Complete)) >= at
+		if err != nil {
+			return false
+		}
+		complete := min(c.Manifest.Complete, c.Streams[stream].Complete)
+		for _, other := range c.Streams {
+			complete = min(complete, other.Complete)
+		}
+		return int64(complete) >= at
 	})
 }
 
@@ -119,8 +126,8 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	remedy.Ends()
 	s.Node.Run(t, suggested(t, resumed.Text(), orders.String(), "whole")...).Want(0, fmt.Sprint(s.Next["orders"], " messages"))
 
+	s.Next["orders"] = int(s.Describe("orders").ContinuesAt) + 1
 	s.Node.StartCommand(t, strings.NewReader("after the hole\n"), "publish", "orders").Finish().Want(0)
-	s.Next["orders"] = 1e12 + 1
 	s.awaitSaved("orders")
 	s.run(0, "bucket verify --read")
 	last, _ := s.objectsOf(orders).LastRestorePoint()

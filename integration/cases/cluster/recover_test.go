@@ -113,6 +113,8 @@ func TestRecover_majorityIsLost(t *testing.T) {
 	c, s, with, without := ordersOn(t, 5, 3)
 	stranger, voter, survivor, asked := with[0], with[1], with[2], without[0]
 	rig.WantCommand(t, asked, "stream recover --all --yes", 0, "nothing to do")
+	rig.WantCommand(t, asked, "stream create carts --replicas 5", 0, "")
+	rig.WantCommand(t, asked, "tracking set carts checkout 7", 0, "")
 	survivor.Kill()
 	conn := c.Dial(stranger)
 	rig.PublishOrders(t, conn, harness.NewLedger(), 9, 50)
@@ -126,7 +128,16 @@ func TestRecover_majorityIsLost(t *testing.T) {
 
 	remedy := awaitStranded(t, asked)
 	awaitPlan(t, asked, "would continue from the copy on "+survivor.Name)
-	rig.WantCommand(t, asked, "stream recover --all", 2, "messages from offset 100 on may be lost; new ones begin at offset 1000000000000")
+	awaitPlan(t, asked, "-- carts checkout first")
+	plan := func() (r admin.Recovered) {
+		harness.Must(t, asked.Call("POST", "/api/v1/cluster/recover-streams", admin.Recover{All: true, DryRun: true}, &r))
+		return r
+	}
+	earlier := plan()
+	rig.WantCommand(t, asked, "stream recover --all", 2, "messages from offset 100 on may be lost; new ones begin at offset ")
+	if later := plan(); later.Plan != earlier.Plan || later.Streams[0].ContinuesAt <= earlier.Streams[0].ContinuesAt {
+		t.Errorf("want the same plan with a later gap: %+v, then %+v", earlier, later)
+	}
 	asked.Request("POST", "/api/v1/cluster/recover-streams", admin.Recover{All: true, Plan: "another"}).Want(t, 412)
 	awaitStranded(t, asked)
 	remedy.Run("stream recover --all --yes", "orders: continues from the copy on "+survivor.Name)
@@ -137,7 +148,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 		}
 		return nil
 	})
-	s.Ledger.Hole(100, 1e12) // consumers have read up to 150
+	s.Ledger.Hole(100, c.Stats(survivor, s).ContinuesAt) // consumers have read up to 150
 	publishOrders(c, survivor, 2, 20)
 
 	c.Cluster.Restart(stranger, voter)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
@@ -63,10 +64,13 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 				harm(t, n, streams)
 				problem := rig.AwaitProblem(t, n, "stream_no_majority")
 				way(t, n, problem)
-				for _, r := range streams {
-					r.afterHole = 1e12
-				}
 				problem.Ends()
+				for _, r := range streams {
+					r.afterHole = rig.GetJSON[admin.Stream](t, n, "/api/v1/streams/%2F/"+r.stream).ContinuesAt
+				}
+				if streams[0].afterHole == 0 {
+					t.Error("the stream that has lost messages has no offset gap at its end")
+				}
 				wantHealthy(t, n, streams...)
 				backup := filepath.Join(t.TempDir(), "backup")
 				rig.WantCommand(t, n, "backup "+backup, 0, "")

@@ -66,7 +66,7 @@ func TestRemedy_ofAMajorityThatIsLostForGood(t *testing.T) {
 	remedy := rig.AwaitProblem(t, n1, "no_majority")
 	remedy.Names("cluster recover")
 	n1.Stop()
-	harness.Run(t, "cluster", "recover", "--i-understand-data-loss", "--data-dir", n1.DataDir)
+	harness.Run(t, "cluster", "recover", "--no-gap", "--i-understand-data-loss", "--data-dir", n1.DataDir)
 	n1.Restart()
 	remedy.Ends()
 	c.Nodes = c.Nodes[:1]
