@@ -5,6 +5,7 @@
 //
 //	export   stream ─▶ source ─▶ cut ─▶ chunks …
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
+//	mirror   fetch ─▶ chunks … ─▶ fetch …
 //
 // The calls "cut" and "room" return a restore point and the nodes' free space.
 //
@@ -17,5 +18,5 @@
 //
 // freespace.go keeps a restore from filling a disk. routes.go runs on the node that receives a
 // call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
-// stream that has no leader.
+// stream that has no leader. fetch.go and ahead.go save mirrors their round trips.
 package backup

@@ -85,13 +85,17 @@ func (l local) restorePoint(r *admin.Request) (any, error) {
 	return l.answerRestorePoint(r, point), nil
 }
 
-func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
-	s := l.stream
-	batch := archive.Batch{Description: DescriptionOf(s)}
+func (l local) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
+	batch := &archive.Batch{Description: DescriptionOf(l.stream)}
 	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(point.Time)).UTC(), archive.Extent{First: point.First, Next: point.Next, Holes: point.Holes}
 	batch.Description.Skips = point.Skips
-	batch.Offsets, batch.Sequences = ReferencesOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
-	body := batch.Encode()
+	batch.Offsets, batch.Sequences = ReferencesOf(point, withStarts)
+	return batch
+}
+
+func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
+	s := l.stream
+	body := l.batchOf(point, r.Query("starts") == "true").Encode() // commands and mirrors of release 0.3 can't read starts
 	if len(body) > forwardedRestorePointBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
 			"%q has more references than one node can pass to another", s.Name)
@@ -151,9 +155,12 @@ func (l local) chunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	commit, _ := l.replica.Committed()
-	batch, err := l.read(r.Context(), from, to, commit, r.Query("shared") == "true")
+	batch, err := l.read(r.Context(), from, to, commit, r.Query("shared") == "true", BatchBytes)
 	if err != nil {
 		return nil, err
+	}
+	if r.Query("end") == "true" {
+		return binary(appendEnd(batch.Encode(), batch.Chunks, to)), nil
 	}
 	return binary(batch.Encode()), nil
 }
@@ -171,7 +178,7 @@ func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
 const bucketWait = 10 * time.Second
 
 // read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
-func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool) (batch archive.Batch, _ error) {
+func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool, bytesMax int) (batch archive.Batch, _ error) {
 	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
 	if err != nil {
 		return batch, err
@@ -194,7 +201,7 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		if c.BaseOffset < l.stream.Origin.FirstOffset {
 			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one
 		}
-		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
+		if size += c.Size(); size > bytesMax && len(batch.Chunks) > 0 {
 			break
 		}
 		if shared {

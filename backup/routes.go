@@ -87,13 +87,27 @@ type Finish struct {
 type service struct {
 	admin.Parts
 	peers               *admin.Peers
-	slots               chan struct{}
+	slots               slots
+	fetchSlots          map[time.Duration]slots // by how long the fetch waits
 	mirrorRestorePoints *mirrorRestorePoints
+}
+
+// slots is a semaphore.
+type slots chan struct{}
+
+func (s slots) take(ctx context.Context) (release func(), _ error) {
+	select {
+	case s <- struct{}{}:
+		return func() { <-s }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // Extend adds the calls to a server that is not serving yet.
 func Extend(server *admin.Server, parts admin.Parts) {
-	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce), new(mirrorRestorePoints)}
+	s := &service{Parts: parts, peers: server.Peers, slots: make(slots, callsAtOnce), mirrorRestorePoints: new(mirrorRestorePoints)}
+	s.fetchSlots = map[time.Duration]slots{FetchWait: make(slots, fetchesAtOnce), SlowFetchWait: make(slots, fetchesAtOnce)}
 	route := func(method, path string, handle admin.Handler) admin.Route {
 		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
 	}
@@ -106,7 +120,8 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("POST", Path+"probe", probe),
 		route("POST", Path+"begin", s.begin),
 		route("GET", Path+"cut", s.forward),
-		route("GET", Path+"chunks", s.forward),
+		route("GET", Path+"chunks", s.chunks),
+		route("POST", Path+"fetch", s.fetch),
 		route("POST", Path+"append", s.forward),
 		route("POST", Path+"finish", s.forward),
 	)
@@ -114,6 +129,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("GET", ownFreeSpacePath, s.ownFreeSpace),
 		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.restorePoint)),
 		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
+		route("POST", leaderPrefix+Path+"fetch", s.fetchAtLeader),
 		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),
 		route("POST", leaderPrefix+Path+"finish", s.atReplica(local.finish)),
 		route("GET", copyPrefix+Path+"state", s.atReplica(local.copyState)),
@@ -295,15 +311,19 @@ func (s *service) forward(r *admin.Request) (any, error) {
 		node = named
 		prefix = copyPrefix
 	}
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
+	release, err := s.slots.take(r.Context())
+	if err != nil {
+		return nil, err
 	}
+	defer release()
 	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, bodyBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
+	}
+	if len(body) > 0 { // the time of the upload does not count, because the client's link may be slow
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), callTimeout)
+		defer cancel()
+		r.Request = r.WithContext(ctx)
 	}
 	if len(body) > 0 && stream.Restoring() {
 		if node := s.shortNode(r, stream, len(body)); node != "" {

@@ -170,7 +170,7 @@ func (l local) copyChunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	for {
-		batch, err := l.read(r.Context(), from, to, own.Tail.LSN, true)
+		batch, err := l.read(r.Context(), from, to, own.Tail.LSN, true, BatchBytes)
 		damage, damaged := errors.AsType[*segstore.DamageError](err)
 		lack, lacking := errors.AsType[*segstore.LackError](err)
 		switch {

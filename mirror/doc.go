@@ -9,6 +9,8 @@
 //	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
 //	Millrace ── backup calls ─▶ millrace.go ─┘
 //
+// The workers of a feed from Millrace share their polls (fetch.go). A backlog gets a transfer of its own.
+//
 // A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
 // promotion asks the source for them (inspect.go). Read tail.go first, then worker.go.
 //

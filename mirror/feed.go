@@ -84,9 +84,11 @@ func routingOf(view *catalog.State, f *catalog.Feed, o *offer, notes []Mirror) *
 }
 
 // each calls do for all indexes below n, some at a time.
-func each(n int, do func(int)) {
+func each(n int, do func(int)) { eachOf(n, stepsAtOnce, do) }
+
+func eachOf(n, atOnce int, do func(int)) {
 	var all errgroup.Group
-	all.SetLimit(stepsAtOnce)
+	all.SetLimit(atOnce)
 	for i := range n {
 		all.Go(func() error {
 			do(i)

@@ -2,7 +2,7 @@ package mirror
 
 import (
 	"context"
-	"io"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,8 +16,9 @@ type race[T any] struct {
 	// silence starts.
 	tries, spares int
 	timeout       time.Duration
-	// try calls alive whenever it makes progress.
-	try func(ctx context.Context, n int, alive func()) (T, error)
+	// try may call win when its answer begins. That succeeds for one attempt, whose outcome is then the race's.
+	// The others end, because a second copy of the answer would only take bandwidth from the first.
+	try func(ctx context.Context, n int, win func() bool) (T, error)
 }
 
 // run returns the first result, or the last failure.
@@ -25,50 +26,50 @@ func (r race[T]) run(ctx context.Context) (none T, failure error) {
 	type answer struct {
 		value T
 		err   error
+		won   bool
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	decided, decide := context.WithCancel(context.Background())
+	defer decide()
+	var taken atomic.Bool
 	answers := make(chan answer, r.tries+r.spares)
+	attempt := func(n int) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		exempt := context.AfterFunc(decided, cancel)
+		var a answer
+		a.value, a.err = r.try(ctx, n, func() bool {
+			if taken.CompareAndSwap(false, true) {
+				a.won = true
+				exempt()
+				decide()
+			}
+			return a.won
+		})
+		answers <- a
+	}
 	silence := time.NewTimer(r.timeout)
 	defer silence.Stop()
-	alive := func() { silence.Reset(r.timeout) }
 	started, running := 0, 0
-	start := func() {
-		alive()
-		go func(n int) {
-			value, err := r.try(ctx, n, alive)
-			answers <- answer{value, err}
-		}(started)
-		started++
-		running++
+	start := func(most int) {
+		if started < most && !taken.Load() {
+			silence.Reset(r.timeout)
+			go attempt(started)
+			started++
+			running++
+		}
 	}
-	for start(); running > 0; {
+	for start(1); running > 0; {
 		select {
 		case <-silence.C:
-			if started < r.tries+r.spares {
-				start()
-			}
+			start(r.tries + r.spares)
 		case a := <-answers:
-			if a.err == nil {
-				return a.value, nil
+			if a.err == nil || a.won {
+				return a.value, a.err
 			}
 			running--
 			failure = a.err
-			if started < r.tries {
-				start()
-			}
+			start(r.tries)
 		}
 	}
 	return none, failure
-}
-
-// livelyReader reports each read.
-type livelyReader struct {
-	io.ReadCloser
-	alive func()
-}
-
-func (r livelyReader) Read(p []byte) (int, error) {
-	r.alive()
-	return r.ReadCloser.Read(p)
 }

@@ -20,12 +20,12 @@ func TestRace(t *testing.T) {
 		"ffa":   "0 failed after 0s", // a spare follows only a silence
 		"za":    "1 <nil> after 2s",
 		"zza":   "2 <nil> after 4s",
-		"sa":    "0 <nil> after 9s", // slow, but alive
+		"sa":    "0 <nil> after 9s", // it has begun
 		"zzzza": "0 timed out after 34s",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			n, err := race[int]{tries: 2, spares: 1, timeout: hedgeAfter, try: func(ctx context.Context, n int, alive func()) (int, error) {
+			n, err := race[int]{tries: 2, spares: 1, timeout: hedgeAfter, try: func(ctx context.Context, n int, win func() bool) (int, error) {
 				switch script[n] {
 				case 'f':
 					return 0, errors.New("failed")
@@ -36,10 +36,9 @@ func TestRace(t *testing.T) {
 					}
 					return 0, errors.New("timed out")
 				case 's':
-					for range 9 {
-						time.Sleep(time.Second)
-						alive()
-					}
+					win()
+					time.Sleep(9 * time.Second)
+					return n, ctx.Err()
 				}
 				return n, nil
 			}}.run(t.Context())

@@ -169,7 +169,9 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 		}
 		there = logState{point.Description.First, point.Description.Next, storedOffsets{}}
 		for _, o := range point.Offsets {
-			there.offsets[o.Reference] = o.Offset
+			if !o.AtStart() { // older sources send none
+				there.offsets[o.Reference] = o.Offset
+			}
 		}
 		return there, nil
 	}

@@ -1,15 +1,16 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -25,9 +26,11 @@ const (
 // the chunks up to it, and then makes the sequences and stored offsets equal to the restore point's.
 type fromMillrace struct {
 	*worker
-	tail *tail
+	tail   *tail
+	remote remoteStream
 
 	checked   bool              // the source has the mirror's last chunk
+	checkedIn chunk.Epoch       // the epoch of the source's leader at that check; 0 if unknown
 	aliases   map[uint32]string // of long references, in the source's present segment
 	sequences map[string]uint64 // after the last round
 }
@@ -41,13 +44,10 @@ func newFromMillrace(w *worker, t *tail, has []replication.TrackedSequence) *fro
 }
 
 func (f *fromMillrace) follow(ctx context.Context) error {
-	stream, err := f.source.lookUp(ctx, f.stream.Name)
-	if err != nil {
-		return err
-	}
+	f.remote = remoteStream{name: f.stream.Name, late: errors.Is(f.seen().failure, errLate)}
 	for pause := pollMin; ; pause = min(2*pause, pollMax) {
 		before := f.seen().changes
-		if err := f.round(ctx, stream); err != nil {
+		if err := f.round(ctx); err != nil {
 			return err
 		}
 		if f.seen().changes != before {
@@ -59,12 +59,14 @@ func (f *fromMillrace) follow(ctx context.Context) error {
 	}
 }
 
-func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) error {
+func (f *fromMillrace) round(ctx context.Context) error {
 	began, t := time.Now(), f.tail
-	point, err := f.source.restorePoint(ctx, stream, f.parts.Cluster.View().Agreed() >= catalog.Release04)
+	q := backup.FetchRequest{Epoch: f.checkedIn, Anchor: t.anchor(), Next: t.next}
+	fetched, err := f.source.refresh(ctx, &f.remote, q)
 	if err != nil {
 		return err
 	}
+	point := f.remote.point
 	if name := point.Description.Name; name != f.stream.Name { // the next attempt looks the name up again
 		return sourceFailed(fmt.Errorf("it has renamed the stream to %q", name))
 	}
@@ -83,9 +85,10 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 		return err
 	}
 	if extent.Next > t.next || !f.checked {
-		if err := f.copyChunks(ctx, stream, point); err != nil {
+		if err := f.copyChunks(ctx, q.From(f.remote.epoch, extent.First), fetched); err != nil {
 			return err
 		}
+		f.checkedIn = f.remote.epoch
 	}
 	f.checked, t.batch.Sequences = true, f.correctSequences(point)
 	offsets := offsetsOf(point, func(chunk.Offset) bool { return true })
@@ -101,13 +104,14 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 	return nil
 }
 
-// copyChunks reads from the mirror's last chunk on, so every round checks that the source still has it.
-func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation, point *archive.Batch) error {
+// copyChunks copies from an offset up to the restore point. The first chunks may have come with that.
+func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetched []archive.Chunk) error {
+	point := f.remote.point
 	t, final := f.tail, map[chunk.LSN][]archive.Sequence{}
 	for _, s := range point.Sequences {
 		final[s.LSN] = append(final[s.LSN], s)
 	}
-	return f.source.chunks(ctx, stream, max(t.anchor(), point.Description.First), point.Description.Next, func(chunks []archive.Chunk) error {
+	use := func(chunks []archive.Chunk) error {
 		for i := range chunks {
 			c := &chunks[i]
 			if err := t.begins(c.Start()); err != nil {
@@ -124,7 +128,14 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 			return f.submit(ctx, t)
 		}
 		return f.write(ctx, t, offsetsOf(point, func(o chunk.Offset) bool { return o < t.next }), 0)
-	})
+	}
+	if len(fetched) > 0 {
+		from = fetched[len(fetched)-1].Next()
+		if err := use(fetched); err != nil {
+			return err
+		}
+	}
+	return f.source.chunks(ctx, f.remote.incarnation, from, point.Description.Next, use)
 }
 
 // sequencesOf returns the sequences that a chunk carries. Its marks may be lost, or use an alias that
@@ -197,81 +208,61 @@ func (s *source) lookUp(ctx context.Context, name string) (chunk.Incarnation, er
 	return stream.Incarnation, nil
 }
 
-func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error) {
-	body, err := s.get(ctx, backup.Path+call)
-	if err != nil {
-		return nil, err
-	}
-	batch, err := archive.DecodeBatch(body)
-	if err != nil {
-		return nil, sourceFailed(err)
-	}
-	return batch, nil
-}
+// A transfer passes its chunks on once they have batchBytesTarget, or after groupFor. So a slow link stores what it
+// has carried, also if the transfer breaks.
+const groupFor = 100 * time.Millisecond
 
-// restorePoint asks the source for a restore point. With starts set, its offsets include those that are
-// tracking.AtStart.
-func (s *source) restorePoint(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
-	point, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
-	if err == nil && (point.Description == nil || point.Description.Next > chunk.CopiedOffsetMax || point.Description.First > point.Description.Next ||
-		point.Description.Skips.Check() != nil) {
-		return nil, sourceFailed(errors.New("its cut is malformed"))
-	}
-	return point, err
-}
-
-func (s *source) restorePointByName(ctx context.Context, name string) (*archive.Batch, error) {
-	stream, err := s.lookUp(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return s.restorePoint(ctx, stream, false)
-}
-
-// chunks passes the chunks between two offsets to use. It fetches the next batch while use runs.
+// chunks passes the chunks between two offsets to use.
 func (s *source) chunks(ctx context.Context, stream chunk.Incarnation, from, to chunk.Offset, use func([]archive.Chunk) error) (err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	fetched := make(chan []archive.Chunk)
-	var failure error
-	go func() {
-		defer close(fetched)
-		for from < to && failure == nil {
-			select {
-			case s.batches <- struct{}{}:
-			case <-ctx.Done():
-				failure = ctx.Err()
-				return
-			}
-			var chunks []archive.Chunk
-			if chunks, failure = s.chunksAt(ctx, stream, from, to); failure == nil {
-				from = chunks[len(chunks)-1].Next()
-			}
-			fetched <- chunks
-		}
-	}()
-	for chunks := range fetched {
-		if err == nil && len(chunks) > 0 {
-			if err = use(chunks); err != nil {
-				cancel()
-			}
-		}
-		<-s.batches
+	for from < to && err == nil {
+		from, err = s.transfer(ctx, stream, from, to, use)
 	}
-	if err != nil {
-		return err
-	}
-	return failure
+	return err
 }
 
-// chunksAt returns at least one chunk, of which the last ends after from.
-func (s *source) chunksAt(ctx context.Context, stream chunk.Incarnation, from, to chunk.Offset) ([]archive.Chunk, error) {
-	batch, err := s.batch(ctx, fmt.Sprintf("chunks?shared=true&incarnation=%s&from=%d&to=%d", stream, from, to))
-	if err != nil {
-		return nil, err
+// transfer makes one request, and returns the end of its chunks, which is after from.
+func (s *source) transfer(ctx context.Context, stream chunk.Incarnation, from, to chunk.Offset, use func([]archive.Chunk) error) (chunk.Offset, error) {
+	if err := s.transfers.take(ctx); err != nil {
+		return from, err
 	}
-	if n := len(batch.Chunks); n == 0 || batch.Chunks[n-1].Next() <= from {
-		return nil, sourceFailed(fmt.Errorf("it no longer has offset %d", from))
+	defer s.transfers.release()
+	group := chunkGroup{use: use, since: time.Now()}
+	q := promptGet(fmt.Sprintf("%schunks?shared=true&ahead=true&incarnation=%s&from=%d&to=%d", backup.Path, stream, from, to))
+	err := s.do(ctx, q, func(res *http.Response) error {
+		return backup.ReadChunks(res.Header.Get("Content-Type"), res.Body, group.add)
+	})
+	if err == nil && group.next <= from {
+		err = sourceFailed(fmt.Errorf("it no longer has offset %d", from))
 	}
-	return batch.Chunks, nil
+	return group.next, cmp.Or(group.flush(), err) // a failure of use is not the source's
+}
+
+// chunkGroup collects the chunks of a transfer.
+type chunkGroup struct {
+	use    func([]archive.Chunk) error
+	err    error // of use
+	chunks []archive.Chunk
+	bytes  int
+	since  time.Time
+	next   chunk.Offset
+}
+
+func (g *chunkGroup) add(c archive.Chunk) error {
+	g.chunks = append(g.chunks, c)
+	g.bytes += c.Size()
+	g.next = c.Next()
+	if g.bytes >= batchBytesTarget || time.Since(g.since) >= groupFor {
+		return g.flush()
+	}
+	return nil
+}
+
+func (g *chunkGroup) flush() error {
+	if len(g.chunks) > 0 {
+		g.err = g.use(g.chunks)
+	}
+	g.chunks = nil
+	g.bytes = 0
+	g.since = time.Now()
+	return g.err
 }

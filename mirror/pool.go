@@ -184,7 +184,7 @@ func (p *pool) search(ctx context.Context, addr string) (*client.Conn, error) {
 		tries = append([]string{addr}, p.addrs...)
 	}
 	var failures sync.Map // by address; one that has failed is not tried again
-	return race[*client.Conn]{tries: len(tries), spares: 1, timeout: hedgeAfter, try: func(ctx context.Context, n int, _ func()) (*client.Conn, error) {
+	return race[*client.Conn]{tries: len(tries), spares: 1, timeout: hedgeAfter, try: func(ctx context.Context, n int, _ func() bool) (*client.Conn, error) {
 		at := tries[n%len(tries)]
 		if failure, known := failures.Load(at); known {
 			return nil, failure.(error)

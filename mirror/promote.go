@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -161,7 +162,8 @@ func askLeaders(ctx context.Context, user string, peers *admin.Peers, path strin
 	all.Wait()
 }
 
-// atLeader takes one step of a promotion with the workers of this node.
+// atLeader takes one step of a promotion with the workers of this node. As many work together as share one
+// fetch, because a step may wait for a round trip to the source.
 func (s *Service) atLeader(step func(*worker, context.Context, mirrorState) (mirrorState, error)) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		var mirrorStates []mirrorState
@@ -172,7 +174,7 @@ func (s *Service) atLeader(step func(*worker, context.Context, mirrorState) (mir
 		if err != nil {
 			return nil, err
 		}
-		each(len(mirrorStates), func(i int) {
+		eachOf(len(mirrorStates), backup.FetchStreamsMax, func(i int) {
 			w, err := s.awaitWorker(r.Context(), view, mirrorStates[i].Stream)
 			if err == nil {
 				mirrorStates[i], err = step(w, r.Context(), mirrorStates[i])

@@ -118,6 +118,7 @@ func (s *Service) feed(f *catalog.Feed) *feedState {
 func (s *Service) newSource(f *catalog.Feed) (*source, error) {
 	from, err := newSource(f, &s.memory)
 	if err == nil {
+		from.takesStarts = func() bool { return s.parts.Cluster.View().Agreed() >= catalog.Release04 }
 		from.site = func() string { return s.parts.Cluster.View().Site(s.parts.Cluster.ID()) }
 	}
 	return from, err

@@ -1,15 +1,12 @@
 package mirror
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -18,25 +15,20 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-var (
-	errMissing = errors.New("the source has no such stream")
-	// errNotFound is the answer 404.
-	errNotFound = errors.New("404")
-)
+var errMissing = errors.New("the source has no such stream")
 
 func sourceFailed(err error) error { return fmt.Errorf("%w: %w", admin.ErrSource, err) }
 
 const (
-	// sourceTimeout bounds one request to a source.
+	// sourceTimeout is how long a source may be silent during a request.
 	sourceTimeout = 30 * time.Second
 	// listTimeout is how long one node of the source may work on a list before the next is asked too.
 	listTimeout = 8 * time.Second
-	// requestsAtOnce bounds one node's HTTP connections for a feed, and the batches in its memory.
+	// requestsAtOnce bounds one node's transfers of chunks for a feed, and separately its other calls for one stream.
 	requestsAtOnce = 16
 )
 
@@ -54,10 +46,16 @@ type shared struct {
 	feed *catalog.Feed
 	tls  *tls.Config
 	// site returns catalog.State.Site of this cluster.
-	site     func() string
-	http     *http.Client
-	current  atomic.Int64  // index of the URL that has answered last
-	batches  chan struct{} // has an entry for each batch in memory
+	site                 func() string
+	http                 *http.Client
+	current              atomic.Int64 // index of the URL that has answered last
+	calls, transfers     slots
+	fetcher, slowFetcher *fetcher
+	// takesStarts reports whether all nodes of this cluster know tracking.AtStart.
+	takesStarts func() bool
+	// lasts ends when the source is closed.
+	lasts    context.Context
+	end      context.CancelFunc
 	upstream sourceMirrors
 
 	mu     sync.Mutex
@@ -75,17 +73,26 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			return nil, err
 		}
 	}
-	common := &shared{feed: f, tls: settings, site: func() string { return "" }, batches: make(chan struct{}, requestsAtOnce), vhosts: map[string]*source{}}
+	common := &shared{feed: f, tls: settings, site: func() string { return "" }, vhosts: map[string]*source{}}
+	common.calls = make(slots, requestsAtOnce)
+	common.transfers = make(slots, requestsAtOnce)
+	common.takesStarts = func() bool { return false }
+	common.lasts, common.end = context.WithCancel(context.Background())
 	common.http = &http.Client{
-		Timeout: sourceTimeout,
 		// A redirect could take the password elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSClientConfig: settings.Clone(), TLSHandshakeTimeout: dialTimeout,
-			MaxConnsPerHost: requestsAtOnce, MaxIdleConnsPerHost: requestsAtOnce, IdleConnTimeout: time.Minute,
+			MaxIdleConnsPerHost: 2 * (requestsAtOnce + fetchesAtOnce), IdleConnTimeout: time.Minute,
 		},
 	}
-	return common.add(f.VHost, memory)
+	s, err := common.add(f.VHost, memory)
+	if err != nil {
+		return nil, err
+	}
+	s.fetcher = s.newFetcher(false)
+	s.slowFetcher = s.newFetcher(true)
+	return s, nil
 }
 
 // add creates the source for a virtual host. The caller holds the lock if other goroutines can reach c.
@@ -114,6 +121,7 @@ func (s *source) in(vhost string) *source {
 }
 
 func (s *source) close() {
+	s.end()
 	s.http.CloseIdleConnections()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,68 +162,6 @@ func tlsOf(s *catalog.FeedSource) (*tls.Config, error) {
 	return c, nil
 }
 
-// get makes a request that the source answers at once. The spare tries outlast an election there.
-func (s *source) get(ctx context.Context, path string) ([]byte, error) {
-	return s.fetch(ctx, path, hedgeAfter, 3)
-}
-
-// fetch asks one node of the source after the other, until one answers.
-func (s *source) fetch(ctx context.Context, path string, timeout time.Duration, spares int) ([]byte, error) {
-	type answer struct {
-		body []byte
-		at   int
-		err  error // errNotFound
-	}
-	first := int(s.current.Load())
-	a, err := race[answer]{tries: len(s.HTTP), spares: spares, timeout: timeout, try: func(ctx context.Context, n int, alive func()) (answer, error) {
-		at := (first + n) % len(s.HTTP)
-		body, err := s.call(ctx, http.MethodGet, s.HTTP[at], path, nil, alive)
-		if err != nil && !errors.Is(err, errNotFound) {
-			return answer{}, err
-		}
-		return answer{body, at, err}, nil
-	}}.run(ctx)
-	if err == nil {
-		s.current.Store(int64(a.at))
-	}
-	if err := cmp.Or(err, a.err); err != nil {
-		return nil, sourceFailed(err)
-	}
-	return a.body, nil
-}
-
-// call makes one request to one node.
-func (s *source) call(ctx context.Context, method, base, path string, content []byte, alive func()) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, base+path, bytes.NewReader(content))
-	if err != nil {
-		return nil, err
-	}
-	req.SetBasicAuth(s.User, s.Password)
-	if content != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	res, err := s.http.Do(req)
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return nil, fmt.Errorf("%s: %w", base, failed.Err)
-	} else if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(http.MaxBytesReader(nil, livelyReader{res.Body, alive}, definitions.BytesMax))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", base, err)
-	}
-	if res.StatusCode == http.StatusOK {
-		return body, nil
-	}
-	var failure struct{ Message, Reason string } // Millrace's and RabbitMQ's
-	_ = json.Unmarshal(body, &failure)           // the status is enough
-	if err = errNotFound; res.StatusCode != http.StatusNotFound {
-		err = fmt.Errorf("%d", res.StatusCode)
-	}
-	return nil, fmt.Errorf("%s answers %w %s %.200q", base, err, http.StatusText(res.StatusCode), failure.Message+failure.Reason)
-}
-
 func (s *source) getJSON(ctx context.Context, path string, into any) error {
 	body, err := s.get(ctx, path)
 	return decodeAnswer(body, err, into)
@@ -223,7 +169,7 @@ func (s *source) getJSON(ctx context.Context, path string, into any) error {
 
 // getList is getJSON for an answer that costs the source much, and so must not be asked for in haste.
 func (s *source) getList(ctx context.Context, path string, into any) error {
-	body, err := s.fetch(ctx, path, listTimeout, 0)
+	body, err := s.readAll(ctx, request{method: http.MethodGet, path: path, hedgeAfter: listTimeout})
 	return decodeAnswer(body, err, into)
 }
 

@@ -18,8 +18,8 @@ const (
 	// switchTimeout bounds how long a switch waits for demoted streams to become level and still, and an
 	// undo for their leaders. Publishers are refused on both sides meanwhile.
 	switchTimeout = time.Minute
-	// namesAtOnce lets the longest names of streams fit into one request to the source.
-	namesAtOnce = 32
+	// namesMax bounds the streams of one request, which the source must answer within sourceTimeout.
+	namesMax = 512
 )
 
 // switcher moves the publishers' side from a Millrace source to this cluster.
@@ -281,7 +281,7 @@ func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (
 		names[vhost] = append(names[vhost], s.Name)
 	}
 	for _, q.VHost = range slices.Sorted(maps.Keys(names)) {
-		for q.Streams = range slices.Chunk(names[q.VHost], namesAtOnce) {
+		for q.Streams = range slices.Chunk(names[q.VHost], namesAtOnce(names[q.VHost])) {
 			var outcomes []Outcome
 			if err := w.source.postJSON(w.r.Context(), Path+"/"+call+"?switch=true", q, &outcomes); err != nil {
 				return done, err
@@ -295,13 +295,24 @@ func (w *switcher) atSource(call string, q Request, streams []*catalog.Stream) (
 	return done, failure
 }
 
+// namesAtOnce returns how many of the names fit into one request, with space to spare for its other fields.
+func namesAtOnce(names []string) int {
+	count := namesMax
+	for _, name := range names {
+		text, _ := json.Marshal(name) // strings always encode
+		count = min(count, admin.BodyBytesMax*3/4/(len(text)+1))
+	}
+	return count
+}
+
 // postJSON makes an idempotent call, on one node of the source after the other.
 func (s *source) postJSON(ctx context.Context, path string, body, into any) (err error) {
 	text, _ := json.Marshal(body) // strings and numbers always encode
+	q := request{method: http.MethodPost, path: path, contentType: "application/json", body: text}
 	first := int(s.current.Load())
 	for i := range s.HTTP {
 		var answer []byte
-		if answer, err = s.call(ctx, http.MethodPost, s.HTTP[(first+i)%len(s.HTTP)], path, text, func() {}); err == nil {
+		if err = s.call(ctx, s.HTTP[(first+i)%len(s.HTTP)], q, readInto(&answer)); err == nil {
 			return decodeAnswer(answer, nil, into)
 		}
 	}

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"time"
@@ -41,7 +40,7 @@ func (s *source) upstreamFailure(name string) error {
 func (s *source) askUpstream() {
 	began, u := time.Now(), &s.upstream
 	var report Report
-	err := s.getList(context.Background(), Path, &report)
+	err := s.getList(s.lasts, Path, &report)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.asking = false

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -128,6 +129,18 @@ func DecodeBatch(body []byte) (*Batch, error) {
 		err = b.readRecord(d)
 	}
 	return &b, err
+}
+
+// ReadChunks reads an encoded batch, and passes each chunk to use as soon as it has arrived.
+func ReadChunks(r io.Reader, use func(Chunk) error) error {
+	d, err := newDecoder(r)
+	for err == nil && !d.atEnd() {
+		var b Batch
+		if err = b.readRecord(d); err == nil && len(b.Chunks) > 0 {
+			err = use(b.Chunks[0])
+		}
+	}
+	return err
 }
 
 func (b *Batch) encode(e *encoder) {

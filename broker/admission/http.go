@@ -28,9 +28,10 @@ const (
 	HeaderBytesMax = 64 << 10
 	headerTimeout  = 10 * time.Second
 	idleTimeout    = 2 * time.Minute // between two requests, as long as browsers keep them
-	// clientTimeout is how long a client may take to send a body, and to read
-	// part of an answer. Only a definitions file makes a body larger than 64 KiB.
+	// clientTimeout is how long a client may take to send bodyStepBytes of a body, and to read
+	// part of an answer. Only definitions and restores have larger bodies.
 	clientTimeout = 30 * time.Second
+	bodyStepBytes = 64 << 10
 	// One address gets at most 1/addressPart of the connections, so it can't crowd out the
 	// others.
 	addressPart = 2

@@ -143,3 +143,23 @@ func TestHTTPGuard_timeout(t *testing.T) {
 		}
 	})
 }
+
+func TestHTTPGuard_waitsForALargeBodyWhileItArrives(t *testing.T) {
+	for piece, arrives := range map[int]bool{64 << 10: true, 1: false} {
+		synctest.Test(t, func(t *testing.T) {
+			ended := make(chan error, 1)
+			network := serve(t, 10, clientTimeout, func(_ http.ResponseWriter, req *http.Request) {
+				_, err := io.Copy(io.Discard, req.Body)
+				ended <- err
+			})
+			conn := dial(t, network, fmt.Sprintf("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", 5*piece))
+			for range 5 {
+				time.Sleep(clientTimeout * 2 / 5)
+				_, _ = conn.Write(make([]byte, piece)) // the server may have given up
+			}
+			if err := <-ended; (err == nil) != arrives {
+				t.Errorf("pieces of %d bytes give %v", piece, err)
+			}
+		})
+	}
+}

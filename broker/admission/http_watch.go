@@ -23,8 +23,9 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 			c.waits.Store(0)
 		} else {
 			control := http.NewResponseController(w)
-			_ = control.SetReadDeadline(time.Now().Add(g.timeout)) // an ended connection needs none
-			req.Body = &httpBody{req.Body, func() {
+			extend := func() { _ = control.SetReadDeadline(time.Now().Add(g.timeout)) } // an ended connection needs none
+			extend()
+			req.Body = &httpBody{ReadCloser: req.Body, extend: extend, whole: func() {
 				_ = control.SetReadDeadline(time.Time{})
 				c.waits.Store(0)
 			}}
@@ -60,14 +61,19 @@ func ReserveForList(ctx context.Context, user string, bytes int) (*Claim, error)
 	return claim, nil
 }
 
-// httpBody wraps a request's body and calls whole at its end.
+// httpBody wraps a request's body. It calls extend after each bodyStepBytes, and whole at its end.
 type httpBody struct {
 	io.ReadCloser
-	whole func()
+	extend, whole func()
+	read          int // since the last step
 }
 
 func (b *httpBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
+	if b.read += n; b.read >= bodyStepBytes {
+		b.read = 0
+		b.extend()
+	}
 	if err == io.EOF && b.whole != nil {
 		b.whole()
 		b.whole = nil

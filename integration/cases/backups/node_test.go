@@ -293,11 +293,12 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 	for _, line := range []string{"user add ada", "user tags ada monitoring", "permission set ada / --read .*", "user add root", "user tags root administrator"} {
 		o.run(line)
 	}
-	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "GET room", "GET source", "POST probe", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish"} {
+	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "GET room", "GET source", "POST probe", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish", "POST fetch"} {
 		want(401, "", call, "orders", nil)
 		want(403, "ada", call, "orders", nil)
 	}
 	want(200, "root", "GET chunks", "orders", nil)
+	want(400, "root", "POST fetch", "orders", []byte("short"))
 	want(200, "root", "GET cut", "orders", nil)
 	for query, status := range map[string]int{"node=nobody": 400, "epoch=x&node=" + o.describe("orders").Leader: 400, "epoch=99&lsn=1&node=" + o.describe("orders").Leader: 410} {
 		want(status, "root", "GET cut?"+query, "orders", nil)

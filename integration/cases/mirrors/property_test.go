@@ -171,7 +171,7 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 	b.Run("mirror status dr --wait")
 	failures := rand.New(rand.NewPCG(uint64(seed), 1))
 	fail := func() { // no request, those for streams, or all
-		broken := []string{"none", "none", "/api/backup/c", "/"}[failures.IntN(4)]
+		broken := []string{"none", "none", "/api/backup/", "/"}[failures.IntN(4)]
 		way.set(func(r *http.Request) bool {
 			return !strings.HasPrefix(r.URL.Path, broken) || broken != "/" && strings.HasSuffix(r.URL.Path, "catalog")
 		})
@@ -183,7 +183,7 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 		}
 	}
 	if seed%8 < 2 { // the mirror learns of a message that it can't fetch, so no age of the report excuses it
-		way.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/chunks" })
+		way.setForStreams(func(r *http.Request) bool { return r.URL.Path != "/api/backup/chunks" })
 		harness.Must(t, send(a, "guest", "v1", "s1", "late"))
 		rig.Eventually(t, "a mirror is behind", func() bool {
 			return slices.ContainsFunc(rig.GetJSON[mirror.Report](t, b.Node, mirror.Path).Mirrors, func(m mirror.Mirror) bool {

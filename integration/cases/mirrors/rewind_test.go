@@ -47,7 +47,8 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	awaitCheckpoint(b, "dr")
 
 	invoices := describe(a, "invoices").Incarnation
-	way.set(func(r *http.Request) bool { return r.URL.Query().Get("incarnation") != invoices })
+	way.setForStreams(func(r *http.Request) bool { return r.URL.Query().Get("incarnation") != invoices })
+	b.Await("invoices", mirror.Unreachable, 0)
 	publish(t, conn, "invoices", "", 1)
 	a.Run("tracking set orders worker 4 --yes")
 	a.Run("tracking set orders newer 3")

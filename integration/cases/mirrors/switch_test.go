@@ -48,6 +48,11 @@ func wayTo(s rig.Site) *way {
 
 func (w *way) set(gate func(*http.Request) bool) { w.gate.Store(&gate) }
 
+// setForStreams is set for a gate that looks at the calls for single streams. It refuses the call for many.
+func (w *way) setForStreams(gate func(*http.Request) bool) {
+	w.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/fetch" && gate(r) })
+}
+
 // stopAt runs a function before the nth request with the path passes, and returns when it has.
 func (w *way) stopAt(path string, nth int32, do func()) (reached chan struct{}) {
 	var seen atomic.Int32

@@ -1,0 +1,80 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// Streams on all nodes of a source share their requests, and a backlog of many batches needs few. Mirrors go on
+// when a node of the source dies.
+func TestFromMillrace_needsNoRoundTripForEachStreamOrBatch(t *testing.T) {
+	t.Parallel()
+	const streams, batches = 12, 12
+	cluster := harness.StartCluster(t, 3)
+	a, b := rig.Site{T: t, Node: cluster.Nodes[0]}, rig.Site{T: t, Node: harness.Start(t)}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	a.Run("stream create backlog")
+	a.Publish(t, "backlog", slices.Repeat([][]byte{make([]byte, 500_000)}, 4*batches)...)
+	victim := cluster.Leader("backlog")
+	a.Node = cluster.Others(victim)[0]
+	conn, way := a.Connect(), wayTo(a)
+	for i := range streams {
+		harness.Must(t, conn.Create(t.Context(), fmt.Sprint("s", i), map[string]string{"queue-leader-locator": "balanced"}))
+	}
+	var single atomic.Int32
+	way.set(func(r *http.Request) bool {
+		if slices.Contains([]string{"stream", "cut", "chunks"}, path.Base(r.URL.Path)) {
+			single.Add(1)
+		}
+		return true
+	})
+	b.Run("mirror create dr", way.flag)
+	copyOneEach := func(next uint64) {
+		for i := range streams {
+			a.Publish(t, fmt.Sprint("s", i), []byte("m"))
+		}
+		for i := range streams {
+			b.Await(fmt.Sprint("s", i), mirror.Level, next)
+		}
+	}
+	copyOneEach(1)
+	b.Await("backlog", mirror.Level, 4*batches)
+	if n := single.Load(); n >= min(streams, batches) {
+		t.Errorf("%d requests were for a single stream", n)
+	}
+	rig.SameMessages(t, messages(b, "backlog", 4*batches), messages(a, "backlog", 4*batches))
+
+	victim.Kill()
+	for i := range streams {
+		rig.Eventually(t, "a living node leads", func() bool { return describe(a, fmt.Sprint("s", i)).Leads })
+	}
+	copyOneEach(2)
+}
+
+// A stream moves from release 0.4 to this one and back. Each copy has several batches.
+func TestSwitch_toAndFromRelease04(t *testing.T) {
+	t.Parallel()
+	a, b := rig.Site{T: t, Node: harness.Release04.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
+	a.Run("stream create s")
+	for _, next := range []uint64{10, 20} {
+		addUser(a, "mover", rig.SourcePassword, "administrator")
+		a.Publish(t, "s", slices.Repeat([][]byte{make([]byte, 500_000)}, 10)...)
+		a.Run("tracking set s c --yes", fmt.Sprint(next-1))
+		b.Run("mirror create dr", from(a))
+		b.Await("s", mirror.Level, next)
+		b.Run("mirror switch dr")
+		rig.SameMessages(t, messages(b, "s", next), messages(a, "s", next))
+		same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+		a, b = b, a
+	}
+}

@@ -1,0 +1,210 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// fetchLinger is how long a request waits for those of other streams.
+	fetchLinger = 10 * time.Millisecond
+	// fetchesAtOnce bounds a fetcher's calls in flight.
+	fetchesAtOnce = 4
+	// oldSourceFor is how long a source that does not know the call is not asked again.
+	oldSourceFor = 30 * time.Second
+)
+
+// fetcher joins the requests of many streams into one call.
+type fetcher struct {
+	send  func([]backup.FetchRequest) ([]backup.FetchResult, error)
+	slots slots
+
+	mu      sync.Mutex // guards the fields below
+	open    *fetch     // takes further requests
+	retryAt time.Time
+}
+
+// fetch is one call.
+type fetch struct {
+	requests []backup.FetchRequest
+	done     chan struct{} // closed when results or err is set
+	results  []backup.FetchResult
+	err      error
+}
+
+func (s *source) newFetcher(slow bool) *fetcher {
+	return &fetcher{slots: make(slots, fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
+		q := request{method: http.MethodPost, contentType: "application/octet-stream", body: backup.EncodeFetchRequests(requests), hedgeAfter: hedgeAfter}
+		q.path = fmt.Sprintf("%sfetch?slow=%t&starts=%t&chunks=%t", backup.Path, slow, s.takesStarts(), s.memory.uncommitted.Load() < aheadBytes)
+		if slow {
+			q.hedgeAfter += backup.SlowFetchWait
+		} else {
+			q.spares = 1 // a balancer may lead to another node
+		}
+		body, err := s.readAll(s.lasts, q)
+		if err != nil {
+			return nil, err
+		}
+		results, err := backup.DecodeFetchResults(body, len(requests))
+		if err != nil {
+			return nil, sourceFailed(err)
+		}
+		return results, nil
+	}}
+}
+
+// ask returns backup.FetchAlone if the source, or a proxy before it, refuses the call.
+func (f *fetcher) ask(ctx context.Context, q backup.FetchRequest) (backup.FetchResult, error) {
+	alone := backup.FetchResult{Status: backup.FetchAlone}
+	call, index := f.join(q)
+	if call == nil {
+		return alone, nil
+	}
+	select {
+	case <-call.done:
+	case <-ctx.Done():
+		return alone, sourceFailed(ctx.Err())
+	}
+	if call.err == nil {
+		return call.results[index], nil
+	}
+	if _, refused := errors.AsType[statusError](call.err); refused {
+		return alone, nil
+	}
+	return alone, call.err
+}
+
+func (f *fetcher) join(q backup.FetchRequest) (_ *fetch, index int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Now().Before(f.retryAt) {
+		return nil, 0
+	}
+	if f.open == nil || len(f.open.requests) == backup.FetchStreamsMax {
+		f.open = &fetch{done: make(chan struct{})}
+		go f.run(f.open)
+	}
+	f.open.requests = append(f.open.requests, q)
+	return f.open, len(f.open.requests) - 1
+}
+
+// run lets a call take requests until it has a slot, so a slow link makes the calls larger.
+func (f *fetcher) run(call *fetch) {
+	defer close(call.done)
+	time.Sleep(fetchLinger)
+	f.slots <- struct{}{}
+	defer f.slots.release()
+	f.mu.Lock()
+	if f.open == call {
+		f.open = nil
+	}
+	f.mu.Unlock()
+	if call.results, call.err = f.send(call.requests); errors.Is(call.err, errNotFound) {
+		f.mu.Lock()
+		f.retryAt = time.Now().Add(oldSourceFor)
+		f.mu.Unlock()
+	}
+}
+
+// remoteStream is what a node knows about one stream of a Millrace source.
+type remoteStream struct {
+	name        string
+	incarnation chunk.Incarnation // 0 until the name is resolved
+	late        bool              // its leader has missed the last fetch
+
+	point  *archive.Batch // the last restore point
+	digest uint64
+	epoch  chunk.Epoch // of the leader that took it; 0 if unknown
+}
+
+var errLate = errors.New("the stream's leader or its majority does not answer")
+
+// refresh gives a stream its present restore point. It may also return the first chunks that q asks for.
+func (s *source) refresh(ctx context.Context, r *remoteStream, q backup.FetchRequest) ([]archive.Chunk, error) {
+	result, err := s.fetchResult(ctx, r, q)
+	switch {
+	case err != nil:
+		return nil, err
+	case result.Status == backup.FetchLate:
+		return nil, sourceFailed(errLate)
+	case result.Status == backup.FetchNotLed:
+		return nil, sourceFailed(admin.ErrNotLed)
+	case result.Status == backup.FetchAlone:
+		return nil, s.refreshAlone(ctx, r)
+	}
+	r.incarnation = result.Incarnation
+	r.epoch = result.Epoch
+	if result.Status == backup.FetchUnchanged && r.point != nil {
+		return nil, nil
+	}
+	r.digest = backup.PointDigest(result.Point)
+	if r.point, err = decodeRestorePoint(result.Point); err != nil || len(result.Chunks) == 0 {
+		return nil, err
+	}
+	batch, err := archive.DecodeBatch(result.Chunks)
+	if err != nil {
+		return nil, sourceFailed(err)
+	}
+	return batch.Chunks, nil
+}
+
+// fetchResult keeps a late stream out of the others' calls until it has answered.
+func (s *source) fetchResult(ctx context.Context, r *remoteStream, q backup.FetchRequest) (result backup.FetchResult, err error) {
+	if max(len(s.VHost), len(r.name)) > math.MaxUint8 {
+		return result, errMissing
+	}
+	q.Known = r.digest
+	if q.Incarnation = r.incarnation; q.Incarnation == 0 {
+		q.VHost = s.VHost
+		q.Name = r.name
+	}
+	if !r.late {
+		if result, err = s.fetcher.ask(ctx, q); result.Status != backup.FetchLate {
+			return result, err
+		}
+	}
+	result, err = s.slowFetcher.ask(ctx, q)
+	r.late = result.Status == backup.FetchLate
+	return result, err
+}
+
+// refreshAlone uses the calls that every release has.
+func (s *source) refreshAlone(ctx context.Context, r *remoteStream) (err error) {
+	*r = remoteStream{name: r.name, incarnation: r.incarnation}
+	if r.incarnation == 0 {
+		if r.incarnation, err = s.lookUp(ctx, r.name); err != nil {
+			return err
+		}
+	}
+	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&starts=%t", backup.Path, r.incarnation, s.takesStarts()))
+	r.point, err = decodeRestorePoint(body)
+	return cmp.Or(errGet, err)
+}
+
+func decodeRestorePoint(body []byte) (*archive.Batch, error) {
+	point, err := archive.DecodeBatch(body)
+	if err != nil {
+		return nil, sourceFailed(err)
+	}
+	if d := point.Description; d == nil || d.Next > chunk.CopiedOffsetMax || d.First > d.Next || d.Skips.Check() != nil {
+		return nil, sourceFailed(errors.New("its restore point is malformed"))
+	}
+	return point, nil
+}
+
+func (s *source) restorePointByName(ctx context.Context, name string) (*archive.Batch, error) {
+	r := remoteStream{name: name}
+	_, err := s.refresh(ctx, &r, backup.FetchRequest{Anchor: math.MaxUint64}) // asks for no chunks
+	return r.point, err
+}

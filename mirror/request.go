@@ -1,0 +1,149 @@
+package mirror
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/admin/definitions"
+)
+
+// request is an idempotent HTTP call to a source. It has no total deadline, because a slow link may need any time
+// for it. It fails after sourceTimeout of silence.
+type request struct {
+	method, path string
+	contentType  string
+	body         []byte
+	// hedgeAfter and spares are those of a race among the source's nodes.
+	hedgeAfter time.Duration
+	spares     int
+}
+
+// promptGet is a request that the source answers at once. The spare tries outlast an election there.
+func promptGet(path string) request {
+	return request{method: http.MethodGet, path: path, hedgeAfter: hedgeAfter, spares: 3}
+}
+
+// statusError is an HTTP status other than 200.
+type statusError int
+
+func (e statusError) Error() string { return strconv.Itoa(int(e)) }
+
+const (
+	errNotFound = statusError(http.StatusNotFound)
+	// failureBytesMax bounds what is read of an answer with such a status.
+	failureBytesMax = 64 << 10
+)
+
+var errSilent = fmt.Errorf("it has sent nothing for %v", sourceTimeout)
+
+// slots is a semaphore. A request takes its slot before its race, so that waiting for one is not taken for silence.
+type slots chan struct{}
+
+func (s slots) take(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return sourceFailed(ctx.Err())
+	}
+}
+
+func (s slots) release() { <-s }
+
+func (s *source) get(ctx context.Context, path string) ([]byte, error) {
+	if err := s.calls.take(ctx); err != nil {
+		return nil, err
+	}
+	defer s.calls.release()
+	return s.readAll(ctx, promptGet(path))
+}
+
+func (s *source) readAll(ctx context.Context, q request) (body []byte, err error) {
+	err = s.do(ctx, q, readInto(&body))
+	return body, err
+}
+
+func readInto(body *[]byte) func(*http.Response) error {
+	return func(res *http.Response) (err error) {
+		*body, err = io.ReadAll(http.MaxBytesReader(nil, res.Body, definitions.BytesMax))
+		return err
+	}
+}
+
+// do asks one node of the source after the other, until one begins to answer. It calls read at most once.
+func (s *source) do(ctx context.Context, q request, read func(*http.Response) error) error {
+	first := int(s.current.Load())
+	_, err := race[any]{tries: len(s.HTTP), spares: q.spares, timeout: q.hedgeAfter, try: func(ctx context.Context, n int, win func() bool) (any, error) {
+		at := (first + n) % len(s.HTTP)
+		err := s.call(ctx, s.HTTP[at], q, func(res *http.Response) error {
+			if !win() {
+				return context.Canceled
+			}
+			s.current.Store(int64(at))
+			return read(res)
+		})
+		if errors.Is(err, errNotFound) && win() { // the other nodes would say the same
+			s.current.Store(int64(at))
+		}
+		return nil, err
+	}}.run(ctx)
+	if err != nil {
+		return sourceFailed(err)
+	}
+	return nil
+}
+
+// call makes one request to one node, and passes an answer with the status 200 to read.
+func (s *source) call(ctx context.Context, base string, q request, read func(*http.Response) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	req, err := http.NewRequestWithContext(ctx, q.method, base+q.path, bytes.NewReader(q.body))
+	if err != nil {
+		return err
+	}
+	req.SetBasicAuth(s.User, s.Password)
+	if q.contentType != "" {
+		req.Header.Set("Content-Type", q.contentType)
+	}
+	silence := time.AfterFunc(sourceTimeout, func() { cancel(errSilent) })
+	defer silence.Stop()
+	res, err := s.http.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return fmt.Errorf("%s: %w", base, failed.Err)
+	} else if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	res.Body = watchedBody{res.Body, silence}
+	if res.StatusCode != http.StatusOK {
+		var failure struct{ Message, Reason string } // Millrace's and RabbitMQ's
+		text, _ := io.ReadAll(io.LimitReader(res.Body, failureBytesMax))
+		_ = json.Unmarshal(text, &failure) // the status is enough
+		return fmt.Errorf("%s answers %w %s %.200q", base, statusError(res.StatusCode), http.StatusText(res.StatusCode), failure.Message+failure.Reason)
+	}
+	if err := read(res); err != nil {
+		return fmt.Errorf("%s: %w", base, cmp.Or(context.Cause(ctx), err))
+	}
+	return nil
+}
+
+// watchedBody runs the timer only while a read waits, so a slow disk here is no silence of the source.
+type watchedBody struct {
+	io.ReadCloser
+	silence *time.Timer
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.silence.Reset(sourceTimeout)
+	defer b.silence.Stop()
+	return b.ReadCloser.Read(p)
+}
