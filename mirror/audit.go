@@ -189,6 +189,9 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 		a.add(Noted, KindMessages, qualifiedNameOf(s), "the source no longer has it")
 		return
 	}
+	if source.tie != "" {
+		a.add(Noted, KindUnknown, qualifiedNameOf(s), "%s", source.tie)
+	}
 	if lowered := s.Retention().LoweredLimits(source.Retention()); lowered != "" {
 		a.add(Refuses, KindRetention, qualifiedNameOf(s), "it keeps less than its source: %s", lowered)
 	}

@@ -142,7 +142,7 @@ func (o *offered) noteFor(mirror *catalog.Stream) string {
 	if lowered := mirror.Retention().LoweredLimits(o.Retention()); lowered != "" {
 		return "it keeps less than its source: " + lowered
 	}
-	return o.note
+	return cmp.Or(o.tie, o.note)
 }
 
 // stateWithout returns the state of a stream that has no mirror because of err.

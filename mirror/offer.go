@@ -36,6 +36,7 @@ type offered struct {
 	home     string // see catalog.Mirror.Home
 	err      error  // why its limits can't be read
 	note     string // a warning
+	tie      string // says that its limits are assumed; see assumeLongest
 }
 
 // qualifiedName names a stream or an exchange.
@@ -61,7 +62,7 @@ func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millrace
 			err = fmt.Errorf("%w; if it is RabbitMQ, give the address of its stream port too", err)
 		}
 	} else if err = s.getList(ctx, rabbitPath, &all.Definitions); err == nil {
-		inForce, err = s.policiesInForce(ctx)
+		inForce, err = s.policiesInForce(ctx, "disable_stats=true&") // statistics would be some seconds old
 	}
 	if err == nil {
 		err = checkSource(all, f, s.site())
@@ -70,6 +71,9 @@ func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millrace
 		return nil, err
 	}
 	o, err := choose(all, f, inForce)
+	if err == nil {
+		o, err = s.breakTies(ctx, f, o, inForce)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +99,7 @@ func checkSource(all *backup.Catalog, f *catalog.Feed, site string) error {
 
 // policiesInForce asks RabbitMQ what the policies say about each queue. Its definitions don't tell
 // that, because it breaks a tie of priorities by the order in its store.
-func (s *source) policiesInForce(ctx context.Context) (map[qualifiedName]definitions.Values, error) {
+func (s *source) policiesInForce(ctx context.Context, options string) (map[qualifiedName]definitions.Values, error) {
 	path := "/api/queues"
 	if s.VHost != "" {
 		path += "/" + url.PathEscape(s.VHost)
@@ -104,8 +108,7 @@ func (s *source) policiesInForce(ctx context.Context) (map[qualifiedName]definit
 		VHost, Name string
 		Definition  *definitions.Values `json:"effective_policy_definition"`
 	}
-	// Statistics would be some seconds old.
-	if err := s.getList(ctx, path+"?disable_stats=true&columns=vhost,name,effective_policy_definition", &queues); err != nil {
+	if err := s.getList(ctx, path+"?"+options+"columns=vhost,name,effective_policy_definition", &queues); err != nil {
 		return nil, err
 	}
 	inForce := map[qualifiedName]definitions.Values{}
@@ -153,6 +156,8 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		s := streamOf(&q, policies[there.vhost])
 		if told, ok := inForce[there]; ok {
 			s.correct(told)
+		} else if len(f.Source.Rabbit) > 0 && policies[there.vhost].unreadable == nil {
+			s.assumeLongest(policies[there.vhost].list)
 		}
 		s.VHost = cmp.Or(f.VHost, there.vhost)
 		s.Incarnation = known[there].Incarnation
@@ -261,8 +266,7 @@ func usable(given definitions.Values) (_ catalog.Arguments, note string) {
 	return arguments, note
 }
 
-// correct gives the stream the limits that follow from RabbitMQ's own choice of policies. It sets a limit
-// that our choice would get wrong, so that the same policies here can't bring the wrong one back.
+// correct gives the stream the limits that follow from RabbitMQ's own choice of policies.
 func (o *offered) correct(told definitions.Values) {
 	prefixed := definitions.Values{}
 	for key, value := range told {
@@ -270,7 +274,16 @@ func (o *offered) correct(told definitions.Values) {
 	}
 	limits, _ := usable(prefixed)
 	truth := catalog.Stream{Arguments: o.AsDeclared(), Policy: catalog.Rule{MaxLengthBytes: limits.MaxLengthBytes.Value, MaxAge: limits.MaxAge}}
-	want, guess := truth.Retention(), o.Retention()
+	o.setLimits(truth.Retention(), truth.Policy)
+	if strings.HasPrefix(o.note, noLimits) {
+		o.note = ""
+	}
+}
+
+// setLimits replaces our choice of policies. It sets a limit that this choice would get wrong, so that the same
+// policies here can't bring the wrong one back.
+func (o *offered) setLimits(want catalog.Retention, policy catalog.Rule) {
+	guess := o.Retention()
 	var change catalog.RetentionChange
 	if want.MaxLengthBytes != guess.MaxLengthBytes {
 		change.MaxLengthBytes = &want.MaxLengthBytes
@@ -279,9 +292,6 @@ func (o *offered) correct(told definitions.Values) {
 		change.MaxAge = &want.MaxAge
 	}
 	o.Stream = *o.With(change)
-	o.Policy = truth.Policy
+	o.Policy = policy
 	o.OperatorPolicy = catalog.Rule{} // RabbitMQ has merged it into the policy
-	if strings.HasPrefix(o.note, noLimits) {
-		o.note = ""
-	}
 }
