@@ -544,7 +544,7 @@ paths:
                     items:
                       type: object
                       properties:
-                        kind: {type: string, enum: [left-out, messages, changing, retention, offsets, routes, rights, publisher, writable, unknown]}
+                        kind: {type: string, enum: [left-out, messages, changing, retention, offsets, routes, rights, publisher, writable, replicas, unknown]}
                         verdict: {type: string, enum: [refuses, accepted, note]}
                         vhost: {type: string}
                         stream: {type: string}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // audit compares the definitions of both sides before a promotion. It does no I/O. audit_stream.go
@@ -42,6 +43,7 @@ func (a *audit) run() findingList {
 	for _, s := range a.promoted {
 		byVHost[s.VHost] = append(byVHost[s.VHost], s)
 		a.limits(s, offers[qualifiedNameOf(s)])
+		a.replicas(s, offers[qualifiedNameOf(s)])
 	}
 	a.demotions(offers)
 	a.publishers(offers)
@@ -198,6 +200,25 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 	if lowered := source.Retention().LoweredLimits(s.Retention()); lowered != "" {
 		a.add(Noted, KindRetention, qualifiedNameOf(s), "it keeps more than its source, which has %s", lowered)
 	}
+}
+
+func (a *audit) replicas(s *catalog.Stream, source *offered) {
+	if source != nil && s.Staying() < source.replicas {
+		a.add(Noted, KindReplicas, qualifiedNameOf(s), "it has %s, and its source %d; it wants %d, and this cluster has %s",
+			counted(s.Staying(), "replica"), source.replicas, s.WantedCopies(), counted(a.here.StayingNodes(), "node"))
+	}
+}
+
+// trims returns the offsets before which the source has trimmed the mirrors' streams.
+func (a *audit) trims() map[chunk.Incarnation]chunk.Offset {
+	trims := map[chunk.Incarnation]chunk.Offset{}
+	for i := range a.there.streams {
+		source := &a.there.streams[i]
+		if s, ok := a.here.Stream(source.VHost, source.Name); ok && source.Trim.Before > 0 {
+			trims[s.Incarnation] = source.Trim.Before
+		}
+	}
+	return trims
 }
 
 // demotions finds the streams for which both sides would take messages.

@@ -24,7 +24,8 @@ type streamAudit struct {
 	asked bool
 	// going is what retention deletes after the promotion, and goingLifted what it does without max-age.
 	going, goingLifted going
-	liftMaxAge         bool // the operator allows that
+	liftMaxAge         bool         // the operator allows that
+	trimmed            chunk.Offset // see inspection
 
 	findingList
 }
@@ -58,6 +59,7 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 	if a.asked {
 		a.ends()
 	}
+	a.revived()
 	a.offsets()
 	lifts = a.retention()
 	return a.findingList, lifts
@@ -65,7 +67,11 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 
 func (a *streamAudit) ends() {
 	at := qualifiedNameOf(a.stream)
-	if a.there.first < a.here.first {
+	switch {
+	case a.there.first >= a.here.first:
+	case a.here.first <= a.stream.Trim.Before:
+		a.add(Noted, KindRetention, at, "it lacks the offsets %d to %d, which were trimmed here", a.there.first, a.here.first-1)
+	default:
 		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
 	}
 	// RabbitMQ also ends later if tracking chunks follow its last message.
@@ -77,6 +83,15 @@ func (a *streamAudit) ends() {
 		a.add(Refuses, KindMessages, at, "it ends at offset %d and its source at %d, so new messages would reuse offsets; publish one message to the source", a.here.next, a.there.next)
 	case !a.fromRabbit:
 		a.add(Refuses, KindChanging, at, "it ends at offset %d, and its source has gone on to %d", a.here.next, a.there.next)
+	}
+}
+
+// revived names the trimmed messages that consumers can read again. A mirror follows no trim, because that may have
+// been the disaster.
+func (a *streamAudit) revived() {
+	if end := min(a.trimmed, a.here.next); a.here.first < end {
+		a.add(Noted, KindRetention, qualifiedNameOf(a.stream), "it still has the offsets %d to %d, which the source has trimmed; millrace stream trim with --before %d deletes them here",
+			a.here.first, end-1, end)
 	}
 }
 

@@ -43,6 +43,7 @@ type promotion struct {
 	mirrorStates []mirrorState
 	findingList
 	comparedAt time.Time
+	trims      map[chunk.Incarnation]chunk.Offset // see audit.trims
 }
 
 // examine changes nothing, except that the feed takes over the source's newest definitions. The order
@@ -151,7 +152,7 @@ func (p *promotion) inspect(sourceAnswers bool) {
 	}
 	for i, stream := range p.streams {
 		p.mirrorStates[i].Error = ""
-		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge}
+		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge, Trimmed: p.trims[stream.Incarnation]}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
@@ -198,8 +199,9 @@ type auditRequest struct {
 // auditAnswer is the result of that audit.
 type auditAnswer struct {
 	Findings findingList
-	At       time.Time // of the definitions
-	Fresh    bool      // the source has answered just now
+	At       time.Time                          // of the definitions
+	Fresh    bool                               // the source has answered just now
+	Trims    map[chunk.Incarnation]chunk.Offset `json:",omitempty"`
 }
 
 // compareDefinitions asks the metadata's leader, which has the last reading if the source is gone.
@@ -229,6 +231,7 @@ func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 	}
 	p.findingList = append(p.findingList, answer.Findings...)
 	p.compared(answer.At)
+	p.trims = answer.Trims
 	return answer.Fresh, err
 }
 
@@ -258,7 +261,7 @@ func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer aud
 	for _, m := range report.Mirrors {
 		a.unmirrored[qualifiedName{m.VHost, m.Stream}] = m.Reason
 	}
-	return auditAnswer{a.run(), a.there.at, a.clients != nil}, err
+	return auditAnswer{Findings: a.run(), At: a.there.at, Fresh: a.clients != nil, Trims: a.trims()}, err
 }
 
 // askSource gives an audit the source's definitions and clients. If it is forced, the last reading may do.

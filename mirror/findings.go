@@ -47,6 +47,7 @@ const (
 	KindRights    Kind = "rights"
 	KindPublisher Kind = "publisher"
 	KindWritable  Kind = "writable" // the source is not demoted
+	KindReplicas  Kind = "replicas" // a mirror has fewer than its source
 	KindUnknown   Kind = "unknown"  // something could not be compared
 )
 

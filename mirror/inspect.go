@@ -19,6 +19,7 @@ import (
 type inspection struct {
 	Ask        bool // the source is worth asking
 	LiftMaxAge bool
+	Trimmed    chunk.Offset // the source has trimmed the messages before it
 
 	Findings findingList
 	LevelAt  time.Time
@@ -48,6 +49,7 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error) {
 	in := m.Inspection
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
+	a.trimmed = in.Trimmed
 	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
 		a.stream = stream // a worker outlives a change of limits
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -33,6 +34,7 @@ type fromMillrace struct {
 	checkedIn chunk.Epoch       // the epoch of the source's leader at that check; 0 if unknown
 	aliases   map[uint32]string // of long references, in the source's present segment
 	sequences map[string]uint64 // after the last round
+	recountAt time.Time         // the earliest next try of followReplicas
 }
 
 func newFromMillrace(w *worker, t *tail, has []replication.TrackedSequence) *fromMillrace {
@@ -97,11 +99,30 @@ func (f *fromMillrace) round(ctx context.Context) error {
 		return err
 	}
 	f.sourceBegins(extent.First)
+	f.followReplicas(ctx, point.Description)
 	if err := f.source.upstreamFailure(f.stream.Name); err != nil {
 		return err
 	}
 	f.level(began)
 	return nil
+}
+
+// followReplicas raises the mirror's replication factor to that of its source, and never lowers it. The catalog
+// caps it at the number of nodes. A failure does not stop the copying.
+func (f *fromMillrace) followReplicas(ctx context.Context, source *archive.Description) {
+	mirror, ok := f.parts.Cluster.View().Incarnation(f.stream.Incarnation)
+	if !ok || time.Now().Before(f.recountAt) {
+		return
+	}
+	wanted := cmp.Or(source.Replicas, mirror.Arguments.Copies()) // the mirror was declared like its source
+	if wanted <= mirror.WantedCopies() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	if propose(ctx, f.parts, &catalog.WantCopies{Streams: []catalog.Count{{Stream: mirror.Incarnation, Wanted: wanted}}}) != nil {
+		f.recountAt = time.Now().Add(readEvery)
+	}
 }
 
 // copyChunks copies from an offset up to the restore point. The first chunks may have come with that.

@@ -33,6 +33,7 @@ type offered struct {
 	// incarnation is 0 for RabbitMQ.
 	catalog.Stream
 	mirrored bool
+	replicas int    // 0 for RabbitMQ
 	home     string // see catalog.Mirror.Home
 	err      error  // why its limits can't be read
 	note     string // a warning
@@ -162,6 +163,10 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		s.VHost = cmp.Or(f.VHost, there.vhost)
 		s.Incarnation = known[there].Incarnation
 		s.LaterTimeline = known[there].Timeline
+		s.replicas = len(known[there].Nodes)
+		if before := known[there].TrimmedBefore; before != nil {
+			s.Trim.Before = *before
+		}
 		s.mirrored = known[there].Mirror
 		s.home = cmp.Or(known[there].Home, all.Site)
 		o.streams = append(o.streams, s)

@@ -308,3 +308,27 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 		}
 	}
 }
+
+// A switch keeps a raised replication factor and trims nothing. The switch back accepts the old site's own trim.
+func TestSwitch_keepsReplicasAndNamesTrimmedMessages(t *testing.T) {
+	t.Parallel()
+	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.StartCluster(t, 3).Nodes[0]}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	addUser(b, "mover", rig.SourcePassword, "administrator")
+	conn := a.Connect()
+	harness.Must(t, conn.Create(t.Context(), "s", map[string]string{"initial-cluster-size": "1", "stream-max-segment-size-bytes": "65536"}))
+	for id := range uint64(20) {
+		publish(t, conn, "s", "", id)
+	}
+	b.Run("mirror create dr", from(a))
+	b.Await("s", mirror.Level, 20)
+	a.Run("replica count s 3")
+	a.Run("stream trim s --before 10 --yes")
+
+	b.Expect(0, "offsets 0 to 9, which the source has trimmed", "mirror switch dr")
+	same(t, "the messages", len(messages(b, "s", 20)), 20)
+	rig.Eventually(t, "it has three replicas", func() bool { return len(describe(b, "s").Replicas) == 3 })
+	a.Run("mirror create back", from(b))
+	a.Expect(0, "it has 1 replica, and its source 3", "mirror switch back --dry-run")
+	a.Expect(0, "offsets 0 to 9, which were trimmed here", "mirror switch back")
+}
