@@ -9,6 +9,7 @@
 #   start     the start of a node that holds 100 GB (in sparse files)
 #   release   one busy stream beside the last release, in 15 rounds
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
+#   standby   mirrors of another cluster over a long or slow link, beside their goals; about two minutes
 #   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm
 #   distant   a relayed replay with 2 and 10 ms between the nodes, and the limit of the delaying proxy
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
@@ -137,6 +138,10 @@ beside_rabbitmq() { # pattern variable=value…
 }
 
 bench_amqp() { beside_rabbitmq '^TestAMQPSpeed$' AMQP_ROUNDS="${ROUNDS:-5}"; }
+
+bench_standby() {
+  MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -run '^TestStandby$' -count 1 -v -args -standby "${ROUNDS:-3}" -standby-streams "${MIRROR_STREAMS:-1000}"
+}
 
 bench_mirror() { beside_rabbitmq '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"; }
 
