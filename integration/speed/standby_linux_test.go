@@ -128,10 +128,14 @@ func measureManyMirrors(t *testing.T, roundTrip time.Duration) (lag, pause float
 	s.standby.Run(s.create)
 	s.standby.Run("mirror status dr --wait")
 	time.Sleep(warmUp)
+	before, _ := s.progress()
 	lags := make([]float64, samples)
 	for i := range lags {
 		time.Sleep(time.Second / 2)
 		_, lags[i] = s.progress()
+	}
+	if after, _ := s.progress(); after-before < len(publishers) {
+		t.Fatalf("only %d messages were copied during the measurement", after-before)
 	}
 	command := s.standby.StartCommand(t, nil, "mirror", "switch", "dr")
 	rig.Within(t, "the first stream is demoted", time.Minute, func() bool {
@@ -147,7 +151,8 @@ func measureManyMirrors(t *testing.T, roundTrip time.Duration) (lag, pause float
 func publishEverySecond(ctx context.Context, publishers []*client.Publisher) {
 	began, every := time.Now(), time.Second/time.Duration(len(publishers))
 	for n := 0; wait.Sleep(ctx, time.Until(began.Add(time.Duration(n)*every))); n++ {
-		if _, err := publishers[n%len(publishers)].Publish(make([]byte, 100)); err != nil {
+		p := publishers[n%len(publishers)]
+		if _, err := p.Publish(make([]byte, 100)); err != nil || p.Flush() != nil {
 			return
 		}
 	}
