@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"log"
 	"os"
 	"path/filepath"
 	"sync"
@@ -10,6 +11,8 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // These programs use RabbitMQ's Go client. Each function is one session of a reconnect loop. The
@@ -50,27 +53,51 @@ func (s *officialSession) step(work func() error) {
 	}
 }
 
-// producer returns a function that publishes a document under its region, and waits for the confirm.
-func (s *officialSession) producer(name string) (publish func(body []byte) error, err error) {
-	region := func(m message.StreamMessage) string { return decode[document](m.GetData()[0]).Region }
-	producer, err := s.env.NewProducer(name, stream.NewProducerOptions().SetFilter(stream.NewProducerFilter(region)))
-	if err != nil {
-		return nil, err
+// officialProducer reconnects by itself, as those of package ha do, and resends as the manual advises.
+type officialProducer struct {
+	env      *stream.Environment
+	stream   string
+	producer *stream.Producer // nil while it has no connection
+	confirms stream.ChannelPublishConfirm
+}
+
+// publish sends a document with its region as the filter value, until it is confirmed.
+func (p *officialProducer) publish(ctx context.Context, body []byte) error {
+	for more := true; more; more = wait.Sleep(ctx, reconnectAfter) {
+		err := p.attempt(ctx, body)
+		if err == nil {
+			return nil
+		}
+		log.Println("publish to", p.stream+":", err)
+		if p.producer != nil {
+			_ = p.producer.Close() // it has usually closed itself
+			p.producer = nil
+		}
 	}
-	confirms := producer.NotifyPublishConfirmation()
-	return func(body []byte) error {
-		if err := producer.BatchSend([]message.StreamMessage{amqp.NewMessage(body)}); err != nil {
+	return ctx.Err()
+}
+
+func (p *officialProducer) attempt(ctx context.Context, body []byte) error {
+	if p.producer == nil {
+		region := func(m message.StreamMessage) string { return decode[document](m.GetData()[0]).Region }
+		producer, err := p.env.NewProducer(p.stream, stream.NewProducerOptions().SetFilter(stream.NewProducerFilter(region)))
+		if err != nil {
 			return err
 		}
-		select {
-		case list := <-confirms:
-			if len(list) == 1 && list[0].IsConfirmed() {
-				return nil
-			}
-		case <-s.ctx.Done():
+		p.producer = producer
+		p.confirms = producer.NotifyPublishConfirmation()
+	}
+	if err := p.producer.BatchSend([]message.StreamMessage{amqp.NewMessage(body)}); err != nil {
+		return err
+	}
+	select {
+	case list := <-p.confirms:
+		if len(list) == 1 && list[0].IsConfirmed() {
+			return nil
 		}
-		return errNotConfirmed
-	}, nil
+	case <-ctx.Done():
+	}
+	return errNotConfirmed
 }
 
 func untilClosed[T any](ctx context.Context, closed <-chan T) error {
@@ -82,27 +109,22 @@ func untilClosed[T any](ctx context.Context, closed <-chan T) error {
 }
 
 func officialPublisher(ctx context.Context, a *app) error {
-	return a.withSession(ctx, func(s *officialSession) (err error) {
-		publish := make([]func([]byte) error, len(partitions))
-		for i, partition := range partitions {
-			if publish[i], err = s.producer(partition); err != nil {
-				return err
-			}
+	return a.withSession(ctx, func(s *officialSession) error {
+		var producers []*officialProducer
+		for _, partition := range partitions {
+			producers = append(producers, &officialProducer{env: s.env, stream: partition})
 		}
-		return a.publishOrders(ctx, func(n int, body []byte) error { return publish[n%len(publish)](body) })
+		return a.publishOrders(ctx, func(n int, body []byte) error { return producers[n%len(producers)].publish(ctx, body) })
 	})
 }
 
 func officialWorker(ctx context.Context, a *app) error {
 	return a.withSession(ctx, func(s *officialSession) error {
-		publish, err := s.producer(invoices)
-		if err != nil {
-			return err
-		}
+		producer := &officialProducer{env: s.env, stream: invoices}
 		handle := func(c stream.ConsumerContext, m *amqp.Message) {
 			offset := c.Consumer.GetOffset()
 			s.step(func() error {
-				if err := publish(invoiceFor(m.GetData(), c.Consumer.GetStreamName())); err != nil {
+				if err := producer.publish(s.ctx, invoiceFor(m.GetData(), c.Consumer.GetStreamName())); err != nil {
 					return err
 				}
 				return c.Consumer.StoreCustomOffset(offset)
