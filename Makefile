@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build release test race lint docs long soak bench bench-peers clients cases torture sim defects fuzz clean
+.PHONY: help build release test race lint docs long soak bench bench-peers clients cases pipeline torture sim defects fuzz clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -25,9 +25,11 @@ bench: build ## measure this machine: OF=node (the default), or another of those
 bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md (RECORD=1 writes them there), or ROWS=K1,L4
 	scripts/bench.sh peers
 clients: ## test the official Go client, then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
-	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
+	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
 	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'
+pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)
+	go -C integration/goclient test ./torture/pipeline -parallel 4 -count 1 -timeout 15m -v -run '$(value RUN)'
 torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, BINARY, OLD, BROKEN, CHECK and OUT
 	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]

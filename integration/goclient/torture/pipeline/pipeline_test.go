@@ -1,0 +1,52 @@
+package pipeline
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// Each program is killed while the others work. Then all programs of a kind are shut down, and at
+// last all are killed at once.
+func TestPipeline_restarts(t *testing.T) {
+	t.Parallel()
+	s := startScenario(t, 3)
+	for _, program := range s.supervisors {
+		program.stop(errKilled)
+		program.start()
+		s.flow()
+	}
+	for _, kind := range []trait{publisher, worker, sink} {
+		s.stop(kind, errShutdown)
+		s.start(kind)
+		s.flow()
+	}
+	s.stop(everyone, errKilled)
+	s.finish()
+}
+
+// First the sinks and then the workers stay away until their next messages are only in the bucket.
+func TestPipeline_tieredStorage(t *testing.T) {
+	t.Parallel()
+	args := append(bucketArgs(t.TempDir()), "--bucket-local-max-age", "1s")
+	s := startScenario(t, 1, append(args, rig.RetainOften...)...)
+	s.stop(sink, errShutdown)
+	s.site.evictNew(invoices)
+	s.stop(worker, errKilled)
+	s.site.evictNew(partitions...)
+	s.finish()
+}
+
+// evictNew waits for new messages in some streams, and then until those have left the disk.
+func (s *site) evictNew(streams ...string) {
+	const partBytesMin = 256 << 10 // fewer bytes get no part of their own, and so stay on the disk
+	ends := s.awaitNew(streams...)
+	for _, stream := range streams {
+		for range 2 { // the first part may end inside a segment
+			s.publish(stream, strings.Repeat(".", partBytesMin))
+		}
+	}
+	s.await("has unread history", streams, func(now admin.Stream) bool { return now.History.Messages > ends[now.Name] })
+}
