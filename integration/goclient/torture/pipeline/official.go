@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
@@ -69,15 +70,35 @@ func (p *officialProducer) publish(ctx context.Context, body []byte) error {
 			return nil
 		}
 		log.Println("publish to", p.stream+":", err)
-		if p.producer != nil {
-			_ = p.producer.Close() // it has usually closed itself
-			p.producer = nil
-		}
+		p.close()
 	}
 	return ctx.Err()
 }
 
+// close reads the confirms to their end, because the library blocks on an unread one. That also
+// waits for a close that the library has begun, whose connection a new producer might get.
+func (p *officialProducer) close() {
+	if p.producer == nil {
+		return
+	}
+	defer watchdog().Stop()
+	go p.producer.Close()
+	for range p.confirms {
+	}
+	p.producer = nil
+}
+
+// hungAfter exceeds all of the library's own timeouts.
+const hungAfter = 45 * time.Second
+
+// watchdog ends the program unless it is stopped in time, as a liveness probe would. A worker whose
+// library hangs would keep its partitions for ever.
+func watchdog() *time.Timer {
+	return time.AfterFunc(hungAfter, func() { log.Fatal("a call of the library hangs") })
+}
+
 func (p *officialProducer) attempt(ctx context.Context, body []byte) error {
+	defer watchdog().Stop()
 	if p.producer == nil {
 		region := func(m message.StreamMessage) string { return decode[document](m.GetData()[0]).Region }
 		producer, err := p.env.NewProducer(p.stream, stream.NewProducerOptions().SetFilter(stream.NewProducerFilter(region)))
