@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// writer adds chunks to the end of a log and makes them durable. Only the mutator uses it.
+// writer adds chunks to the end of a log and makes them durable. Only the mutator, the one
+// goroutine that may change the log, uses it.
 //
 // Chunks reach the active segment's file in one place, write. They become durable in two: sync,
 // and syncFooter when the segment is sealed. Both report to progress.synced.
@@ -24,7 +25,7 @@ type writer struct {
 	config   *Config
 	replan   *planTrigger
 
-	tracking *tracking.State // as of the tail
+	tracking *tracking.State // stored offsets and publisher sequences as of the tail
 	cursor
 	buffers [][]byte // reused for each write
 }
@@ -32,7 +33,7 @@ type writer struct {
 // cursor is what the writer knows about the end of the log. Each recovery finds it anew.
 type cursor struct {
 	unit    unitCount
-	skipped chunk.LSN // if above the tail, the end of a gap that follows the tail
+	skipped chunk.LSN // if above the tail, the last LSN that the leader has compacted away; see Skip
 	// These four describe the last chunk.
 	digest  chunk.Digest // the running digest after it
 	last    chunk.Timestamp
@@ -79,7 +80,8 @@ func (l *Log) Append(chunks ...*Chunk) error {
 	return nil
 }
 
-// checkContinues checks that each chunk follows its predecessor (B2), and may be written here.
+// checkContinues checks that each chunk follows its predecessor (rule B2 in
+// replication/PROTOCOL.md), and may be written here.
 func (w *writer) checkContinues(chunks []*Chunk) error {
 	tail, next, digest, last := w.predecessor(), w.progress.next, w.digest, w.last
 	for _, c := range chunks {
@@ -95,9 +97,9 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 	return nil
 }
 
-// raiseFor raises the directory to the format that a chunk needs. A follower may get such a chunk
-// before it learns that all nodes know the format. The chunk proves that they do, because its
-// leader's directory was raised first.
+// raiseFor upgrades the data directory to the format version that a chunk needs. A follower may
+// get such a chunk before it learns that all nodes know the format. The chunk proves that they
+// do, because its leader's directory was upgraded first.
 func (w *writer) raiseFor(h *chunk.Header) error {
 	if j := w.progress.journal; h.Extended() && !j.InForce(journal.Format3) {
 		return j.Raise(journal.Format3)
@@ -210,9 +212,10 @@ func (w *writer) advance(h *chunk.Header, payload []byte) {
 }
 
 // beginSegment creates the file that starts with this chunk. It syncs the directory before
-// any chunk in the file can count as durable. A new stream leaves that to the shared log.
+// any chunk in the file can count as durable. A new stream leaves that to the node's shared
+// write-ahead log.
 func (w *writer) beginSegment(first *chunk.Header) error {
-	lsn, _, _, _ := w.segments.state.End() // the first chunk's, unless its head is in a gap
+	lsn, _, _, _ := w.segments.state.End() // lower than the first chunk's if the leader has compacted earlier ones away
 	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.Start()}
 	s.sparse.Store(&segfile.Sparse{})
 	f, err := w.folder.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
@@ -228,12 +231,13 @@ func (w *writer) beginSegment(first *chunk.Header) error {
 		return w.progress.poisonIf(errors.Join(err, f.Close()), err)
 	}
 	w.folder.handles.release(w.folder.handles.adopt(s, f))
-	w.checkpoint = checkpointing{} // a waiting one describes the sealed segment
+	w.checkpoint = checkpointing{} // a checkpoint that is not written yet describes the previous segment
 	w.segments.begin(s, w.newSummary(s.name, first))
 	return nil
 }
 
-// unitCount is what has been written since the last size or age roll.
+// unitCount describes the current retention unit: the segments since the last roll by size
+// or age, which retention deletes together.
 type unitCount struct {
 	userBytes int64
 	first     chunk.Timestamp // of the first user chunk, if used

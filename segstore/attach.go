@@ -16,14 +16,14 @@ import (
 type SpecKind uint8
 
 const (
-	// First is the oldest chunk in the log, or in its History.
+	// First is the oldest chunk in the log, or in its History (tiered storage).
 	First SpecKind = iota + 1
 	// Last is the last committed user chunk. Without one, it equals Next.
 	Last
 	// Next is the place after everything written so far.
 	Next
-	// AtOffset is the chunk that holds Spec.Offset, or that follows the hole which does. It
-	// equals First for an offset before the log, and Next for one after it.
+	// AtOffset is the chunk that holds Spec.Offset, or the next chunk if no message has that
+	// offset. It equals First for an offset before the log, and Next for one after it.
 	AtOffset
 	// AtTimestamp is the first chunk not older than Spec.Timestamp. Without one, it equals
 	// Next.
@@ -67,9 +67,9 @@ func (s Spec) String() string {
 	return s.Kind.String()
 }
 
-// Attach returns a Reader of user chunks that starts where spec says. Only Last depends on
-// commit; the other places depend on what the log holds now. Attach opens one segment at
-// most.
+// Attach returns a Reader of user chunks, the ones with messages, that starts where spec
+// says. Only Last depends on commit; the other places depend on what the log holds now.
+// Attach opens one segment at most.
 //
 // Errors: ErrClosed, I/O errors, or a *DamageError if the search meets new damage. Next reports
 // a place in a segment that is known to be unreadable.
@@ -90,8 +90,9 @@ func (l *Log) newReader() *Reader {
 const triesMax = 100
 
 // lookUp runs a search for a position in the log, each time with a fresh Reader. It blocks
-// truncations meanwhile: during one, the tail, the layout and the files disagree. Retention and
-// compaction may still replace a file, and then the search starts again.
+// truncations meanwhile: during one, the tail, the layout (the list of segments) and the files
+// disagree. Retention and compaction may still replace a file, and then the search starts
+// again.
 func (r *Reader) lookUp(search func() error) error {
 	err := errMoved
 	r.segments.betweenTruncations(func() {
@@ -175,8 +176,8 @@ func (r *Reader) rewindAfterTruncation() {
 	}
 }
 
-// AttachLSN returns a Reader of all chunks from an LSN on, including control chunks. A
-// leader feeds its followers from it.
+// AttachLSN returns a Reader of all chunks from an LSN on, including control chunks, which
+// hold no messages. A leader reads from it for followers that catch up.
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader {
 	r := l.newReader()
 	r.all, r.verifyAll, r.lsn = true, true, lsn
@@ -195,8 +196,8 @@ func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
 }
 
 // TimestampAt returns the timestamp of the user chunk that holds an offset, and the first
-// offset after that chunk. A hole counts as part of the chunk after it. ok is false if no chunk
-// holds the offset. Only chunk heads are read.
+// offset after that chunk. An offset gap counts as part of the chunk after it. ok is false if
+// no chunk holds the offset. Only chunk heads are read.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
@@ -486,7 +487,7 @@ func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
 // find returns the first wanted chunk and its position. The search starts at the last index
 // entry for which indexed is true, so no wanted chunk may precede such an entry.
 //
-// An unsealed segment can't be repaired yet, but its leader must still feed followers. So
+// An unsealed segment can't be repaired yet, but its leader must still serve followers. So
 // find skips a bad chunk there, if the next chunk is unwanted and indexed is true for it.
 // Otherwise the bad chunk may have been the first match.
 //

@@ -9,8 +9,8 @@ import (
 
 // Chunk is a pooled, reference-counted chunk in memory. Its owner fills it, from a Builder
 // or from a leader's frame, and appends it. After that its bytes never change. The cache,
-// links and deliveries each hold a reference. The last Release returns the buffers to the
-// pool.
+// replication links and deliveries each hold a reference. The last Release returns the
+// buffers to the pool.
 //
 //	c := segstore.NewChunk(bytes)
 //	builder.Reset(c.Head, c.Data)
@@ -36,7 +36,8 @@ var dataClasses = [...]int{
 	0, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, chunk.DataLengthTarget, chunk.DataLengthTarget + headPooledMax,
 }
 
-// headPooledMax bounds the heads that are kept for reuse: snapshots are rare.
+// headPooledMax bounds the head buffers that are kept for reuse. Large heads, such as those
+// with a snapshot of all stored offsets, are rare.
 const headPooledMax = 64 << 10
 
 var chunkPools [len(dataClasses)]sync.Pool

@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// checkpointing decides when the log writes a checkpoint. A checkpoint describes the tail,
-// so it waits in memory until that tail is durable.
+// checkpointing decides when the log writes a checkpoint, the file that saves recovery from
+// scanning the active segment from its start. A checkpoint describes the tail, so it waits
+// in memory until that tail is durable.
 type checkpointing struct {
 	at      int64 // the position that the newest checkpoint covers
 	waiting []byte
@@ -39,7 +40,8 @@ func (w *writer) lastCheckpoint() {
 	}
 }
 
-// takeCheckpoint encodes the current state. It does nothing between the parts of a snapshot.
+// takeCheckpoint encodes the current state. It does nothing while only some chunks of a
+// tracking snapshot are written.
 func (w *writer) takeCheckpoint() {
 	k := &w.checkpoint
 	x := w.segments.active.sparse.Load()

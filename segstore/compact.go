@@ -17,17 +17,20 @@ import (
 // result is dropped.
 var ErrStale = errors.New("segstore: compaction was overtaken")
 
-// Compaction is one job on a log's sealed segments. It strips the control chunks and
-// trailers from one segment, or merges several.
+// Compaction is one job on a log's sealed segments. It merges several segments, or removes
+// outdated tracking from one. Tracking is the stored offsets and publisher sequences in
+// control chunks and in the trailers of user chunks. It never drops a message. The log's
+// mutator is the one goroutine that may change the log.
 //
 //	job := log.Compaction.Plan()   as the log's mutator
 //	for !done { job.Step(bytes) }  anywhere, while the log goes on
 //	job.Install()                  as the log's mutator; or job.Abandon()
 //
 // Readers and appends never wait for it. The new file is complete and synced before Install
-// writes the "replaced" record, which switches the files atomically. A crash before that
-// record leaves an unnamed file, and a crash after it leaves obsolete files. Recovery
-// removes both kinds. The client header and data of each user chunk are copied unchanged.
+// writes the "replaced" record to MANIFEST, which switches the files atomically. A crash
+// before that record leaves a file that MANIFEST does not list, and a crash after it leaves
+// obsolete files. Recovery removes both kinds. The client header and data of each user chunk
+// are copied unchanged.
 //
 // A Compaction is used by one goroutine at a time.
 type Compaction struct {
@@ -72,8 +75,8 @@ type CompactionPlanner struct {
 
 // Plan returns the next job, or nil if none is worth the work. With nil, until is the LSN
 // that the commit and the durable tail must reach before the answer can change. It is 0 if
-// only a new segment can change it. A log with unknown tracking is never compacted (C4).
-// Mutator.
+// only a new segment can change it. A log whose tracking is incomplete, as after a reset to
+// the leader's log start, is not compacted (rule C4 in replication/PROTOCOL.md). Mutator.
 func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
 	if p.progress.Err() != nil {
 		return nil, 0
@@ -203,7 +206,7 @@ func (c *Compaction) releaseSource() {
 }
 
 // continues checks a chunk against its predecessor. A mismatch is damage, which must not be
-// copied (I26).
+// copied (invariant I26 in integration/INVARIANTS.md).
 func (c *Compaction) continues(h *chunk.Header) error {
 	if h.LSN <= c.lsn || h.LSN > c.old[c.at].LastLSN || h.Start() != c.next || h.DigestBefore != c.digest {
 		return fmt.Errorf("%w: chunk %d, offset %d after chunk %d, want offset %d", chunk.ErrMalformed, h.LSN, h.Start(), c.lsn, c.next)

@@ -14,9 +14,9 @@ import (
 type CompactorOptions struct {
 	// BytesPerSecond bounds compaction's reads. The default is 20,000,000.
 	BytesPerSecond int64
-	// Enter calls f once as the log's mutator, now or later. It returns false if it never
-	// will. If Enter is nil, Step calls f directly, and its caller must be the mutator of
-	// all logs.
+	// Enter calls f once as the log's mutator (the one goroutine that may change it), now or
+	// later. It returns false if it never will. If Enter is nil, Step calls f directly, and its
+	// caller must be the mutator of all logs.
 	Enter func(l *Log, f func()) bool
 	// Wake, if set, is called when Step has work earlier than it announced. Any goroutine
 	// may call it, including a log's mutator. Run does not need it.
@@ -312,7 +312,7 @@ func (c *Compactor) work(job *logJob) {
 		})
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.asked == nil && c.job == job { // the log takes no more turns
+		if c.asked == nil && c.job == job { // Enter has refused, so nobody will install the job
 			c.job = nil
 			job.Abandon()
 		}

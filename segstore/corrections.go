@@ -11,7 +11,9 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// correctionsName is the file in the data directory that holds the corrections of the time.
+// correctionsName is the file in the data directory that holds the clock corrections. They
+// record when messages got timestamps that were too low, so that retention does not delete
+// those early.
 const correctionsName = "CLOCK"
 
 // Corrections returns what SaveCorrections has written. Most nodes never have any.

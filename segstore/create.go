@@ -26,7 +26,8 @@ func (s *Store) Create(name string, inc chunk.Incarnation) error {
 	return s.CreateWithPromise(name, inc, 0)
 }
 
-// CreateWithPromise is like Create, and promises an epoch in the same journal record.
+// CreateWithPromise is like Create, and promises an epoch in the same journal record. The
+// replica then refuses leaders of lower epochs.
 func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise chunk.Epoch) error {
 	dir := segfile.DirName(name, inc)
 	s.mu.Lock()
@@ -54,10 +55,10 @@ func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise ch
 }
 
 // create makes the folder, MANIFEST and the state in the journal. unsynced means that only the
-// shared log makes them durable.
+// node's shared write-ahead log makes them durable.
 func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) (unsynced bool, err error) {
 	dir := s.streamDir(name)
-	// The log may hold records of an earlier folder that has vanished.
+	// The shared log may hold records of an earlier folder that has vanished.
 	if err := errors.Join(s.shared.Release(inc), s.shared.Waiting.Drop(inc)); err != nil {
 		return false, err
 	}
@@ -88,7 +89,7 @@ func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) 
 
 var errRefused = errors.New("the shared log takes no record")
 
-// createUnsynced writes what a Create record stands for.
+// createUnsynced writes what a Create record of the shared log stands for.
 func (s *Store) createUnsynced(dir string, inc chunk.Incarnation, promise chunk.Epoch) error {
 	f, err := s.fs.OpenFile(path.Join(dir, segfile.ManifestName), os.O_WRONLY|os.O_CREATE, segfile.FilePerm)
 	if err != nil {
@@ -101,7 +102,8 @@ func (s *Store) createUnsynced(dir string, inc chunk.Incarnation, promise chunk.
 	return s.journal.Note(inc, atLeast(journal.StreamState{Promise: promise}))
 }
 
-// atLeast returns a change that raises a stream's promise and mark to those of proven.
+// atLeast returns a change that raises a stream's promised epoch and durable mark (its
+// highest synced LSN) to those of proven.
 func atLeast(proven journal.StreamState) func(*journal.StreamState) {
 	return func(kept *journal.StreamState) {
 		kept.Promise, kept.Mark = max(kept.Promise, proven.Promise), max(kept.Mark, proven.Mark)

@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Remove deletes a stream's folder. Its messages may also lie in the shared log and in quarantine.
+// Remove deletes a stream's folder. Its messages may also lie in the node's shared write-ahead
+// log, and in the quarantine folder, where untrusted files wait for an operator.
 
 // PurgeQuarantine removes what the quarantine has of streams that are deleted for good.
 func (s *Store) PurgeQuarantine(streams ...chunk.Incarnation) error {

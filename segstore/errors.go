@@ -14,7 +14,8 @@ var (
 	ErrMissing = errors.New("segstore: no such stream")
 	// ErrClosed reports a log or store that was closed or removed.
 	ErrClosed = segfile.ErrClosed
-	// ErrNotContiguous reports a chunk that does not continue the log (B2).
+	// ErrNotContiguous reports a chunk that does not continue the log (rule B2 in
+	// replication/PROTOCOL.md).
 	ErrNotContiguous = segfile.ErrNotContiguous
 	// ErrPoisoned means that a sync of the log has failed. Nothing above its durable tail is trusted.
 	// The log accepts no chunk until it is reopened, which truncates it there.
@@ -22,12 +23,13 @@ var (
 	// ErrDamaged reports bytes that were durable and can't be read any more, because they are corrupt
 	// or missing. The error is a *DamageError.
 	ErrDamaged = segfile.ErrDamaged
-	// ErrHistory means that a Reader can't get the chunks before the log's start. The log itself is sound.
+	// ErrHistory means that a Reader can't get the chunks before the log's start from tiered storage. The
+	// log itself is sound.
 	ErrHistory = errors.New("the stream's history can't be read from the bucket")
 	// ErrBelowCommit refuses to remove what is committed (B6).
 	ErrBelowCommit = errors.New("segstore: would remove committed chunks")
-	// ErrNoSnapshot refuses a log start that no complete, committed and durable snapshot
-	// follows (E3).
+	// ErrNoSnapshot refuses a log start that would lose stored offsets or publisher sequences,
+	// because no complete, committed and durable snapshot of them follows it (E3).
 	ErrNoSnapshot = errors.New("segstore: no complete snapshot behind the new log start")
 	// ErrNotSegmentStart refuses a log start inside a segment (E3).
 	ErrNotSegmentStart = errors.New("segstore: no segment starts there")

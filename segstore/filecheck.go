@@ -20,7 +20,7 @@ type fileCheck struct {
 	truncations uint64
 	walk        *segfile.Walker
 	sum         manifest.Summary
-	next        chunk.LSN // the chunk that is due, and its first record
+	next        chunk.LSN // the LSN and first offset that the next chunk must have
 	offset      chunk.Offset
 	done        bool
 	err         error

@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// ErrReturning means that a stream's folder is being put back.
+// ErrReturning means that a stream's folder was missing and may still be in the middle of
+// being copied back.
 var ErrReturning = errors.New("its folder has returned, and is opened once it has stopped changing")
 
 // Folder returns the path at which Find looks. name is the stream's full name.
@@ -22,8 +23,8 @@ func (s *Store) Folder(name string, inc chunk.Incarnation) string {
 }
 
 // Find looks for the folder of a stream that was missing and may have been put back. It makes the
-// folder if waiting records hold the whole stream. Has tells the result. After an error a folder
-// may be there, so the caller must not create another one.
+// folder if write-ahead log records that could not be replayed hold the whole stream. Has tells
+// the result. After an error a folder may be there, so the caller must not create another one.
 //
 // Errors: ErrReturning, I/O errors.
 func (s *Store) Find(name string, inc chunk.Incarnation) error {

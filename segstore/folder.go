@@ -24,12 +24,13 @@ type folder struct {
 	alarm      damageAlarm
 	// reopened reports whether the log has closed, and another Log has opened the folder.
 	reopened func() bool
-	// unsynced is set for a new stream while only the shared log makes its names durable. Only the
-	// mutator uses it.
+	// unsynced is set for a new stream while only the node's write-ahead log makes its directory
+	// entries durable. Only the goroutine that changes the log uses it.
 	unsynced bool
 }
 
-// syncNames makes a new stream's names durable. Every sync of the stream's own files needs that.
+// syncNames makes a new stream's directory entries durable. Every sync of the stream's own files
+// needs that.
 func (f *folder) syncNames() error {
 	if !f.unsynced {
 		return nil
@@ -37,7 +38,7 @@ func (f *folder) syncNames() error {
 	if err := f.shared.Release(f.inc); err != nil {
 		return err
 	}
-	if err := f.fs.SyncDir(f.dir); err != nil { // the log may have had no record of the first segment
+	if err := f.fs.SyncDir(f.dir); err != nil { // the write-ahead log may have had no record of the first segment
 		return err
 	}
 	f.unsynced = false

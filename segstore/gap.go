@@ -8,11 +8,12 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Gap is chunks that compaction had dropped at the leader before the follower
-// got them (C5). All of them were control chunks below the leader's commit.
+// Gap is chunks that compaction had dropped at the leader before the follower got them (rule
+// C5 in replication/PROTOCOL.md). All of them were control chunks, which hold no messages,
+// below the leader's commit.
 type Gap struct {
 	Last chunk.LSN // of the missing chunks; the first follows the tail
-	// Lines lists the epochs that begin in the gap.
+	// Lines holds the epoch table's entries for the epochs that begin in the gap.
 	Lines []manifest.EpochLine
 	// Segments lists the leader's segments that begin in the gap, ascending.
 	Segments []GapSegment
@@ -29,7 +30,8 @@ type GapSegment struct {
 // chunk the log ends before the gap, and recovery drops the lines.
 //
 // If the leader began segments in the gap, this log begins one directly after its tail. So
-// no segment ends in a gap, and none is empty. Mutator.
+// no segment ends in a gap, and none is empty. Mutator: only the one goroutine that changes
+// the log may call it.
 //
 // Errors: ErrNotContiguous, I/O errors, ErrPoisoned, ErrDamaged,
 // ErrClosed.
@@ -51,7 +53,8 @@ func (l *Log) Skip(g Gap) error {
 }
 
 // beginAfterGap makes the next chunk begin a segment if one began in the gap. If a retention
-// unit began there, it records that in MANIFEST, because the flagged chunk is missing.
+// unit (a run of segments that are deleted together) began there, it records that in
+// MANIFEST, because the chunk whose flag says so is missing.
 func (w *writer) beginAfterGap(inside []GapSegment) error {
 	if len(inside) == 0 {
 		return nil

@@ -10,7 +10,8 @@ import (
 )
 
 // Holes counts the offsets from one up to another that lie in the log and have no record (offset
-// gaps). It reads from the disk only if an end of the range lies inside a segment with holes.
+// gaps). A stream has them if it was copied from another broker, or has skipped offsets after a
+// loss. It reads from the disk only if an end of the range lies inside a segment with holes.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) Holes(from, to chunk.Offset) (holes uint64, err error) {

@@ -49,8 +49,9 @@ func (g *Integrity) count() (n int) {
 	return n
 }
 
-// Check verifies one segment as a scrub does, and records and returns its damage. It returns
-// nil if the segment is intact or leaves the log meanwhile. Errors: ErrMissing, I/O errors.
+// Check verifies one segment as the background scrub does, and records and returns its
+// damage. It returns nil if the segment is intact or leaves the log meanwhile. Errors:
+// ErrMissing, I/O errors.
 func (g *Integrity) Check(file string) (*DamageError, error) {
 	for _, s := range g.segments.all() {
 		if segfile.SegmentFile(s.name) != file {
@@ -70,7 +71,7 @@ func (g *Integrity) Check(file string) (*DamageError, error) {
 }
 
 // checkFilesExist marks each segment whose file is missing as damaged. A missing folder
-// poisons the log.
+// makes the log refuse all further chunks.
 func (g *Integrity) checkFilesExist() {
 	lay := g.segments.layout.Load()
 	if lay == nil || g.progress.closed() {
@@ -100,9 +101,10 @@ func (g *Integrity) checkFilesExist() {
 }
 
 // DamagedAbove returns known damage above the chunk n, or nil. No other replica need have
-// the chunks above the known commit, so damage there leaves the tail unproven (A7). A sealed
-// segment counts as a whole if it reaches above n. In the unsealed one, the damaged chunk
-// must lie above n, or the whole file must be gone.
+// the chunks above the known commit, so damage there means that this replica can't prove
+// what it has acknowledged (rule A7 in replication/PROTOCOL.md). A sealed segment counts as
+// a whole if it reaches above n. In the unsealed one, the damaged chunk must lie above n, or
+// the whole file must be gone.
 func (g *Integrity) DamagedAbove(n chunk.LSN) *DamageError {
 	for _, s := range g.segmentsAbove(n) {
 		if d := s.knownDamage(); s.damagedAbove(d, n) {

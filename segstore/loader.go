@@ -10,7 +10,8 @@ import (
 )
 
 // This file keeps the disk away from goroutines that have more to do than one Reader's work. A
-// connection's writer also sends confirms and heartbeats, and a leader's turn also takes publishes.
+// connection's writer also sends confirms and heartbeats, and the worker that reads for a follower
+// also takes publishes.
 //
 // A Reader with Wake reads only what the page cache has. For other bytes it starts a load on another
 // goroutine, and returns ErrNotReady. A load gives the Reader no bytes and no errors. It only fills

@@ -68,20 +68,21 @@ func (s *Store) newLog(inc chunk.Incarnation, dir string, c Config) *Log {
 // Config is what a stream's arguments and the node's settings say about a log.
 // Zero fields take the defaults.
 type Config struct {
-	// SegmentBytes is the user bytes after which a unit rolls: 500,000,000 by
-	// default, and no less than 64 KiB.
+	// SegmentBytes is the user bytes after which a new retention unit (a run of segments that
+	// are deleted together) begins: 500,000,000 by default, and no less than 64 KiB.
 	SegmentBytes int64
 	// MaxAge is the stream's age limit, or 0. A unit rolls after a quarter of it.
 	MaxAge time.Duration
-	// ControlBytes is the least size of deltas and barriers that rolls the active segment.
-	// The default is 1 MiB.
+	// ControlBytes is the least size of control chunks that rolls the active segment, so that
+	// compaction can drop them. It counts deltas (changes of stored offsets) and barriers (each
+	// leader's first chunk). The default is 1 MiB.
 	ControlBytes int64
 	// ControlPerMille is the share of the segment's user bytes that they must exceed too.
 	// The default is 20.
 	ControlPerMille int64
 	// CheckpointBytes is the distance between two checkpoints: 64 MiB.
 	CheckpointBytes int64
-	// Caps bound the tracking state.
+	// Caps bound the number of stored offsets and publisher sequences.
 	Caps tracking.Caps
 	// FirstOffset is the offset at LSN 1. It is 0 unless the stream was restored, or has an initial offset.
 	// It never changes, and all replicas must have the same.
@@ -111,7 +112,7 @@ func (c Config) orDefault() Config {
 	return c
 }
 
-// Incarnation returns the incarnation whose log this is.
+// Incarnation returns the stream's id, which differs for each re-creation of its name.
 func (l *Log) Incarnation() chunk.Incarnation { return l.folder.inc }
 
 // Tail returns the epoch and LSN of the last chunk.
@@ -143,7 +144,7 @@ func (l *Log) Commit() chunk.LSN { return l.progress.Commit() }
 // ever truncated.
 func (l *Log) SetCommit(lsn chunk.LSN) { l.progress.raiseCommit(lsn) }
 
-// Digest returns the running digest after the last chunk. Mutator.
+// Digest returns the running hash over all user chunks so far. Mutator.
 func (l *Log) Digest() chunk.Digest { return l.writer.digest }
 
 // LastTimestamp returns the last chunk's timestamp. No later chunk may have a lower one.
@@ -151,10 +152,11 @@ func (l *Log) Digest() chunk.Digest { return l.writer.digest }
 func (l *Log) LastTimestamp() chunk.Timestamp { return l.writer.last }
 
 // Tracking returns the stored offsets and publisher sequences as of the tail. Only appends and
-// truncations may change them (I17). Mutator.
+// truncations may change them (invariant I17 in integration/INVARIANTS.md). Mutator.
 func (l *Log) Tracking() *tracking.State { return l.writer.tracking }
 
-// Epochs returns the epoch table (C1), ascending. Mutator.
+// Epochs returns the epoch table (rule C1 in replication/PROTOCOL.md): where each leader
+// epoch begins, ascending. Mutator.
 func (l *Log) Epochs() []manifest.EpochLine { return l.segments.epochs() }
 
 // Configure changes the settings. Caps of tracking take effect when the log is
@@ -173,8 +175,8 @@ func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) 
 		return plan.RollNone
 	}
 	s := &l.progress.summary
-	// Prefer the real size of this segment's snapshot. The estimate is an upper bound, and
-	// would let tracking grow beyond nine snapshots.
+	// Prefer the real size of this segment's snapshot. The estimate is an upper bound, and would
+	// let tracking grow beyond plan.TrackingBound.
 	snapshot, next := s.SnapshotBytes, l.writer.tracking.Stats().SnapshotBytesMax
 	if s.Snapshot.Last.LSN == 0 {
 		snapshot = next
@@ -192,9 +194,10 @@ func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) 
 	})
 }
 
-// Close syncs the log, records its mark and commit, and writes a checkpoint. After a failed sync,
-// Close records that the next opening must truncate the log back to its durable tail. If it can't
-// record that, the log stays open and Close may be called again. Mutator.
+// Close syncs the log, records its durable and committed LSNs in the journal, and writes a
+// checkpoint. After a failed sync, Close records that the next opening must truncate the log back
+// to its durable tail. If it can't record that, the log stays open and Close may be called again.
+// Mutator.
 func (l *Log) Close() error {
 	if l.progress.closed() {
 		return nil

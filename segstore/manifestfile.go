@@ -19,7 +19,7 @@ type manifestFile struct {
 	fs  vfs.FS
 	dir string
 	inc chunk.Incarnation
-	// folder, if set, may have names that are not durable yet.
+	// folder, if set, may have directory entries that are not durable yet.
 	folder *folder
 	// state is what the file says, nil while that is not known.
 	state *manifest.State
@@ -32,7 +32,8 @@ type manifestFile struct {
 
 func (m *manifestFile) path() string { return path.Join(m.dir, segfile.ManifestName) }
 
-// syncNames must precede every change, because the shared log can restore only the first record.
+// syncNames must precede every change, because the node's write-ahead log can restore only the
+// first record.
 func (m *manifestFile) syncNames() error {
 	if m.folder == nil {
 		return nil

@@ -11,7 +11,9 @@ import (
 )
 
 // progress says how far a log is written, durable and committed, and why it takes no more chunks.
-// It keeps the durable mark in the journal. Any goroutine may call its methods.
+// It also saves the durable mark, the highest LSN known to be synced, in the node's journal.
+// Recovery needs the mark to tell lost data from a torn last write. Any goroutine may call its
+// methods.
 type progress struct {
 	inc     chunk.Incarnation
 	journal *journal.Journal
@@ -20,11 +22,12 @@ type progress struct {
 	commit atomic.Uint64
 
 	mu sync.Mutex // guards the fields below
-	// Only the mutator changes these four, so it reads them without mu.
+	// Only the mutator, the goroutine that appends, changes these four, so it reads them without
+	// mu.
 	summary manifest.Summary // of the active segment
 	tail    chunk.Tail
 	next    chunk.Offset
-	damage  error // what makes the end of the log unproven
+	damage  error // corrupt or missing bytes at the end of the log
 
 	durable  chunk.Tail
 	marked   chunk.LSN // the last durable mark that markFirst or recovery wrote to the journal
@@ -97,8 +100,9 @@ func (p *progress) advance(h *chunk.Header, sequenceBytes int64) {
 	p.tail, p.next = h.Tail(), h.Next()
 }
 
-// passGap moves the tail over missing chunks. The summary takes those of the lines that begin in
-// the gap, so that the footer and the checkpoint have them if MANIFEST is lost.
+// passGap moves the tail over chunks that the leader has compacted away. The summary takes the
+// epoch table's entries (lines) that begin in the gap, so that the footer and the checkpoint
+// have them if MANIFEST is lost.
 func (p *progress) passGap(to chunk.Tail, lines []manifest.EpochLine) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,7 +158,7 @@ func (p *progress) markFirst(s *segment, shared bool) {
 	if p.marked < s.name.FirstLSN && p.durable.LSN >= s.name.FirstLSN {
 		p.marked = p.durable.LSN
 		p.journal.NoteProgress(p.inc, p.durable.LSN, p.Commit())
-		if !shared { // a replay of the shared log raises the mark too
+		if !shared { // a replay of the node's write-ahead log raises the mark too
 			p.journal.Sync(nil)
 		}
 	}

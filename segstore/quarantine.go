@@ -100,7 +100,7 @@ func copyFile(to, from vfs.File, holes bool) error {
 }
 
 // purge removes the folders and files of some streams, and overwrites their records in damaged
-// shared logs.
+// write-ahead logs.
 func (q quarantine) purge(streams []chunk.Incarnation) error {
 	found, err := q.fs.List(q.dir())
 	if err != nil || len(found) == 0 {

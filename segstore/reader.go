@@ -17,13 +17,13 @@ const (
 	// readAheadSmall applies after a large chunk. The next chunk is probably large too, so
 	// only its head is of use: its data is sent from the file, or read as a whole.
 	readAheadSmall = 4 << 10
-	// sendFileMin is the data length from which a chunk that counts as checked
-	// is given out as a section of the file.
+	// sendFileMin is the data length from which a chunk is given out as a section of the file,
+	// for sendfile, if this process has recently written or verified it.
 	sendFileMin = 64 << 10
 )
 
-// Reader walks a log's chunks in order: its user chunks, or all for a link to a
-// follower. It owns no descriptor and, after Rest or at the end, no buffer. One
+// Reader walks a log's chunks in order: its user chunks (those with messages), or all for a
+// link to a follower. It owns no descriptor and, after Rest or at the end, no buffer. One
 // goroutine at a time uses it.
 //
 // A Reader remembers the next LSN. It looks for the chunk's place again whenever files were truncated,
@@ -188,9 +188,9 @@ func (r *Reader) Unread(h *chunk.Header) {
 	}
 }
 
-// outdated waits for a running truncation, and reports whether the log has dropped lay. A
-// truncation retires all segments until it is done. That must not look like the end of the log,
-// because nothing wakes a subscriber afterwards.
+// outdated waits for a running truncation, and reports whether the log has replaced the segment
+// list lay. A truncation retires all segments until it is done. That must not look like the end
+// of the log, because nothing wakes a subscriber afterwards.
 func (r *Reader) outdated(lay *layout) (outdated bool) {
 	r.segments.betweenTruncations(func() { outdated = r.segments.layout.Load() != lay || r.progress.closed() })
 	return outdated
@@ -378,8 +378,9 @@ func (r *Reader) read(b []byte, at int64) error {
 }
 
 // view returns the View of a chunk whose head is in the block. It leaves large data in the
-// file, for sendfile, if that counts as checked. It verifies all other data, and so
-// everything that goes to another replica (I26).
+// file, for sendfile, if that was recently written or verified. It verifies all other data,
+// and so everything that goes to another replica (invariant I26 in
+// integration/INVARIANTS.md).
 func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
 	inMemory := r.verifyAll || r.split.wanted && h.Has(chunk.FlagShared)
@@ -441,7 +442,7 @@ func (r *Reader) diagnose(err error) error {
 // happens to the log meanwhile.
 type View struct {
 	Header chunk.Header
-	// Head is the whole head: storage header, filter, trailer, client header.
+	// Head is all that precedes the data: storage header, filter, trailer, client header.
 	Head []byte
 	// Data is the data section; nil when it is in a file.
 	Data []byte

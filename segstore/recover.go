@@ -16,12 +16,14 @@ import (
 type Recovery struct {
 	// Tail is the last chunk of the log, and durable.
 	Tail chunk.Tail
-	// Mark is the highest LSN known to have been synced. A Mark above Tail means damage.
+	// Mark is the durable mark: the highest LSN known to have been synced. A Mark above Tail
+	// means damage.
 	Mark chunk.LSN
 	// Damage lists unreadable sealed segments. Damage at the log's end comes first, and sets NonVoting
 	// to NonVotingDamaged.
 	Damage []*DamageError
-	// NonVoting is what the journal remembers after recovery.
+	// NonVoting is why the replica counts towards no majority, as the journal has it after
+	// recovery.
 	NonVoting journal.NonVotingReason
 	// TornBytes were truncated from the end of the unsealed file.
 	TornBytes int64
@@ -77,7 +79,8 @@ type recovery struct {
 	mark chunk.LSN
 	// finishedTruncation means that MANIFEST still has the records of a finished truncation.
 	finishedTruncation bool
-	// lineMissing means that the scan found an epoch that began in a gap and has no line.
+	// lineMissing means that the scan found an epoch without an entry (line) in the epoch table.
+	// The epoch began in a gap, among chunks that the leader had compacted away.
 	lineMissing bool
 }
 
@@ -99,7 +102,8 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 }
 
 func (r *recovery) run() error {
-	// A start must not replay chunks that this recovery truncates.
+	// The next start must not replay, from the shared write-ahead log, chunks that this recovery
+	// truncates.
 	if !r.fresh {
 		if err := r.folder.shared.Release(r.folder.inc); err != nil {
 			return err
@@ -223,7 +227,8 @@ func (r *recovery) footerProvesSync(footer *manifest.Summary) bool {
 	return followed || footer.Generation > 0
 }
 
-// newest returns the file with the highest generation that begins at an LSN.
+// newest returns the file with the highest generation (the latest rewrite) that begins at an
+// LSN.
 func (r *recovery) newest(first chunk.LSN) (name manifest.Name, found bool) {
 	for n := range r.files {
 		if n.FirstLSN == first && (!found || n.Generation > name.Generation) {
@@ -382,13 +387,14 @@ func (r *recovery) openTail() error {
 }
 
 // findActive returns the segment to append to, or nil if the log is empty or its end is
-// unproven. It removes a file without any good chunk, because nothing relied on that file.
-// If the log then ends in a sealed segment, findActive reopens it.
+// damaged. It removes a file without any good chunk, because nothing relied on that file. If
+// the log then ends in a sealed segment, findActive reopens it.
 func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.segments.state.End()
 		r.writer.setTail(tail, next, digest)
-		// Tracking from before a truncation or reset is void, even if it ends at the new tail's LSN.
+		// Tracking (stored offsets and sequences) from before a truncation or reset is void, even if
+		// it ends at the new tail's LSN.
 		r.writer.tracking = tracking.New(r.config.Caps, r.segments.state.Start.LSN)
 		name, ok := r.newest(end)
 		if !ok {
@@ -440,7 +446,7 @@ func (r *recovery) damaged(s *segment, cause error) {
 }
 
 // proveCommit raises the known commit. Retention and compaction drop only committed chunks,
-// so everything up to a dropped chunk is committed (C5).
+// so everything up to a dropped chunk is committed (rule C5 in replication/PROTOCOL.md).
 func (r *recovery) proveCommit() {
 	r.progress.raiseCommit(r.segments.state.Start.LSN - 1)
 	for i := range r.segments.state.Segments {

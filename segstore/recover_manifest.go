@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// manifest reads and folds MANIFEST.
+// manifest reads MANIFEST and applies its records.
 func (r *recovery) manifest() error {
 	r.segments.records = manifestFile{fs: r.folder.fs, dir: r.folder.dir, inc: r.folder.inc, folder: r.folder, state: &r.segments.state}
 	b, exists, err := readIfThere(r.folder.fs, r.segments.records.path())
@@ -46,12 +46,14 @@ func (r *recovery) manifest() error {
 	return r.segments.records.resync(records)
 }
 
-// dropStaleRecords rewrites MANIFEST without finished truncations and without epoch lines above the
-// tail. Otherwise damage to the file's end could open a truncation again, and the next start would
-// drop all chunks written since. A full disk leaves this to the next start.
+// dropStaleRecords rewrites MANIFEST without finished truncations and without epoch lines (entries
+// of the epoch table) above the tail. Otherwise damage to the file's end could open a truncation
+// again, and the next start would drop all chunks written since. A full disk leaves this to the
+// next start.
 func (r *recovery) dropStaleRecords() error {
-	// A crash after Skip leaves the lines of a gap that the log never passed. A damaged log
-	// keeps its lines, because their chunks may be readable again at the next start.
+	// A crash after Skip leaves the lines of a gap that the log never passed. A gap is a run of
+	// chunks that the leader has compacted away. A damaged log keeps its lines, because their
+	// chunks may be readable again at the next start.
 	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
 		// A start does not sync a MANIFEST without records. So the old file must lose the lines too.
 		if len(r.segments.state.Segments) == 0 {
@@ -150,10 +152,10 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 }
 
 // rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among files that
-// begin at one LSN, the highest generation with a valid footer wins. Two things are lost without
-// harm: a higher log start, which retention sets again, and an open truncation, which the next
-// search for the common point with the leader repeats. restoreLines deals with the epoch lines of
-// gaps (FORMAT.md 9.8).
+// begin at one LSN, the highest generation (the latest rewrite) with a valid footer wins. Two
+// things are lost without harm: a higher log start, which retention sets again, and an open
+// truncation, which the next search for the common point with the leader repeats. restoreLines
+// deals with the epoch lines of gaps (FORMAT.md 9.8).
 func (r *recovery) rebuild(exists bool) error {
 	r.ManifestRebuilt = true
 	if exists {

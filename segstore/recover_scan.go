@@ -86,7 +86,8 @@ func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfi
 }
 
 // readChunks adds good chunks to the log. It returns the position of the first chunk above
-// the durable mark, or -1, and the error that stopped it before the end of the file.
+// the durable mark (the highest LSN known to be synced), or -1, and the error that stopped
+// it before the end of the file.
 func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.Sparse) (unproven int64, cause error) {
 	proven := r.mark
 	unproven = -1
@@ -111,8 +112,8 @@ func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.
 // take adds one chunk that the file holds to the log.
 func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Name, x *segfile.Sparse) error {
 	if h.LSN > r.progress.tail.LSN+1 && h.Start() == r.progress.next && h.DigestBefore == r.writer.digest {
-		// Only control chunks are missing: compaction had dropped them at the
-		// leader. What was dropped had been committed (C5).
+		// Only control chunks are missing: compaction had dropped them at the leader. What was
+		// dropped had been committed (rule C5 in replication/PROTOCOL.md).
 		r.writer.skipped = h.LSN - 1
 	}
 	if err := continues(h, r.writer.predecessor(), r.progress.next, r.writer.digest, r.writer.last); err != nil {
@@ -211,8 +212,8 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 	return r.folder.fs.SyncDir(r.folder.dir)
 }
 
-// foldTracking rebuilds tracking from earlier segments if the unsealed segment is missing or
-// lacks a complete snapshot (E1, F9).
+// foldTracking rebuilds the stored offsets and publisher sequences from earlier segments if
+// the unsealed segment is missing or lacks a complete snapshot (E1, F9).
 func (r *recovery) foldTracking(segments []*segment) {
 	if r.writer.tracking.Known() && r.writer.tracking.Last().LSN == r.progress.tail.LSN {
 		return
@@ -230,8 +231,8 @@ func (r *recovery) foldTracking(segments []*segment) {
 	r.writer.tracking = state
 }
 
-// trackingBase says from where tracking must be folded: the newest complete
-// snapshot of a sealed segment, or the log's beginning.
+// trackingBase says from where chunks must be replayed to rebuild tracking: the newest
+// complete snapshot of a sealed segment, or the log's beginning.
 func trackingBase(start chunk.LSN, segments []*segment) (from int, position int64, first chunk.LSN) {
 	for i := len(segments) - 1; i >= 0; i-- {
 		if s := segments[i].summary.Load(); s != nil && s.Snapshot.Last.LSN != 0 {

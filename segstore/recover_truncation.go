@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// finishTruncation completes a truncation that MANIFEST records as begun (C3). tidy has removed the
-// files above it. If a bad chunk hides the position of the truncation, endTruncation completes it
-// after the scan.
+// finishTruncation completes a truncation that MANIFEST records as begun (rule C3 in
+// replication/PROTOCOL.md). tidy has removed the files above it. If a bad chunk hides the position
+// of the truncation, endTruncation completes it after the scan.
 func (r *recovery) finishTruncation() error {
 	if !r.segments.state.TruncationOpen {
 		return nil

@@ -54,8 +54,9 @@ type Repair struct {
 	rewriting
 	replan   *planTrigger
 	repaired *atomic.Uint64
-	// strip keeps only user chunks, without their trailers. mayStrip means that the log
-	// needs none of the segment's tracking (E1).
+	// strip keeps only user chunks, without their trailers. mayStrip means that the log needs
+	// none of the segment's tracking (stored offsets and publisher sequences), because a later
+	// snapshot has it (rule E1 in replication/PROTOCOL.md).
 	strip, mayStrip bool
 
 	next   chunk.Offset
@@ -65,7 +66,8 @@ type Repair struct {
 }
 
 // Repair begins to repair a damaged sealed segment. A chunk after it must be committed and durable,
-// so that neither a truncation nor a power loss ever makes it the last one again. Mutator.
+// so that neither a truncation nor a power loss ever makes it the last one again. Mutator: only the
+// one goroutine that changes the log may call it.
 //
 // Errors: ErrMissing, ErrSound, ErrBusy, ErrNotYet; ErrClosed, ErrPoisoned.
 func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
@@ -89,8 +91,8 @@ func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
 	}
 	r := &Repair{replan: g.replan, repaired: &g.repaired, mayStrip: g.snapshotAfter(i, safe)}
 	r.start(g.segments, segments[i:i+1], slices.Clone(g.segments.state.Segments[i:i+1]))
-	// Chunks that compaction or a gap has taken here must not come back from a replica that
-	// still has them: the summary would be wrong.
+	// Chunks that compaction has dropped, here or at the leader before they were sent, must not
+	// come back from a replica that still has them: the summary would be wrong.
 	r.strip = r.old[0].Generation > 0 || r.old[0].DroppedLSN != 0
 	return r, nil
 }
@@ -129,7 +131,7 @@ func (r *Repair) Fetch(ctx context.Context, source Source) error {
 	return nil
 }
 
-// errCompacted: source or log have compacted the segment.
+// errCompacted means that the source or this log has compacted the segment.
 var errCompacted = errors.New("segstore: its tracking has been dropped")
 
 func (r *Repair) fetch(ctx context.Context, source Source) error {
@@ -194,8 +196,8 @@ func (r *Repair) take(head, data []byte) error {
 		r.out.Drop(&h)
 		return nil
 	}
-	// Everything up to the segment's end was durable here when it was sealed. The
-	// source's own mark says nothing about this disk.
+	// Everything up to the segment's end was durable here when it was sealed. The source's own
+	// synced LSN says nothing about this disk.
 	h.SyncedLSN = r.old[0].FirstLSN - 1
 	h.HeadCRC = chunk.Restamp(r.folder.inc, head, h.SyncedLSN)
 	if r.strip {

@@ -7,8 +7,10 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// Retention moves the start of a log as package retention decides. All its methods are mutators
-// of the log.
+// Retention moves the start of a log as package retention decides. Only the goroutine that
+// appends to the log may call its methods. The start moves only if a committed and durable
+// snapshot of the stored offsets and sequences follows it, so that none of them is lost (rule
+// E3 in replication/PROTOCOL.md).
 type Retention struct {
 	folder   *folder
 	progress *progress
@@ -16,8 +18,8 @@ type Retention struct {
 	replan   *planTrigger
 }
 
-// Apply drops the segments that a policy and rule E3 allow, and reports whether the log
-// start moved. It also retries failed removals.
+// Apply drops the segments that a policy and the snapshots allow, and reports whether the
+// log start moved. It also retries failed removals.
 func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved bool, err error) {
 	if err := r.progress.Err(); err != nil {
 		return false, err
@@ -32,7 +34,8 @@ func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved b
 	return true, r.moveStart(n)
 }
 
-// Expired returns the offset at which a policy would start the log without its floor, or 0.
+// Expired returns the offset at which a policy would start the log if tiered storage did not
+// hold it back (Policy.Floor), or 0.
 func (r *Retention) Expired(policy retention.Policy, now chunk.Timestamp) chunk.Offset {
 	in := r.input()
 	in.Policy = policy
@@ -40,7 +43,8 @@ func (r *Retention) Expired(policy retention.Policy, now chunk.Timestamp) chunk.
 	return retention.Expired(in)
 }
 
-// Units reports what a policy would do with each retention unit now, oldest first.
+// Units reports what a policy would do with each retention unit now, oldest first. A unit is
+// a run of segments that are deleted together.
 func (r *Retention) Units(policy retention.Policy, now chunk.Timestamp) []retention.Unit {
 	in := r.input()
 	in.Policy, in.Now = policy, now
@@ -72,8 +76,8 @@ func (r *Retention) SetLogStart(lsn chunk.LSN) error {
 }
 
 // RaiseLogStart follows a leader whose log starts at lsn. Compaction merges different
-// segments on each replica, so it takes the highest segment start at or below lsn that E3
-// allows.
+// segments on each replica, so it takes the highest segment start at or below lsn that has
+// the required snapshot.
 func (r *Retention) RaiseLogStart(lsn chunk.LSN) error {
 	if err := r.progress.Err(); err != nil {
 		return err
@@ -96,7 +100,7 @@ func (r *Retention) moveStart(to int) error {
 	if err := r.segments.moveStart(to); err != nil {
 		return err
 	}
-	// Tracking that was a small share of all messages may be too much for those that stay.
+	// Stored offsets take a larger share of the log now, so compaction may be due.
 	r.replan.now()
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // rewriting is the new file of a Compaction or a Repair, which will replace sealed segments.
-// It is complete and synced before install writes the "replaced" record. A log has one at a
-// time, so that two jobs never write the same file.
+// It is complete and synced before install writes the "replaced" record to MANIFEST. A log
+// has one at a time, so that two jobs never write the same file.
 type rewriting struct {
 	folder      *folder
 	progress    *progress
@@ -43,7 +43,8 @@ const (
 	copySync = 16 << 20
 )
 
-// start begins the rewriting of consecutive sealed segments. Mutator.
+// start begins the rewriting of consecutive sealed segments. Mutator: only the one goroutine
+// that changes the log may call it.
 func (w *rewriting) start(list *segmentList, sources []*segment, old []manifest.Summary) {
 	w.folder, w.progress, w.segments = list.folder, list.progress, list
 	w.sources, w.old = sources, old
@@ -66,7 +67,8 @@ func (w *rewriting) begin() {
 	}
 }
 
-// keepStripped adds a user chunk without its trailer.
+// keepStripped adds a user chunk without its trailer, which holds stored offsets and
+// sequences.
 func (w *rewriting) keepStripped(h *chunk.Header, head, data []byte) error {
 	var kept chunk.Header
 	w.buffer, kept = chunk.Strip(w.folder.inc, w.buffer, head, h)

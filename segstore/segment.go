@@ -40,7 +40,7 @@ type segment struct {
 	indexBytes atomic.Int64
 	checked    checkedSet
 
-	// Only the mutator uses these.
+	// Only the goroutine that appends uses these.
 	written  checkedRun
 	appender vfs.Appender
 }
@@ -79,7 +79,7 @@ func (s *segment) knownDamage() *DamageError {
 
 // reportDamage stores d in s.damage or s.found, unless that is set. The node is told once
 // for each segment. The log's owner is told every time, because it may have become a leader
-// that can't feed its followers.
+// that can't serve its followers.
 func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) {
 	first := s.knownDamage() == nil
 	if as.CompareAndSwap(nil, d) && first {

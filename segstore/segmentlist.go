@@ -18,9 +18,9 @@ import (
 // Recovery fills the list. After that, only the methods in this file change it.
 type segmentList struct {
 	folder   *folder
-	progress *progress // has the active segment's summary; a failed record poisons it
+	progress *progress // has the active segment's summary; a failed record makes it refuse appends
 
-	// Only the mutator uses these.
+	// Only the mutator, the one goroutine that may change the log, uses these.
 	records   manifestFile
 	state     manifest.State
 	active    *segment     // nil if the log ends without an unsealed segment
@@ -90,10 +90,12 @@ func (ls *segmentList) summaries() []manifest.Summary {
 	return append(slices.Clip(ls.state.Segments), ls.progress.summary)
 }
 
-// epochs returns the epoch table (C1), ascending. Mutator.
+// epochs returns the epoch table (rule C1 in replication/PROTOCOL.md), ascending. It has one
+// line for each leader epoch, which says where that begins. Mutator.
 func (ls *segmentList) epochs() []manifest.EpochLine {
 	lines := append([]manifest.EpochLine(nil), ls.state.Lines...)
-	// A gap's lines are written before the chunk after it.
+	// The lines of a gap (chunks that the leader has compacted away) are written before the
+	// chunk after it, so they may lie above the tail.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN > ls.progress.tail.LSN })
 	for _, line := range ls.progress.summary.Lines {
 		// A segment with gaps, or one that was opened again, has lines in both places.
@@ -121,14 +123,15 @@ func (ls *segmentList) infos() (infos []SegmentInfo) {
 	return infos
 }
 
-// record writes a record to MANIFEST and folds it.
+// record writes a record to MANIFEST and applies it to the state in memory.
 func (ls *segmentList) record(r *manifest.Record) error {
 	_, err := ls.tryRecord(r)
 	return err
 }
 
 // tryRecord is record for a caller that can undo its step. unwritten means that the record has
-// certainly not reached the disk. Any other failure poisons the log.
+// certainly not reached the disk. Any other failure poisons the log: it takes no chunks until
+// it is reopened.
 func (ls *segmentList) tryRecord(r *manifest.Record) (unwritten bool, err error) {
 	if err := ls.records.append(r); err != nil {
 		return ls.records.broken == nil, ls.progress.poisonIf(err, ls.records.broken)

@@ -18,13 +18,15 @@ import (
 )
 
 const (
-	// The shared log takes 1/128 of the disk, within these bounds.
+	// The shared log is the write-ahead log of all streams. It takes 1/128 of the disk, within
+	// these bounds.
 	sharedLogBytesMin = 256 << 10
 	sharedLogBytesMax = 64 << 20
 	sharedLogShare    = 128
 
-	// checkpointPause lies between two streams of a checkpoint that is ahead. A checkpoint then
-	// takes a few hundred of a disk's writes a second.
+	// checkpointPause is the pause between two streams in a checkpoint that is ahead of the
+	// log's growth. A checkpoint writes the log's records to the streams' own files and syncs
+	// those. With the pause it takes a few hundred of a disk's writes a second.
 	checkpointPause = 10 * time.Millisecond
 
 	// eraseEvery is half of the time for which the log may keep the bytes of a deleted message. The
@@ -72,7 +74,7 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 
 // replayed is the result of a replay.
 type replayed struct {
-	// proven is what the records prove about each stream.
+	// proven is what the records prove about each stream, such as how far it was durable.
 	proven map[chunk.Incarnation]journal.StreamState
 	// waiting has the streams whose records were not written back. The error is nil if the
 	// stream's folder is missing.
@@ -117,7 +119,8 @@ func (s *Store) finishReplay(r replayed) error {
 		lost = nil // older formats have no shared log
 	}
 	for _, inc := range slices.Sorted(maps.Keys(r.proven)) {
-		// The mark also reveals a file or a folder that was lost together with the power.
+		// The journal's durable mark (the highest synced LSN) also reveals a file or a folder that
+		// was lost together with the power.
 		if _, known := s.journal.State(inc); known || s.Has(inc) || r.waiting[inc] != nil {
 			if err := s.journal.Note(inc, atLeast(r.proven[inc])); err != nil {
 				return err

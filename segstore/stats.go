@@ -55,8 +55,8 @@ type Stats struct {
 	FilterBytes    int64
 	DeltaBytes     int64
 	SnapshotBytes  int64
-	// SequenceBytes is the part of TrailerBytes and SnapshotBytes that publishers'
-	// sequences take; TrackingBytes is what stored offsets take (F7).
+	// SequenceBytes is the part of TrailerBytes and SnapshotBytes that publishers' sequences
+	// take; TrackingBytes is what stored offsets take (rule F7 in replication/PROTOCOL.md).
 	SequenceBytes int64
 	TrackingBytes int64
 	// TrackingBound is what TrackingBytes may be at most: see plan.TrackingBound.

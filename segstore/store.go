@@ -35,7 +35,8 @@ type Options struct {
 	// ReplayBytes bounds the page cache that Readers with Wake fill from the disk. With 0, all Readers
 	// wait for the disk themselves, and none starts a goroutine.
 	ReplayBytes int64
-	// SharedLogBytes is the size of the shared log. The default follows from the disk's size.
+	// SharedLogBytes is the size of the shared log, the write-ahead log of all streams. The
+	// default follows from the disk's size.
 	SharedLogBytes int64
 	// Damaged, if set, is called once for each damage that recovery, a reader, the scrub or
 	// compaction finds. Any goroutine may call it, so it must not block.
@@ -219,7 +220,8 @@ func (s *Store) listStreams() error {
 	return nil
 }
 
-// Journal returns the node journal.
+// Journal returns the node journal, which holds each replica's promised epoch and durable
+// LSN.
 func (s *Store) Journal() *journal.Journal { return s.journal }
 
 // Dir returns the data directory.
@@ -415,8 +417,9 @@ func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 	return nil
 }
 
-// Quarantine moves a stream's files out of the way and forgets the stream. It deletes
-// no file, so it suits a stream that the catalog does not know. Waiting records without a folder go.
+// Quarantine moves a stream's files out of the way and forgets the stream. It deletes no file, so it
+// suits a stream that the catalog does not know. If the stream has no folder, its unreplayed records
+// of the shared log are discarded.
 func (s *Store) Quarantine(inc chunk.Incarnation) error {
 	dir, found := s.shutLog(inc)
 	if !found {

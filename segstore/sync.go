@@ -17,8 +17,9 @@ type syncRequest struct {
 	tail     chunk.Tail
 	end      int64
 	run      uint64
-	// shared means that the shared log has the bytes. If it fails, the segment is synced instead,
-	// unless the stream is new and its names depend on the log too.
+	// shared means that the node's shared write-ahead log has the bytes. If it fails, the segment
+	// is synced instead, unless the stream is new and its directory entries depend on the log
+	// too.
 	shared, isNew bool
 	done          func(chunk.Tail, error)
 	answer        func(error) // r.finish, bound once
@@ -35,10 +36,10 @@ func newSyncRequest() *syncRequest {
 	return r
 }
 
-// Sync asks for everything appended so far to become durable and calls done,
-// once, with the durable tail: later on another goroutine, or at once when
-// nothing is to be done. Appends may go on meanwhile. done must be short and
-// must not wait for another sync. Mutator.
+// Sync asks for everything appended so far to become durable and calls done, once, with the
+// durable tail: later on another goroutine, or at once when nothing is to be done. Appends
+// may go on meanwhile. done must be short and must not wait for another sync. Mutator: only
+// the one goroutine that changes the log may call it.
 //
 // Errors: ErrPoisoned with the cause; the durable tail is then final, and the
 // log must be closed and opened again.
@@ -74,7 +75,7 @@ func (w *writer) syncShared(r *syncRequest) bool {
 	defer w.forLog.drop()
 	at := r.segment.synced.Load()
 	data := w.forLog.between(r.segment, at, r.end)
-	// A file that has lost its name goes to the syncer, which reports that.
+	// A file that was removed or renamed goes to the syncer, which reports that.
 	if data == nil || !w.progress.journal.InForce(journal.Format3) || r.handle.Found() != nil {
 		return false
 	}
@@ -113,8 +114,8 @@ func (l *Log) syncNow() error {
 	return l.folder.syncer.Await(func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
 }
 
-// SaveProgress writes the durable mark and the known commit to the journal. done may be nil.
-// Mutator.
+// SaveProgress writes the durable mark (the highest synced LSN) and the known commit to the
+// journal. done may be nil. Mutator.
 func (l *Log) SaveProgress(done func(error)) { l.progress.save(done) }
 
 // NoteProgress is SaveProgress for a log that becomes idle. It leaves the sync to Store.Look, so

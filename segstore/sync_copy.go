@@ -7,7 +7,7 @@ import (
 )
 
 // copyForLog keeps the bytes that were written since the last Sync, while they are few enough for
-// the shared log.
+// the node's shared write-ahead log.
 type copyForLog struct {
 	segment *segment
 	at      int64   // the position of the bytes

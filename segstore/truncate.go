@@ -10,10 +10,11 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Truncate removes everything after the chunk n, which may directly precede the log start (C3).
-// Tracking returns to its exact state at n (I18). Truncate only records the truncation and then
-// runs recovery, which carries it out. So the next start finishes an interrupted truncation.
-// Mutator.
+// Truncate removes everything after the chunk n, which may directly precede the log start (rule
+// C3 in replication/PROTOCOL.md). Stored offsets and publisher sequences (tracking) return to
+// their exact state at n (invariant I18 in integration/INVARIANTS.md). Truncate only records
+// the truncation and then runs recovery, which carries it out. So the next start finishes an
+// interrupted truncation. Mutator: only the one goroutine that changes the log may call it.
 //
 // ErrBelowCommit means that n is below the known commit (B6), and nothing has changed. After
 // a *DamageError or an I/O error, the log accepts no chunk until it is reopened.
@@ -48,14 +49,14 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if err != nil || to == n {
 		return r, err
 	}
-	// n lies in a gap. The truncation went back to the chunk before the gap, so restore the gap.
+	// n lies in a gap: chunks that the leader had compacted away. The truncation went back to
+	// the chunk before the gap, so restore the gap.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN <= to || line.LSN > n })
 	return r, l.Skip(Gap{Last: n, Lines: lines})
 }
 
-// Reset drops the whole log and begins again at a start above the tail, which a
-// leader has proven (C4). Tracking is unknown until a complete snapshot has
-// passed. Mutator.
+// Reset drops the whole log and begins again at a start above the tail, because the leader's
+// log starts there (C4). Tracking is unknown until a complete snapshot has passed. Mutator.
 //
 // Errors: ErrBelowCommit if the known commit is not below the start, or the
 // start is not above the tail.
@@ -75,9 +76,9 @@ func (l *Log) Reset(start manifest.Start) (Recovery, error) {
 
 // DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
 // everything after them. DropDamaged does the same with the log's end. It is for a non-voting
-// replica and that a leader is about to fill again. A copy of the file's readable part goes to
-// quarantine. Mark and known commit are lowered to the chunk before the damage, so the log must be
-// opened again afterwards. Mutator.
+// replica that a leader is about to fill again. A copy of the file's readable part goes to
+// quarantine. The journal's durable mark (the highest synced LSN) and known commit are lowered to
+// the chunk before the damage, so the log must be opened again afterwards. Mutator.
 func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
 	n := d.Segment.FirstLSN - 1
 	if l.segments.active != nil && l.segments.active.name == d.Segment {
@@ -95,8 +96,8 @@ func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
 
 // DropDamaged truncates the damaged end of the log. It copies the file to quarantine, truncates
 // after the last good chunk, and lowers the mark and the known commit to it. Use it on a non-voting
-// replica and that a leader will fill again, or when no other copy exists. The journal still lists
-// the replica as damaged. Mutator.
+// replica that a leader will fill again, or when no other copy exists. The journal still lists the
+// replica as damaged. Mutator.
 func (l *Log) DropDamaged() (Recovery, error) {
 	var d *DamageError
 	if err := l.Err(); !errors.As(err, &d) {

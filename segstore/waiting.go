@@ -10,10 +10,10 @@ import (
 	"github.com/millrace/millrace/segstore/wal"
 )
 
-// A start may be unable to write the shared log back to one stream: its folder is missing, or the
-// disk is full. The stream's records then wait in a wal.Waiting, and all other streams go on. Open
-// writes them back. They are discarded only when the stream is deleted, or when its replica begins
-// anew.
+// A start may be unable to write the shared write-ahead log back to one stream: its folder is
+// missing, or the disk is full. The stream's records then wait in a wal.Waiting, and all other
+// streams go on. Open writes them back. They are discarded only when the stream is deleted, or
+// when its replica begins anew.
 
 // Waits reports whether a stream has records that its folder lacks.
 func (s *Store) Waits(inc chunk.Incarnation) bool {

@@ -16,15 +16,16 @@ import (
 	"github.com/millrace/millrace/segstore/wal"
 )
 
-// writeBack makes durable in a stream's own files what the shared log holds for it.
+// writeBack makes durable in a stream's own files what the node's shared write-ahead log
+// holds for it.
 //
 // It writes the bytes again even if the page cache has them. The kernel calls a page clean after
 // a failed write, and may tell nobody.
 type writeBack struct {
 	store *Store
 	inc   chunk.Incarnation
-	// starting allows creating the names that a power loss has taken. While the node runs, a
-	// missing name was removed on purpose or by somebody else, and stays missing.
+	// starting allows creating the files and folders that a power loss has taken. While the node
+	// runs, a missing one was removed on purpose or by somebody else, and stays missing.
 	starting bool
 	// syncedLater means that the caller syncs all streams together, before it gives up their records.
 	syncedLater bool
@@ -43,7 +44,7 @@ type writeBack struct {
 	size    int64 // of the file when it was opened
 	at      int64 // where the buffer goes
 	buffer  []byte
-	valid   *validParts // nil before the file's first doubtful record
+	valid   *validParts // nil before the file's first record with wal.Record.Doubtful
 }
 
 // writeBackBytes is the size up to which adjacent records share a write.
@@ -195,8 +196,8 @@ func (w *writeBack) open(name string, flag int) (f vfs.File, size int64, err err
 	return f, size, nil
 }
 
-// openSegment goes on to a record's file. Only files of generation 0 take appends. Retention,
-// compaction or a repair may have removed the file since.
+// openSegment goes on to a record's file. Only files of generation 0, which were never
+// rewritten, take appends. Retention, compaction or a repair may have removed the file since.
 func (w *writeBack) openSegment(r *wal.Record) (err error) {
 	if err := w.closeSegment(); err != nil {
 		return err

@@ -12,9 +12,10 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A lost record may have cancelled a doubtful one, and newer chunks may lie in its place. The
-// file's length does not tell, because a file system may keep the length through a power loss and
-// lose the bytes. So a doubtful chunk is written wherever it harms no valid chunk.
+// A record of the write-ahead log is doubtful if a later record that cancelled it may be lost.
+// Newer chunks may then lie at its position in the segment. The file's length does not tell,
+// because a file system may keep the length through a power loss and lose the bytes. So a
+// doubtful chunk is written wherever it harms no valid chunk.
 
 // validParts lists the parts of a segment's file that hold valid chunks or its footer.
 type validParts struct {

@@ -16,12 +16,13 @@ type Meta struct {
 	DigestBefore Digest
 	Timestamp    Timestamp
 	Epoch        Epoch
-	// BaseOffset is the offset of the first record; for a control chunk that of
-	// the record to come.
+	// BaseOffset is the offset of the first record; for a control chunk, which has no messages,
+	// that of the record to come.
 	BaseOffset Offset
 	// Hole counts the offsets without messages directly before a user chunk's BaseOffset.
 	Hole Offset
-	// Trailer is copied; at most TrailerLengthMax bytes, less HoleLength after a hole.
+	// Trailer holds encoded sequences and stored offsets. It is copied, and has at most
+	// TrailerLengthMax bytes, less HoleLength after a hole.
 	Trailer []byte
 	// Filter is copied; empty, or FilterLengthMin to FilterLengthMax bytes made
 	// by FilterFNV.
@@ -32,8 +33,9 @@ type Meta struct {
 // (storage header, filter, trailer, client header) and the data. It copies runs
 // of entries and allocates only where a buffer must grow.
 //
-// Invariant: len(data) ≤ DataLengthTarget unless entries == 1, entries ≤
-// EntriesMax, and a sub-batch is alone unless AppendShared added it.
+// Invariant: len(data) ≤ DataLengthTarget unless entries == 1, entries ≤ EntriesMax, and a
+// sub-batch (messages that a client has packed into one entry) is alone unless AppendShared
+// added it.
 type Builder struct {
 	head, data []byte
 	entries    int
@@ -126,9 +128,9 @@ func (b *Builder) Finish(m *Meta) (head, data []byte, h Header) {
 	return b.head, b.data, h
 }
 
-// BuildControl makes a delta (barriers too) or snapshot chunk in the head's
-// buffer; m.Trailer is its payload. It has no data. Fields that make no chunk
-// panic.
+// BuildControl makes a control chunk, which carries changed stored offsets (a delta) or all
+// of them (a snapshot), in the head's buffer; m.Trailer is its payload. It has no data.
+// Fields that make no chunk panic.
 func BuildControl(t Type, m *Meta, buffer []byte) (head []byte, h Header) {
 	h = m.header(t)
 	head = m.build(buffer[:0], &h)

@@ -42,7 +42,8 @@ func (c *Content) Next() Offset { return c.BaseOffset + Offset(c.Records) }
 // Start returns the offset at which a log must end to take the content.
 func (c *Content) Start() Offset { return c.BaseOffset - c.Hole }
 
-// Shared reports whether a sub-batch shares the content with other entries.
+// Shared reports whether a sub-batch (messages that a client has packed into one entry)
+// shares the content with other entries.
 func (c *Content) Shared() bool {
 	for entries := c.entries(); c.Entries > 1 && entries.Next(); {
 		if entries.isSubBatch() {
@@ -52,7 +53,8 @@ func (c *Content) Shared() bool {
 	return false
 }
 
-// Extended reports whether the content makes a chunk of ExtendedVersion.
+// Extended reports whether the content makes a chunk of ExtendedVersion, because it follows
+// an offset gap or is Shared.
 func (c *Content) Extended() bool { return c.Hole > 0 || c.Shared() }
 
 func (c *Content) entries() Entries {

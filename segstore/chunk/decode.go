@@ -7,10 +7,10 @@ import (
 	"math"
 )
 
-// Peek reads the lengths from a chunk's first 48 bytes, so that a reader knows
-// how much to read next. Nothing is proven before Decode has seen the whole
-// head, but the lengths are within the limits of the format. The places of
-// magic, version, lengths and CRC are the same in every version.
+// Peek reads the lengths from a chunk's first 48 bytes, so that a reader knows how much to
+// read next. No CRC is checked before Decode has seen the whole head (all that precedes the
+// data), but the lengths are within the limits of the format. The places of magic, version,
+// lengths and CRC are the same in every version.
 //
 // Errors: ErrShort, ErrMagic, ErrLength.
 func Peek(b []byte) (headLength, dataLength int, err error) {
@@ -41,8 +41,8 @@ func lengths(b []byte) (head, data int, ok bool) {
 
 func storedCRC(head []byte) uint32 { return binary.BigEndian.Uint32(head[headCRCAt:]) }
 
-// Decode checks and decodes a head, which may be longer than the chunk's own
-// head (then the rest is ignored). It proves everything but the data.
+// Decode checks and decodes a head, which may be longer than the chunk's own head (then the
+// rest is ignored). It verifies everything but the data.
 //
 // Errors: those of Peek, ErrShort for an incomplete head, ErrHeadCRC,
 // ErrVersion, ErrReserved, ErrMalformed. The CRC is checked before version and

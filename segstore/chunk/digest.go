@@ -13,8 +13,8 @@ import (
 //	| previous | base offset| records | timestamp  | epoch  |data CRC |
 //	+----------+------------+---------+------------+--------+---------+
 //
-// It moves once per user chunk and stays over control chunks, so compaction
-// can't change it.
+// Only chunks with messages change it. Compaction drops only other chunks, so replicas with
+// the same messages have the same digest.
 func NextDigest(previous Digest, h *Header) Digest {
 	if h.Type != User {
 		return previous

@@ -12,7 +12,8 @@ const (
 	subBatchReserved     = 0x0f
 )
 
-// Compression is the codec of a sub-batch's body. The broker never decompresses it.
+// Compression is the codec of a sub-batch's body. A sub-batch is several messages that a
+// client has packed into one entry. The broker never decompresses it.
 type Compression uint8
 
 // The codes of the client protocol; 5 and 6 are free.

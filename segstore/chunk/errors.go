@@ -15,7 +15,7 @@ var (
 	// ErrLength: a length is outside of the limits of the format.
 	ErrLength = errors.New("chunk: length out of limits")
 	// ErrHeadCRC: storage header, filter, trailer or client header are corrupt, or belong to another
-	// incarnation.
+	// stream, or an earlier one of the same name.
 	ErrHeadCRC = errors.New("chunk: bad CRC of the head")
 	// ErrDataCRC: the data section is corrupt.
 	ErrDataCRC = errors.New("chunk: bad CRC of the data")

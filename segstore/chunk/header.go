@@ -10,7 +10,8 @@ import (
 const (
 	StorageHeaderLength = 48
 	ClientHeaderLength  = 48
-	// HeadLengthMin is the head of a chunk without filter and trailer.
+	// HeadLengthMin is the head of a chunk without filter and trailer. The head is all that
+	// precedes the data.
 	HeadLengthMin = StorageHeaderLength + ClientHeaderLength
 	// HeadLengthMax bounds what a reader must hold to check a head.
 	HeadLengthMax = HeadLengthMin + FilterLengthMax + TrailerLengthMax
@@ -22,14 +23,16 @@ const (
 	DataLengthMax = 64 << 20
 	// EntriesMax is what the client header's 16 bits can count.
 	EntriesMax = 65535
-	// TrailerLengthMax bounds trailer, delta and one snapshot part.
+	// TrailerLengthMax bounds the tracking data (stored offsets and publisher sequences) in one
+	// chunk of any type.
 	TrailerLengthMax = 4 << 20
 
 	// FormatVersion is the last byte of a chunk's magic, unless Header.Extended says otherwise.
 	FormatVersion = 1
 	// ExtendedVersion is that byte in a chunk that needs format 3 of the data directory.
 	ExtendedVersion = 2
-	// HoleLength is what the size of a hole takes in a head. It counts towards TrailerLengthMax.
+	// HoleLength is what the size of a hole (an offset gap) takes in a head. It counts towards
+	// TrailerLengthMax.
 	HoleLength = 8
 	// MagicLength counts the bytes that every version starts with; the version
 	// follows them.
@@ -68,9 +71,11 @@ func (t Type) String() string {
 type Flags uint16
 
 const (
-	// FlagSegmentStart: the leader opens a segment with this chunk (E1).
+	// FlagSegmentStart: the leader opens a segment with this chunk (rule E1 in
+	// replication/PROTOCOL.md).
 	FlagSegmentStart Flags = 1 << iota
-	// FlagUnitStart: the segment also opens a unit of retention.
+	// FlagUnitStart: the segment also opens a retention unit, a run of segments that are deleted
+	// together.
 	FlagUnitStart
 	// FlagEpochStart: the barrier, a leader's first chunk (A6); always a delta.
 	FlagEpochStart
@@ -84,7 +89,8 @@ const (
 	FlagStripped
 	// FlagAfterHole: offsets without messages precede this user chunk. Header.Hole counts them.
 	FlagAfterHole
-	// FlagShared: this user chunk holds a sub-batch and at least one more entry.
+	// FlagShared: this user chunk holds a sub-batch (several messages in one entry) and at least
+	// one more entry.
 	FlagShared
 )
 

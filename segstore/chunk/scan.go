@@ -37,8 +37,8 @@ func plausible(b []byte) bool {
 	return ok
 }
 
-// Scan returns the first chunk in the window whose head is whole and proven by
-// its CRC, whatever its data.
+// Scan returns the first chunk in the window whose head (all before the data) is complete
+// and matches its CRC, whatever its data.
 //
 // If ok is false, the next window should start at the returned position. That is the start of a
 // possible head that this window holds only in part, or else close to this window's end. A window

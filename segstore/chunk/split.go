@@ -2,8 +2,9 @@ package chunk
 
 import "hash/crc32"
 
-// The parts of a Content have its timestamp and its filter, and alias its data. The hole goes
-// with the first part. Invalid entries stay together in the last part, for Check to refuse.
+// This file splits a Content between its entries. The parts have its timestamp and its
+// filter, and alias its data. An offset gap before it goes with the first part. Invalid
+// entries stay together in the last part, for Check to refuse.
 
 // CutToFit returns the longest leading part that a chunk can hold, and the rest. The rest has no
 // data if all of them fit.

@@ -6,8 +6,9 @@ import (
 	"strconv"
 )
 
-// Offset numbers one record of a stream. Control chunks take no offset, so Next − First is the
-// number of records, less the holes of a stream that was copied from another broker.
+// Offset numbers one record of a stream. Chunks without messages take no offset, so Next −
+// First is the number of records, less the offset gaps of a stream that was copied from
+// another broker.
 type Offset uint64
 
 // LSN numbers one chunk of a log, of whatever type; the first is 1, and 0
@@ -15,7 +16,7 @@ type Offset uint64
 type LSN uint64
 
 // Epoch numbers the term of one leader of a stream; the first is 1, and 0 means "before the first
-// leader". Only the metadata raft gives out epochs (A1).
+// leader". Only the metadata raft gives out epochs (rule A1 in replication/PROTOCOL.md).
 type Epoch uint64
 
 // Incarnation names one life of a stream name: 64 random bits drawn by the

@@ -16,12 +16,13 @@ type NonVotingReason uint8
 const (
 	// Voting: the replica counts.
 	Voting NonVotingReason = iota
-	// NonVotingLearner: new here; it has not caught up yet (D1).
+	// NonVotingLearner: new here; it has not caught up yet (rule D1 in replication/PROTOCOL.md).
 	NonVotingLearner
 	// NonVotingJournalLost: the node's journal was lost or damaged, and with it the
 	// replica's promise.
 	NonVotingJournalLost
-	// NonVotingDamaged: damage leaves tail or tracking unproven (A7).
+	// NonVotingDamaged: corrupt or missing data leaves the end of the log, or its stored offsets
+	// and sequences, in doubt (A7).
 	NonVotingDamaged
 )
 
@@ -41,14 +42,16 @@ func (a NonVotingReason) String() string {
 
 // StreamState is what a replica must remember apart from its chunks.
 type StreamState struct {
-	// Promise is the highest epoch that the replica promised (A2).
+	// Promise is the highest epoch that the replica promised (A2). It refuses leaders of lower
+	// ones.
 	Promise chunk.Epoch
 	// Commit is the highest LSN that it knows to be committed, never above Mark.
 	Commit chunk.LSN
 	// Mark is the durable mark: everything up to it was synced.
 	Mark chunk.LSN
-	// Registration is the number under which the metadata has registered the replica (D1).
-	// The replicas of a new stream have 0.
+	// Registration is the number under which the metadata has registered the replica (D1). A
+	// replica that has lost data gets a higher one, so that its old acks no longer count. The
+	// replicas of a new stream have 0.
 	Registration uint64
 	NonVoting    NonVotingReason
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // Journal keeps a StreamState for each stream of a node. All streams share one file and its
-// syncs, so fencing a thousand streams costs as many syncs as fencing one.
+// syncs, so elections in a thousand streams cost as many syncs as one election.
 //
 // A file is never trusted after a failed sync. The waiting changes fail, and the next change
 // writes all states to a new file.
@@ -85,8 +85,8 @@ type Options struct {
 }
 
 // Open reads the node's journal, and moves a damaged one to quarantine. If the journal is damaged
-// or missing, the replicas' promises are unknown. Open then creates a journal that marks every
-// stream as non-voting, and Lost returns the reason.
+// or missing, the replicas' promises (the lowest epochs that they accept) are unknown. Open then
+// creates a journal that marks every stream as non-voting, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys, streams := o.FS, o.Streams
 	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, prepare: o.Prepare, format: Format1}
@@ -182,12 +182,14 @@ func (j *Journal) Streams() []chunk.Incarnation {
 	return slices.Sorted(maps.Keys(j.states))
 }
 
-// Promise records that the replica refuses all lower epochs (A2). The promise never decreases.
+// Promise records that the replica refuses all lower epochs (rule A2 in
+// replication/PROTOCOL.md). The promise never decreases.
 func (j *Journal) Promise(inc chunk.Incarnation, epoch chunk.Epoch, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Promise = max(s.Promise, epoch) }, done)
 }
 
-// Progress remembers the durable mark and the known commit. Neither goes down.
+// Progress remembers the durable mark (the highest synced LSN) and the known commit. Neither
+// goes down.
 func (j *Journal) Progress(inc chunk.Incarnation, mark, commit chunk.LSN, done func(error)) {
 	j.Change(inc, progress(mark, commit), done)
 }

@@ -1,8 +1,8 @@
 // Package manifest describes what the sealed segments of a log contain.
 //
-// A stream's MANIFEST is a log of small records: this segment was sealed, these generations were
-// replaced by that one, the log starts here, the log was truncated there. Folding the records gives
-// a State, the one authority on which files make up the log. The Summary of a segment is kept
+// A stream's MANIFEST is a log of small records: this segment was sealed, these files were replaced
+// by that one, the log starts here, the log was truncated there. Applying the records in order
+// gives a State, the one authority on which files make up the log. The Summary of a segment is kept
 // twice, in a sealed record and as the footer of the segment's file, so that a lost MANIFEST is
 // rebuilt without reading data.
 //

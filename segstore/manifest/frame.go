@@ -14,8 +14,8 @@ import (
 
 const (
 	frameHeaderLength = 8
-	// bodyLengthMax bounds a record: a summary with its epoch lines, or the
-	// list of generations that one merge replaces.
+	// bodyLengthMax bounds a record: a summary with its entries of the epoch table, or the list
+	// of files that one merge replaces.
 	bodyLengthMax = 4 << 20
 )
 
@@ -33,7 +33,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //	| length   | CRC-32C  | body             |
 //	+----------+----------+------------------+
 //
-// The CRC starts from the incarnation and covers body, then length.
+// The CRC starts from the stream's id (its incarnation) and covers body, then length.
 func AppendFrame(dst []byte, inc chunk.Incarnation, body []byte) []byte {
 	var h [frameHeaderLength]byte
 	binary.BigEndian.PutUint32(h[0:], uint32(len(body)))

@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// LineAt returns the line of the epoch that holds an LSN, or a zero line if there is none.
+// LineAt returns the line of the epoch that holds an LSN, or a zero line if there is none. A
+// line is an entry of the epoch table, and says where a leader epoch begins.
 func LineAt(lines []EpochLine, lsn chunk.LSN) EpochLine {
 	if n := CountLines(lines, lsn); n > 0 {
 		return lines[n-1]
@@ -20,13 +21,15 @@ func CountLines(lines []EpochLine, lsn chunk.LSN) int {
 	return sort.Search(len(lines), func(i int) bool { return lines[i].LSN > lsn })
 }
 
-// EstimateLine completes a table that may have lost the lines of a gap. The gap runs from the
-// LSN after+1 to end.LSN, and lies at offset. If the table has an epoch below end.Epoch there, the
-// result begins end.Epoch as early in the gap as the known lines allow.
+// EstimateLine completes a table that may have lost the lines of a gap: chunks that the leader had
+// compacted away before this replica got them. The gap runs from the LSN after+1 to end.LSN, and
+// lies at offset. If the table has an epoch below end.Epoch there, the result begins end.Epoch as
+// early in the gap as the known lines allow.
 //
 // The estimate must not be late. A late line extends the previous epoch, so a follower would
-// keep uncommitted chunks of that epoch and take them for committed (C2). An early line only
-// asks the follower to give up control chunks that compaction has already dropped elsewhere.
+// keep uncommitted chunks of that epoch and take them for committed (rule C2 in
+// replication/PROTOCOL.md). An early line only asks the follower to give up control chunks
+// that compaction has already dropped elsewhere.
 func EstimateLine(lines []EpochLine, after chunk.LSN, end chunk.Tail, offset chunk.Offset) []EpochLine {
 	known := LineAt(lines, end.LSN)
 	line := EpochLine{Epoch: end.Epoch, LSN: max(after, known.LSN) + 1, Offset: offset}

@@ -15,19 +15,21 @@ const (
 	KindBegin Kind = 1
 	// KindSealed: a segment got its footer and is synced.
 	KindSealed Kind = 2
-	// KindReplaced: these generations are gone, that one takes their place. The
-	// one commit point of a compaction or merge.
+	// KindReplaced: these segment files are gone, that one takes their place. The one commit
+	// point of a compaction or merge.
 	KindReplaced Kind = 3
-	// KindStart: the log starts here; above the tail it is a reset (C4).
+	// KindStart: the log starts here; above the tail it drops the whole log (rule C4 in
+	// replication/PROTOCOL.md).
 	KindStart Kind = 4
-	// KindLine: an epoch's line that no sealed summary holds.
+	// KindLine: an entry of the epoch table (a line) that no sealed segment's summary holds.
 	KindLine Kind = 5
 	// KindTruncate: everything above LSN goes (C3); open until KindTruncateDone.
 	KindTruncate Kind = 6
 	// KindTruncateDone: the files agree with the last KindTruncate.
 	KindTruncateDone Kind = 7
-	// KindUnit: the segment that comes next, which begins at LSN, begins a unit of
-	// retention, though the chunk that would say so is missing (C5).
+	// KindUnit: the next segment, at LSN, begins a retention unit (a run of segments that are
+	// deleted together). A chunk's flag usually says so, but the leader has compacted that chunk
+	// away (C5).
 	KindUnit Kind = 8
 )
 

@@ -8,8 +8,8 @@ import (
 )
 
 // Replacing starts the summary of a segment that will replace consecutive older ones. It has
-// their range, epoch lines and DroppedLSN, but no chunks. Call Keep or Drop for each old
-// chunk, in order.
+// their range, epoch table entries and DroppedLSN, but no chunks. Call Keep or Drop for each
+// old chunk, in order.
 func Replacing(old []Summary, generation uint32) Summary {
 	first, last := &old[0], &old[len(old)-1]
 	s := Summary{
@@ -25,15 +25,15 @@ func Replacing(old []Summary, generation uint32) Summary {
 	return s
 }
 
-// Keep counts a chunk that is written to the new file at position Size, as it is
-// there: stripped or not.
+// Keep counts a chunk that is written to the new file at position Size, as it is there: with
+// or without its trailer.
 func (s *Summary) Keep(h *chunk.Header) { s.count(h) }
 
 // Drop notes a control chunk that does not go to the new file.
 func (s *Summary) Drop(h *chunk.Header) { s.DroppedLSN = max(s.DroppedLSN, h.LSN) }
 
 // Replaces returns ErrContradiction unless s has the same range and user chunks as the older
-// segments, and no additional tracking.
+// segments, and no additional bytes of stored offsets or sequences.
 func (s *Summary) Replaces(old []Summary) error {
 	if len(old) == 0 {
 		return fmt.Errorf("%w: %s replaces nothing", ErrContradiction, s.Name())

@@ -15,8 +15,9 @@ type State struct {
 	// Segments are the sealed ones, ascending.
 	// Invariant: contiguous in LSN, offset and digest, the first not above Start.
 	Segments []Summary
-	// Lines is the epoch table (C1), ascending. It may lack the active segment's newest lines,
-	// which the chunks' headers show.
+	// Lines is the epoch table (rule C1 in replication/PROTOCOL.md): one line for each leader
+	// epoch, which says where that begins, ascending. It may lack the active segment's newest
+	// lines, which the chunks' headers show.
 	Lines []EpochLine
 	// Obsolete names the files that a replaced record took out.
 	Obsolete []Name
@@ -24,7 +25,7 @@ type State struct {
 	TruncateAfter  chunk.LSN
 	TruncationOpen bool
 	// UnitStart is the first LSN of the unsealed segment if a KindUnit record says that it
-	// begins a unit. Otherwise it is 0.
+	// begins a retention unit, a run of segments that are deleted together. Otherwise it is 0.
 	UnitStart chunk.LSN
 }
 
@@ -171,7 +172,8 @@ func (s *State) setStart(start Start) error {
 }
 
 // knows reports whether the table has l, or an earlier beginning of its epoch. A log that had
-// lost the line of a gap took the first chunk after the gap for the beginning.
+// lost the line of a gap (chunks that the leader had compacted away) took the first chunk
+// after the gap for the beginning.
 func (s *State) knows(l EpochLine) bool {
 	return slices.ContainsFunc(s.Lines, func(known EpochLine) bool {
 		return known.Epoch == l.Epoch && known.Offset == l.Offset && known.LSN <= l.LSN
@@ -198,7 +200,7 @@ func (s *State) truncate(n chunk.LSN) {
 	}
 	for i := range s.Segments {
 		if seg := &s.Segments[i]; seg.FirstLSN <= n && seg.LastLSN >= n && seg.UnitStart {
-			s.UnitStart = seg.FirstLSN // it is unsealed again, and its head may be missing
+			s.UnitStart = seg.FirstLSN // it is unsealed again, and may lack the chunk that flags the unit
 		}
 	}
 	s.Segments = slices.DeleteFunc(slices.Clone(s.Segments), func(seg Summary) bool { return seg.LastLSN >= n })

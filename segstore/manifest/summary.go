@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// EpochLine is one line of an epoch table (C1): an epoch with the LSN and the
-// base offset of its first chunk.
+// EpochLine is one line of an epoch table (rule C1 in replication/PROTOCOL.md): an epoch
+// with the LSN and the base offset of its first chunk.
 type EpochLine struct {
 	Epoch  chunk.Epoch
 	LSN    chunk.LSN
@@ -21,8 +21,8 @@ type ChunkPosition struct {
 	Position int64 // bytes from the file's start
 }
 
-// Span locates the first and the last part of a snapshot. Last is zero until the snapshot
-// is complete.
+// Span locates the first and the last chunk of a snapshot of the stored offsets and
+// sequences. Last is zero until the snapshot is complete.
 type Span struct{ First, Last ChunkPosition }
 
 // SequenceBytes are the shares of trailers and snapshots that publisher sequences take (F7).
@@ -45,18 +45,20 @@ func (n Name) String() string { return fmt.Sprintf("%020d.%d", uint64(n.FirstLSN
 type Summary struct {
 	Incarnation chunk.Incarnation
 	Generation  uint32
-	// UnitStart: a unit of retention begins with this segment.
+	// UnitStart: a retention unit (a run of segments that are deleted together) begins with this
+	// segment.
 	UnitStart bool
 
-	// FirstLSN and LastLSN bound the chunks that were written to the segment;
-	// compaction may have dropped some, also the first and the last (R6).
+	// FirstLSN and LastLSN bound the chunks that were written to the segment; compaction may
+	// have dropped some, also the first and the last.
 	FirstLSN, LastLSN chunk.LSN
 	// FirstEpoch is that of the first chunk; it may have begun earlier.
 	FirstEpoch, LastEpoch chunk.Epoch
 	// Lines are those of the epochs that begin in this segment, ascending.
 	Lines []EpochLine
 
-	// A hole belongs to the segment of the chunk after it, so BaseOffset may lie in one.
+	// A hole (an offset gap) belongs to the segment of the chunk after it, so BaseOffset may lie
+	// in one.
 	BaseOffset, NextOffset    chunk.Offset
 	DigestBefore, DigestAfter chunk.Digest
 	// FirstTimestamp and LastTimestamp are those of user chunks; 0 without any.
@@ -175,8 +177,8 @@ func (s *Summary) Tail() chunk.Tail { return chunk.Tail{Epoch: s.LastEpoch, LSN:
 // Chunks counts the chunks that are in the file.
 func (s *Summary) Chunks() uint64 { return s.UserChunks + s.DeltaChunks + s.SnapshotChunks }
 
-// ControlBytes returns the bytes of control chunks that count towards a control
-// roll: deltas and barriers, never the snapshot.
+// ControlBytes returns the bytes that count towards a roll for compaction's sake: deltas
+// (changed stored offsets) and barriers (each leader's first chunk), never the snapshot.
 func (s *Summary) ControlBytes() int64 { return s.DeltaBytes }
 
 // TrackingBytes returns what stored offsets take: trailers, deltas with barriers,

@@ -129,7 +129,7 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 	return in, nil
 }
 
-// readState folds MANIFEST as far as it can be read.
+// readState applies MANIFEST's records as far as they can be read.
 func readState(fsys vfs.FS, dir string, inc chunk.Incarnation) (manifest.State, error) {
 	b, err := vfs.ReadFile(fsys, path.Join(dir, segfile.ManifestName))
 	if err != nil {
@@ -160,7 +160,7 @@ func countFile(fsys vfs.FS, file string, inc chunk.Incarnation, name manifest.Na
 		}
 		if sum.Size == 0 {
 			sum = manifest.NewSummary(inc, name.Generation, &d.Header)
-			sum.FirstLSN = min(sum.FirstLSN, name.FirstLSN) // the segment may begin in a gap (C5)
+			sum.FirstLSN = min(sum.FirstLSN, name.FirstLSN) // the leader may have compacted the first chunks away (C5)
 		} else {
 			before = sum.LastEpoch
 		}

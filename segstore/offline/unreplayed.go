@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/wal"
 )
 
-// Unreplayed returns for each stream how many of its bytes only the shared log holds. A power loss
-// leaves such bytes, and the node's next start writes them to the segments.
+// Unreplayed returns for each stream how many of its bytes only the node's write-ahead log holds.
+// A power loss leaves such bytes, and the node's next start writes them to the segments.
 func Unreplayed(fsys vfs.FS, dataDir string) (map[chunk.Incarnation]int64, error) {
 	dirs, err := StreamDirs(fsys, dataDir)
 	if err != nil {

@@ -13,8 +13,9 @@ import (
 )
 
 // VerifySegment checks a file's CRCs, each chunk against its predecessor, and the totals
-// against want, the summary in MANIFEST (I24). want is nil for an unsealed segment. read
-// counts the bytes of good chunks. A problem with chunks is a *segfile.DamageError.
+// against want, the summary in MANIFEST (invariant I24 in integration/INVARIANTS.md). want
+// is nil for an unsealed segment. read counts the bytes of good chunks. A problem with
+// chunks is a *segfile.DamageError.
 func VerifySegment(fsys vfs.FS, file string, inc chunk.Incarnation, want *manifest.Summary) (read int64, problems []error, err error) {
 	v := verification{file: file, inc: inc, want: want}
 	if v.segment, _, _ = segfile.ParseFile(path.Base(file)); want != nil {
@@ -132,7 +133,8 @@ func (v *verification) end() {
 		whole("no footer")
 	}
 	if want.DroppedLSN != 0 {
-		// A follower of a compacted leader never got some chunks (C5), so its file cannot show these.
+		// A follower of a compacted leader never got some chunks (rule C5 in
+		// replication/PROTOCOL.md), so its file cannot show these.
 		sum.FirstLSN, sum.UnitStart, sum.Lines, sum.DroppedLSN = want.FirstLSN, want.UnitStart, want.Lines, want.DroppedLSN
 	}
 	if want.Generation == 0 && !segfile.SameSummary(sum, want) {

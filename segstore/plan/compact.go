@@ -13,7 +13,8 @@ type CompactKind uint8
 const (
 	// CompactNone: nothing is worth it now.
 	CompactNone CompactKind = iota
-	// CompactDrop: one segment loses its control chunks and trailers.
+	// CompactDrop: one segment loses its tracking: the stored offsets and publisher sequences in
+	// control chunks and in the trailers of user chunks.
 	CompactDrop
 	// CompactMerge: neighbours without tracking become one segment.
 	CompactMerge
@@ -46,7 +47,8 @@ type CompactInput struct {
 	Segments []manifest.Summary
 	// Active tells that the last of Segments is unsealed.
 	Active bool
-	// Commit and Durable bound what may be relied on (E2).
+	// Compaction relies only on snapshots at or below both Commit and Durable (rule E2 in
+	// replication/PROTOCOL.md).
 	Commit, Durable chunk.LSN
 	// SegmentBytes are the user bytes of a full segment.
 	SegmentBytes int64
@@ -219,7 +221,8 @@ func droppable(s *manifest.Summary) int64 { return s.Size - kept(s) }
 
 func without(s *manifest.Summary) bool { return droppable(s) == 0 }
 
-// bestDrop returns the segment whose tracking should go next.
+// bestDrop returns the segment whose tracking should go next. Among those worth the work, it
+// frees the most for each copied byte.
 func bestDrop(in *CompactInput, n int) (best Compaction) {
 	pressed := pressing(TrackingBytes(in.Segments), aim(in.Segments))
 	// Tracking in the way of a merge goes too.
@@ -247,9 +250,9 @@ func denser(drop, keep, otherDrop, otherKeep int64) bool {
 }
 
 // nextRun returns the oldest run among the first n segments that is worth merging. A run
-// consists of eligible neighbours in one unit. Together they fill at most one segment, and
-// none is more than half of the run. A run is worth merging with four segments, or at half a
-// full segment.
+// consists of eligible neighbours in one retention unit, which is deleted as a whole.
+// Together they fill at most one segment, and none is more than half of the run. A run is
+// worth merging with four segments, or at half a full segment.
 //
 // So a merge at least doubles the size of a byte's segment, which bounds how often the byte
 // is rewritten.

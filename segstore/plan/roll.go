@@ -8,16 +8,18 @@ type RollKind uint8
 const (
 	// RollNone: go on in the active segment.
 	RollNone RollKind = iota
-	// RollSize: the unit holds as many user bytes as a segment should.
+	// RollSize: the retention unit holds as many user bytes as a segment should. A unit is a run
+	// of segments that are deleted together.
 	RollSize
 	// RollAge: the unit's first user chunk is old enough.
 	RollAge
-	// RollControl: tracking has piled up where compaction can't take it, or the
-	// active segment is damaged, and only a new segment changes that. It begins no
+	// RollControl: tracking (stored offsets and sequences) has piled up where compaction can't
+	// drop it, or the active segment is damaged. Only a new segment changes that. It begins no
 	// unit.
 	RollControl
-	// RollDamage: the unit is damaged, and no other replica can repair it. A trim can delete it
-	// only once another has begun. Roll never returns this, because it does not know the replicas.
+	// RollDamage: the unit is damaged, and no other replica can repair it. An operator's trim can
+	// delete it only once another has begun. Roll never returns this, because it does not know the
+	// replicas.
 	RollDamage
 	// RollTrim: an operator wants to delete every message, those of the newest unit too. Roll
 	// never returns this either.
@@ -33,20 +35,21 @@ func (k RollKind) StartsUnit() bool { return k != RollNone && k != RollControl }
 
 // Appending says what is about to be appended. Only messages and time begin a retention
 // unit. If tracking could begin one, retention might remove the full unit before it although
-// no message had arrived (I21).
+// no message had arrived (invariant I21 in integration/INVARIANTS.md).
 type Appending uint8
 
 const (
 	// AppendingUser: a user chunk. Any roll may come before it.
 	AppendingUser Appending = iota
-	// AppendingDelta: a delta. Only a control roll may come before it.
+	// AppendingDelta: a delta, a chunk with changed stored offsets and no messages. Only a
+	// control roll may come before it.
 	AppendingDelta
 	// AppendingNothing asks only for the rolls that need no append: by age and for damage.
 	AppendingNothing
 )
 
-// RollInput is what the decision rests on (E4). Byte counts are of
-// chunks already written.
+// RollInput is what the decision rests on (rule E4 in replication/PROTOCOL.md). Byte counts
+// are of chunks already written.
 type RollInput struct {
 	// Holds says that the active segment has a chunk besides its snapshot. Without this
 	// condition, each new snapshot could trigger the next control roll.
@@ -60,8 +63,8 @@ type RollInput struct {
 	Now       chunk.Timestamp
 	// MaxAge is the stream's age limit in milliseconds; 0 = none.
 	MaxAge int64
-	// ControlBytes are those of deltas and barriers in the active segment,
-	// UserBytes those of its user chunks.
+	// ControlBytes are those of deltas and barriers (each leader's first chunk) in the active
+	// segment, UserBytes those of its user chunks.
 	ControlBytes, UserBytes int64
 	// SnapshotBytes is what the newest snapshot took, or the next one may take.
 	SnapshotBytes   int64

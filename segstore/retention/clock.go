@@ -23,9 +23,9 @@ const (
 	// node has run for LoneWait.
 	LoneJump = 3_600_000
 	LoneWait = 600_000
-	// slowness divides the speed of the kept time while it is ahead of the clocks. A higher
-	// value turns a small difference between two nodes' times into a larger difference in
-	// age.
+	// slowness divides the speed of the kept time (the cluster time that a Timekeeper reports)
+	// while it is ahead of the clocks. A higher value turns a small difference between two
+	// nodes' times into a larger difference in age.
 	slowness = 2
 	// shiftsMax bounds the remembered clock changes. Beyond it the oldest two are merged,
 	// which only keeps messages longer.
@@ -75,7 +75,7 @@ type Timekeeper struct {
 	heard    int64           // when a majority first answered, or when the clocks were last set
 	latest   chunk.Timestamp // the latest of the known clocks at the monotonic time at
 	dispute  int64           // see Dispute
-	guesses  Corrections     // one for the chunks that were written meanwhile, if any
+	guesses  Corrections     // covers the chunks that were stamped before the time was known, if any
 	loaded   Corrections     // from the disk, and still dated by the clocks
 
 	corrections Corrections // of the time before this node's start, and of its guesses

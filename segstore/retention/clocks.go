@@ -19,9 +19,9 @@ type Clocks struct {
 type OtherClock struct {
 	// Wall is its machine's clock.
 	Wall chunk.Timestamp `json:"wall"`
-	// Time is the node's kept time, or 0. Slow means that it is ahead of the clocks. Alone
-	// means that the node can't read a majority of the clocks. Shifts are dated in
-	// milliseconds before now.
+	// Time is the node's cluster time, as its Timekeeper keeps it, or 0. Slow means that it is
+	// ahead of the clocks. Alone means that the node can't read a majority of the clocks. Shifts
+	// are dated in milliseconds before now.
 	Time   chunk.Timestamp `json:"time,omitempty"`
 	Slow   bool            `json:"slow,omitempty"`
 	Alone  bool            `json:"alone,omitempty"`
@@ -32,7 +32,8 @@ type OtherClock struct {
 
 	// Unanswered means that the node runs and Wall is known from gossip, but the rest is not.
 	Unanswered bool `json:"-"`
-	// Dispute is Timekeeper.Dispute. It is for the node's own health.
+	// Dispute is how far the only two known clocks are apart; see Timekeeper.Dispute. It is for
+	// the node's own health.
 	Dispute int64 `json:"-"`
 	// Outvoted means that a majority keeps another time. It is for the node's own health.
 	Outvoted bool `json:"-"`
@@ -80,7 +81,8 @@ func (c *Clocks) latest(wall chunk.Timestamp) chunk.Timestamp {
 	return wall
 }
 
-// keepers returns the nodes that keep a time and can read the clocks of a majority.
+// keepers returns the nodes that know the cluster time and can read the clocks of a
+// majority.
 func (c *Clocks) keepers() []OtherClock {
 	return slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Time == 0 || o.Alone })
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A Correction says that messages are younger than their timestamps, because the kept time was
-// behind. Up to the moment Until, messages got timestamps that rose with time to Stamp, and
-// none got one below Floor.
+// A Correction says that messages are younger than their timestamps, because the cluster time
+// was behind. Up to the moment Until, messages got timestamps that rose with time to Stamp,
+// and none got one below Floor.
 //
-// Shifts say the same more exactly, but only for as long as some node runs. A Correction is
-// written to disk and told to other nodes, so it outlasts a stop of all nodes. It can only
-// keep messages longer, and no longer than their age limit after Until.
+// A Timekeeper's Shifts, its history of clock changes, say the same more exactly, but only
+// for as long as some node runs. A Correction is written to disk and told to other nodes, so
+// it outlasts a stop of all nodes. It can only keep messages longer, and no longer than
+// their age limit after Until.
 type Correction struct {
 	Floor chunk.Timestamp `json:"floor,omitempty"`
 	Stamp chunk.Timestamp `json:"stamp"`

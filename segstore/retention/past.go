@@ -6,7 +6,7 @@ import (
 )
 
 // This file applies a policy to the messages that have left a log for a bucket (tiered storage). They
-// are deleted in whole parts.
+// are deleted in whole parts. A part is one object in the bucket, with a run of chunks.
 //
 //	stream   First                   Last
 //	           ├───────── Past ────────┼────────── log ──────────▶
@@ -28,13 +28,15 @@ type Saved struct {
 	First, Next Mark
 	// RestBytes are known to follow Next.
 	RestBytes uint64
-	// Firm means that nothing casts doubt on the parts, so the log may drop what they hold.
+	// Firm means that the log may drop what the parts hold: saving is not halted, no object is
+	// known to be bad, and the cluster has recently checked that it is the only writer.
 	Firm bool
 }
 
-// LocalFloor returns the offset that the local limits must not pass. next follows the last committed message.
-// That message stays, so the position "last" and a mirror's place need no request. Units that the stream's own
-// limits have expired wait for the catalog, whose totals are counted from them.
+// LocalFloor returns the offset below which the local limits may delete from the disk. next follows
+// the last committed message. That message stays, so finding the stream's end needs no request to the
+// bucket. LocalFloor returns 0 until the catalog has recorded the expired messages, because their
+// totals are counted from the local segments.
 func (s *Saved) LocalFloor(next, expired chunk.Offset) chunk.Offset {
 	if !s.Firm || next == 0 || expired > s.First.Offset {
 		return 0
@@ -44,7 +46,8 @@ func (s *Saved) LocalFloor(next, expired chunk.Offset) chunk.Offset {
 
 // Past describes the messages before a log's start.
 type Past struct {
-	// Last is at the log's start. Its Bytes are too low by what Saved does not know of the log.
+	// Last is at the log's start. Its Bytes are too low by the size of the local messages that
+	// Saved does not count yet.
 	First, Last Mark
 	// EndBytes is not above the running total at the stream's end.
 	EndBytes uint64
@@ -127,7 +130,8 @@ func (p *Past) clip(m Mark) Mark {
 	return last
 }
 
-// judge is the rule of withinLimits and unspared for one part.
+// judge applies the limits of age and size to one part. A mirror keeps what its source still
+// has, unless the limit is a cap.
 func (p *Past) judge(before, after Mark) Decision {
 	source := p.Policy.Source
 	spared := source != nil && after.Offset > source.First

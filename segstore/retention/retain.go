@@ -18,7 +18,8 @@ type Policy struct {
 	Trim Trim
 	// Source, if set, spares the messages that the source of a mirror still has.
 	Source *Source
-	// Floor is set if the stream is saved to a bucket. The log start does not pass it.
+	// Floor is set if the stream is saved to a bucket (tiered storage). The log start does not
+	// pass it.
 	Floor *chunk.Offset
 }
 
@@ -41,18 +42,20 @@ type RetainInput struct {
 	Segments []manifest.Summary
 	Policy   Policy
 	Now      chunk.Timestamp
-	// Commit and Durable bound what may be relied on (E3, I23).
+	// Retention relies only on snapshots at or below both Commit and Durable (E3, I23).
 	Commit, Durable chunk.LSN
 }
 
-// Retain returns how many of the oldest segments to remove. It removes whole units only.
+// Retain returns how many of the oldest segments to remove. It removes whole units only. A
+// unit is the segments from one roll by size or age to the next.
 //
 // BytesMax never removes the newest unit with messages, even if an empty unit follows it. A
 // leader that fails directly after a roll leaves such an empty unit. AgeMax can still remove
 // those messages, because a roll by age starts an empty unit after them.
 //
-// Retain keeps the longest run of newest units that fits the policy. Where E3 does not
-// allow the log to start there, or the policy's floor does not, it starts at the highest unit below where both do.
+// Retain keeps the longest run of newest units that fits the policy. Where MayStart does not allow the
+// log to start there, or the policy's floor does not, it starts at the highest unit below where both
+// do.
 func Retain(in *RetainInput) int {
 	starts := unitStarts(in.Segments)
 	keep, _ := wanted(in, starts)
@@ -74,8 +77,8 @@ func Expired(in RetainInput) chunk.Offset {
 	return 0
 }
 
-// wanted returns the first unit that the policy keeps, ignoring E3, and why the earlier ones
-// should go.
+// wanted returns the first unit that the policy keeps, ignoring MayStart, and why the
+// earlier ones should go.
 func wanted(in *RetainInput, starts []int) (keep int, why Decision) {
 	keep, why = withinLimits(in, starts)
 	if in.Policy.Source != nil {
@@ -171,9 +174,10 @@ func expired(in *RetainInput, starts []int, unit int) bool {
 	return false
 }
 
-// MayStart tells whether the log may start at a segment (E3): everything before
-// is sealed and committed, and a complete snapshot lies at or after it, at or
-// below the commit and the durable tail.
+// MayStart tells whether the log may start at a segment (rule E3 in
+// replication/PROTOCOL.md): everything before is sealed and committed, and a complete
+// snapshot of the stored offsets and sequences lies at or after it, at or below the commit
+// and the durable tail.
 func MayStart(in *RetainInput, segment int) bool { return holds(in, segment) == HoldNone }
 
 // holds returns the reason why the log can't start at a segment.

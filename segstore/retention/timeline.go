@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A timeline is a node's kept time at a reading of this node's monotonic clock, and the shifts
-// that led to it.
+// A timeline is a node's cluster time at a reading of this node's monotonic clock, and the
+// clock changes (shifts) that led to it.
 type timeline struct {
 	monotonic int64
 	time      chunk.Timestamp

@@ -38,7 +38,8 @@ const (
 	HoldNone Hold = iota
 	// HoldUncommitted: it, or what is before it, is not committed yet.
 	HoldUncommitted
-	// HoldNoSnapshot: no complete snapshot follows it.
+	// HoldNoSnapshot: no complete snapshot of the stored offsets and sequences follows it, so
+	// they would be lost.
 	HoldNoSnapshot
 	// HoldSnapshotUncommitted, HoldSnapshotUnsynced: there is one, but a power
 	// loss could still take it.
@@ -46,11 +47,12 @@ const (
 	HoldSnapshotUnsynced
 	// HoldOpen: it is the newest unit, and the next check ends it.
 	HoldOpen
-	// HoldClocks: the time is not known.
+	// HoldClocks: the cluster time is not known, because too few clocks are known or agree.
 	HoldClocks
 	// HoldRestored: restored messages stay for the age limit, counted from the restore.
 	HoldRestored
-	// HoldFloor: the catalog does not have the stream's new start yet.
+	// HoldFloor: the stream is in tiered storage, and the catalog does not have its new start
+	// yet.
 	HoldFloor
 	// HoldBucket: the unit is in a bucket that does not say which of its messages go.
 	HoldBucket

@@ -15,8 +15,9 @@ import (
 // ever see a jump. Therefore each node notes the timestamps that it writes meanwhile as a
 // Correction. Every later majority includes one of the two nodes.
 
-// lease is how far ahead a node dates the correction that it saves for its guesses. It saves
-// again each time that this much has passed.
+// lease is how far ahead a node dates the correction that it saves for its guesses, the
+// timestamps that it writes before it knows the time. It saves again each time that this
+// much has passed.
 const lease = 30_000
 
 // settle starts to keep the time once enough nodes have answered, and their clocks tell it.
@@ -66,7 +67,7 @@ func (k *Timekeeper) Latest(monotonic int64) chunk.Timestamp {
 }
 
 // Wrote notes a new chunk of messages, and reports whether ToSave may have changed. own means
-// that this node stamped it. Chunks of other nodes count only during a dispute, because they may
+// that this node stamped it. Chunks of other nodes count only during a Dispute, because they may
 // be old ones of a replica that catches up.
 func (k *Timekeeper) Wrote(stamp chunk.Timestamp, monotonic int64, own bool) (noted bool) {
 	switch {

@@ -39,9 +39,9 @@ var errBadCheckpoint = errors.New("segstore: bad checkpoint")
 //	| bytes of footer u32 | index entries u32 | footer | entries | tracking|
 //	+----------------------------------------------------------------------+
 //
-// The footer is the summary so far, in its own block; entries are those of an index, of
-// version 2 if the summary has holes; the tracking state takes the rest. The CRC starts from the incarnation and
-// covers the body.
+// The footer is the summary so far, in its own block; entries are those of an index, of version 2 if
+// the summary has offset gaps; the stored offsets and sequences take the rest. The CRC starts from the
+// incarnation and covers the body.
 func EncodeCheckpoint(inc chunk.Incarnation, c *Checkpoint, x Index) []byte {
 	be := binary.BigEndian
 	footer := manifest.AppendFooter(nil, &c.Summary)

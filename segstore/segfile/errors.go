@@ -22,8 +22,8 @@ type DamageError struct {
 	Position int64  // of the first bad byte range in it
 	// Segment names the file's place in the log.
 	Segment manifest.Name
-	// First and Last bound the LSNs that are lost or unproven. Last is 0 if it is unknown.
-	// It is below First if only the bytes after the last chunk are bad.
+	// First and Last bound the LSNs that are lost or in doubt. Last is 0 if it is unknown. It is
+	// below First if only the bytes after the last chunk are bad.
 	First, Last chunk.LSN
 	// Offset is the first record that may be lost, Next the one after the last;
 	// 0 where it is not known.

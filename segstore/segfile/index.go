@@ -16,7 +16,7 @@ const indexStride = 64 << 10
 // IndexEntry tells where one chunk of a segment lies, of whatever type. The
 // first chunk always has one.
 type IndexEntry struct {
-	Base      chunk.Offset // the chunk's Start
+	Base      chunk.Offset // the offset at which the log ended before the chunk
 	LSN       chunk.LSN
 	Timestamp chunk.Timestamp
 	Position  int64

@@ -109,7 +109,8 @@ func IsTemporary(file string) bool {
 	return ours || base == ManifestName || base == CheckpointName
 }
 
-// CompareNames orders segments by first LSN, then by generation.
+// CompareNames orders segments by first LSN, then by generation, which rises with each
+// rewrite.
 func CompareNames(a, b manifest.Name) int {
 	if c := cmp.Compare(a.FirstLSN, b.FirstLSN); c != 0 {
 		return c

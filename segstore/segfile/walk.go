@@ -17,9 +17,9 @@ const walkWindow = 256 << 10
 // many small chunks, little to waste before a big one.
 const headWindow = 64 << 10
 
-// Walker steps through the chunks of a file, reading few and big pieces. Each
-// head is checked by its CRC; data only if asked for. It does not check that
-// the chunks continue each other.
+// Walker steps through the chunks of a file, reading few and big pieces. Each chunk's head
+// (all before its data) is checked by its CRC; data only if asked for. It does not check
+// that the chunks continue each other.
 type Walker struct {
 	file io.ReaderAt
 	inc  chunk.Incarnation

@@ -3,7 +3,8 @@ package vfs
 import "io/fs"
 
 // Anchor returns a file system whose operations by name fail once lock is no longer found
-// under its own name.
+// under its own name. So a node can't write to a data directory that was moved, or that
+// another disk was mounted over.
 func Anchor(fsys FS, lock Named) FS { return anchored{fsys, lock} }
 
 type anchored struct {

@@ -8,10 +8,10 @@ import (
 // This file adds bytes to a log without reading from the disk.
 //
 // Before the kernel changes a part of a page that it has evicted, it reads that page. The read queues
-// behind those of every replay, and a confirm then takes 40 ms in place of 0.5. A write of a whole
-// page reads nothing. So the writer remembers the bytes that its log has in the last page, and writes
-// them again. The disk sees no difference, because the kernel always gives it whole pages.
-// segstore/FORMAT.md, 9.16, argues the crash states.
+// behind those of every consumer that reads old messages, and a confirm then takes 40 ms in place of
+// 0.5. A write of a whole page reads nothing. So the writer remembers the bytes that its log has in
+// the last page, and writes them again. The disk sees no difference, because the kernel always gives
+// it whole pages. segstore/FORMAT.md, 9.16, argues the crash states.
 
 // PageBytes is the size of the usual file systems' blocks, which is what the kernel would read.
 const PageBytes = 4096

@@ -33,8 +33,9 @@ const (
 )
 
 // Spacer decides whether a sync should wait for more data. Each stream has a Spacer that delays its
-// open chunk. The shared log has one that delays its unwritten records by the same rules, so "chunk"
-// below also stands for those records. Its spacing follows the disk; see Synced.
+// open chunk, the one that still collects messages. The node's write-ahead log (the shared log) has
+// one that delays its unwritten records by the same rules, so "chunk" below also stands for those
+// records. Its spacing follows the disk; see Synced.
 //
 // A fast disk ends a sync before much has gathered. A steady flow of single messages then
 // pays a write, a sync and several wake-ups for each of them, which exhausts the CPU and

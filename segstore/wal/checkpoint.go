@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// round is the checkpoint in progress.
+// round is the checkpoint in progress. A checkpoint writes the older file's records back to
+// the streams' own files, so that the file can be reused.
 type round struct {
 	streams []chunk.Incarnation // those with records in the older file
 	done    int

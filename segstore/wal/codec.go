@@ -10,8 +10,9 @@ import (
 type Kind uint8
 
 const (
-	// Rotted stands in a write-back for a record that was damaged while the node ran. The
-	// stream's files still have its content, and only lack a sync.
+	// Rotted replaces a record that was damaged while the node ran, when records are written
+	// back to their stream's files. The stream's files still have its content, and only lack a
+	// sync.
 	Rotted Kind = iota
 	// Bytes holds chunks at a position of a segment file.
 	Bytes
@@ -30,7 +31,8 @@ type Record struct {
 	// Segment is the first LSN of the file, and Position the place of Data in it.
 	Segment  chunk.LSN
 	Position int64
-	// Last is the last chunk in Data. A Create record holds the promised epoch here.
+	// Last is the last chunk in Data. In a Create record it is the epoch that the new replica
+	// has promised.
 	Last uint64
 	// Data holds whole chunks, or the name of a new folder.
 	Data []byte

@@ -9,9 +9,10 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A new salt cancels a file's records, but their bytes stay until newer ones overwrite them. On a
-// quiet node that never happens. An erasure therefore has checkpoints empty both files in turn, and
-// truncates each back to its head. One file takes records all the time, so no confirm waits.
+// A file is emptied by a new salt, the seed of its checksums. That cancels its records, but their
+// bytes stay until newer ones overwrite them. On a quiet node that never happens. An erasure
+// therefore has checkpoints empty both files in turn, and truncates each back to its head. One file
+// takes records all the time, so no confirm waits.
 
 // erasures counts the requests to erase. Log.mu guards it.
 type erasures struct {
@@ -36,7 +37,8 @@ func (e *erasures) serve(file int) {
 	}
 }
 
-// BeginErase has the next checkpoints erase all records so far. Waiting records stay.
+// BeginErase has the next checkpoints erase all records so far. Records that a start could
+// not replay (see Waiting) stay.
 func (l *Log) BeginErase() error {
 	l.askToErase(false)
 	return l.Waiting.erase()

@@ -44,8 +44,8 @@ func (f *file) grow(to, step int64) error {
 	return nil
 }
 
-// emptied durably gives a file a new salt, which cancels its records. It creates the file if it
-// is missing. The result replaces f, which stays open.
+// emptied durably gives a file a new salt (the seed of its checksums), which cancels its
+// records. It creates the file if it is missing. The result replaces f, which stays open.
 func emptied(fsys vfs.FS, name string, f vfs.File) (file, error) {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails

@@ -13,7 +13,7 @@ type index map[chunk.Incarnation]*stream
 
 // stream is a stream with records that a start would replay.
 type stream struct {
-	// writing is held during a write-back of the stream.
+	// writing is held while the stream's records are written back to its own files.
 	writing sync.Mutex
 	// locations point to the records that were not written back yet, oldest first.
 	locations []recordLocation

@@ -15,8 +15,9 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A retainedDir is a folder with the log's two files as one start has found them. An empty file, the
-// marker, names each stream whose records still count there.
+// A retainedDir is a folder with the log's two files as one start has found them. It keeps the
+// records that this start could not write back to their streams. An empty file, the marker, names
+// each stream whose records still count there.
 //
 // The obvious way is to copy those records. But a stream usually waits because the disk is full,
 // so the files are moved, and the log begins new ones. FORMAT.md 9.14 argues the crash states.
@@ -219,8 +220,8 @@ func (s *retainedDir) unmark(inc chunk.Incarnation) error {
 	return ignoreMissing(cmp.Or(ignoreMissing(s.fs.Remove(path.Join(s.dir, inc.String()))), s.fs.SyncDir(s.dir)))
 }
 
-// erase overwrites all but the records of some streams. Their voids stay too, because a crash may
-// leave a record that they cancel.
+// erase overwrites all but the records of some streams. Their cancelling records (voids) stay
+// too, because a crash may leave a record that they cancel.
 func (s *retainedDir) erase(waiters []*waiter) error {
 	if s.erased {
 		return nil

@@ -189,7 +189,7 @@ func (s *scanner) next() error {
 				return nil
 			}
 		}
-		// Each batch begins with the salt.
+		// Each batch begins with the file's random salt.
 		rest, _ := s.in.Peek(s.in.Buffered())
 		salt := be.AppendUint64(nil, s.salt)
 		if found := bytes.Index(rest[1:], salt); found >= 0 {

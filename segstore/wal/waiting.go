@@ -19,7 +19,8 @@ type Waiting struct {
 	fs  vfs.FS
 	dir string
 
-	// working is held while a retained directory is read or changed. It comes before mu.
+	// working is held while a retained directory, which holds the WAL files of an earlier start,
+	// is read or changed. It comes before mu.
 	working sync.Mutex
 	mu      sync.Mutex // guards streams
 	streams map[chunk.Incarnation]*waiter
@@ -97,8 +98,8 @@ func (w *Waiting) Streams() []chunk.Incarnation {
 	return slices.Sorted(maps.Keys(w.streams))
 }
 
-// Show passes a stream's records to a write-back, and keeps them. All are doubtful, because nobody
-// knows what has happened to the folder meanwhile.
+// Show passes a stream's records to a write-back, and keeps them. All are marked Doubtful, so that
+// they overwrite no valid chunk, because nobody knows what has happened to the folder meanwhile.
 func (w *Waiting) Show(inc chunk.Incarnation, writeBack WriteBack) error {
 	w.working.Lock()
 	defer w.working.Unlock()

@@ -37,8 +37,9 @@ type Options struct {
 	WriteBack WriteBack
 }
 
-// Log is the shared log. Its methods may be called concurrently, except where they say otherwise.
-// The order of the locks is emptying, stream.writing, mu.
+// Log is the write-ahead log that all streams of a node share. Its methods may be called
+// concurrently, except where they say otherwise. The order of the locks is emptying,
+// stream.writing, mu.
 type Log struct {
 	// Waiting holds the records that earlier starts could not write back.
 	Waiting *Waiting

@@ -16,8 +16,9 @@ func (l *Log) Streams() int {
 	return len(l.streams)
 }
 
-// Replay writes back all records with the given function. They stay in the log until Start, so the
-// function may leave its syncs for later. Start must not follow if such a sync fails.
+// Replay writes back all records to their streams' own files, with the given function. They stay
+// in the log until Start, so the function may leave its syncs for later. Start must not follow if
+// such a sync fails.
 func (l *Log) Replay(writeBack WriteBack) error {
 	l.mu.Lock()
 	streams := l.streams.sorted()
