@@ -11,11 +11,12 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// The coordinator and the metadata control replicas through these methods. A method named
-// Begin… never blocks and answers through a callback. Its twin without the prefix waits for
-// the answer, and returns the context's error if the context ends first.
+// The election coordinator and the metadata control replicas through these methods. A method
+// named Begin… never blocks and answers through a callback. Its twin without the prefix
+// waits for the answer, and returns the context's error if the context ends first.
 
-// FenceRequest asks a stream's replica to promise an epoch (A2).
+// FenceRequest asks a stream's replica to promise an epoch: to refuse all lower ones from
+// now on (rule A2 in replication/PROTOCOL.md).
 type FenceRequest struct {
 	Stream chunk.Incarnation
 	Epoch  chunk.Epoch
@@ -90,7 +91,8 @@ func (n *Node) Fence(ctx context.Context, requests []FenceRequest) []FenceResult
 
 // BeginAssign makes this node's replica the leader of an epoch, provided that its report is
 // still true (A5). left is the state that it inherits from the other reports, or nil. The
-// answer comes when the replica leads or refuses, before its barrier is committed.
+// answer comes when the replica leads or refuses, before its first chunk, the barrier, is
+// committed.
 //
 // Errors: ErrMissing, *RefusedError, ErrUnavailable, ErrClosed.
 func (n *Node) BeginAssign(a protocol.Assignment, left *protocol.Inheritance, done func(error)) {
@@ -112,8 +114,9 @@ func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protoc
 	return await(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
 }
 
-// BeginRegistered offers a replica its registration in the metadata, and the stream's epoch.
-// The replica ignores one that it may have had before (D1).
+// BeginRegistered offers a replica its registration and the stream's epoch. A registration
+// numbers the replica's entry in the metadata, and rises after it has lost data. The replica
+// ignores one that it may have had before (D1).
 func (n *Node) BeginRegistered(stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InRegistered, Epoch: epoch, Registration: as}, done)
 }
@@ -154,7 +157,7 @@ func (n *Node) post(stream chunk.Incarnation, e event) {
 
 // Join creates the replica of a stream that is new on this node, or whose files are all
 // lost. It first saves the registration and epoch that the metadata has given it. The
-// replica then receives chunks, but counts towards no majority until it is cleared (D1,
+// replica then receives chunks, but counts towards no majority until it has caught up (D1,
 // D2). Join fails like Open.
 func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Replica, error) {
 	made := n.config.Store.Create(s.Name, s.Incarnation)

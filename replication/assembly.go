@@ -34,12 +34,12 @@ type assembly struct {
 	growing   *segstore.Chunk // owns the buffers that the draft fills
 	dataGuess int             // the data length of recent chunks
 	sequences []tracking.SequenceUpdate
-	unused    []*reference // references that may have lost their last session
+	unused    []*reference // publisher names that may have lost their last session
 }
 
 // queuedBytesMax bounds the published bytes that wait for a slow log (backpressure). It equals the
 // bytes that a node's connections may have unconfirmed. Without a majority, the protocol refuses
-// batches much earlier (B7).
+// batches much earlier (rule B7 in replication/PROTOCOL.md).
 const queuedBytesMax = 256 << 20
 
 // enqueue puts a batch into the inbox, or fails it. Any goroutine may call it.
@@ -202,7 +202,8 @@ func (a *assembly) finishIfDue(flush bool) {
 			return
 		}
 	case bytes < spacedBytesMax && !c.run.syncWanted && c.node.disk.fits(bytes):
-		// A chunk that reaches the disk's floor does not wait: its write stops later batches.
+		// A chunk that uses up the last free space that messages may take does not wait: its write
+		// stops later batches.
 		if wait := c.spacer.Wait(c.uptime); wait > 0 {
 			c.wakeAt(c.now.Add(wait))
 			return
@@ -229,8 +230,8 @@ func (a *assembly) overtaken() bool {
 	return wait <= 0
 }
 
-// finishChunk appends the open chunk, in a new segment if one is due. It returns false
-// if the run is over; stepDown then fails the chunk's batches.
+// finishChunk appends the open chunk, in a new segment if one is due. It returns false if
+// the replica has stopped, as after a disk failure; stepDown then fails the chunk's batches.
 func (a *assembly) finishChunk() bool {
 	if !a.pacing.roll(plan.AppendingUser) {
 		return false

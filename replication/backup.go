@@ -11,14 +11,16 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// RestorePoint is a consistent state of a stream. Its sequences are exactly those of the messages
-// before Next.
+// RestorePoint is a consistent state of a stream. Its publisher sequences are exactly those of
+// the messages before Next.
 type RestorePoint struct {
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between First and Next without a message
-	// LogFirst is where the log starts. The stream's History has the messages before it.
+	// LogFirst is where the log starts. The stream's History (tiered storage) has the messages
+	// before it.
 	LogFirst chunk.Offset
-	// Skips are Settings.Holes. They may also lie before First, or from Next on.
+	// Skips are the offsets that the stream skips on purpose (Settings.Holes). They may also lie
+	// before First, or from Next on.
 	Skips chunk.Holes
 	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
 	Epoch  chunk.Epoch
@@ -57,11 +59,13 @@ type Progress struct {
 	Epoch chunk.Epoch // the epoch that the replica leads, or 0
 	// Changes rises with every commit and every stored offset, and Bytes with the data of every chunk.
 	Changes, Bytes uint64
-	// Expired is where retention would start the log but for Settings.Floor, or 0.
+	// Expired is where retention would start the log if tiered storage did not hold it back
+	// (Settings.Floor), or 0.
 	Expired chunk.Offset
 }
 
-// Progress returns the replica's current Progress without waiting for a turn.
+// Progress returns the replica's current Progress without waiting for the replica's event
+// loop.
 func (r *Replica) Progress() Progress {
 	commit, _ := r.committed.get()
 	return Progress{r.ElectionState().Leads, uint64(commit) + r.stores.stored(), r.counters.bytes.Load(), chunk.Offset(r.retention.expired.Load())}
@@ -172,8 +176,8 @@ func (b *RestoreBatch) check() error {
 	return nil
 }
 
-// restorer writes a RestoreBatch in the leader's turn. The chunks take the same path as
-// published ones, so followers and recovery need not know about restores.
+// restorer writes a RestoreBatch in the leader's event loop. The chunks take the same path
+// as published ones, so followers and recovery need not know about restores.
 type restorer struct {
 	core     *core
 	pacing   *pacing

@@ -17,7 +17,8 @@ type Batch struct {
 	// the last is len(Data).
 	Ends []uint32
 	Data []byte
-	// Records is the number of records in each entry. It is nil if no entry is a sub-batch.
+	// Records is the number of records in each entry. It is nil if no entry is a sub-batch,
+	// which packs several records.
 	Records []uint32
 	// Filters is each entry's filter value, which may be empty. It is nil if all are empty.
 	Filters [][]byte
@@ -30,8 +31,9 @@ type Batch struct {
 	offered bool // a chunk with some of its entries may be in a log
 }
 
-// Sink gets the result of each batch. Turns call it in the order in which a publisher's
-// results become known. Publish calls it directly to refuse a batch. It must not block.
+// Sink gets the result of each batch. The replica's event loop calls it in the order in
+// which a publisher's results become known. Publish calls it directly to refuse a batch. It
+// must not block.
 type Sink interface {
 	// Confirmed means that every entry is committed or duplicates a committed entry.
 	Confirmed(b *Batch)

@@ -41,7 +41,7 @@ type LeaderProgress struct {
 }
 
 // Progress describes the replicas that lead, sorted by stream. It leaves out idle ones without
-// followers. It waits for no turn and no disk.
+// followers. It waits for neither a replica's event loop nor the disk.
 func (n *Node) Progress() (leaders []LeaderProgress) {
 	n.Replicas(func(r *Replica) {
 		if l := r.progress(); l.Epoch != 0 && (len(l.Followers) > 0 || l.Pending) {
@@ -85,7 +85,8 @@ type DelayWatch struct {
 type progressHistory struct {
 	epoch   chunk.Epoch
 	samples []progressSample // oldest first; only the first may be older than DelayMax
-	// reached never decreases, although the leader forgets a follower's acks with its session.
+	// reached never decreases, although the leader forgets a follower's acks when their session
+	// ends.
 	reached map[protocol.NodeID]chunk.LSN
 	// still counts the looks in a row that found work, and this commit and number of confirms. A
 	// time would also count a pause of the process, after which the work ends at once.

@@ -9,8 +9,8 @@ import (
 )
 
 // compaction drives the store's Compactor. The copying runs on a timer's goroutine, in
-// parallel with turns. Only planning and installing run inside a replica's turn. There is
-// no timer while no log needs compaction.
+// parallel with the replicas. Only planning and installing run inside a turn, one pass of a
+// replica's event loop. There is no timer while no log needs compaction.
 type compaction struct {
 	node      *Node
 	compactor *segstore.Compactor

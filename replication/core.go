@@ -11,8 +11,9 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// core is the state that all parts of a replica share: the time of the current turn,
-// the current run, and the way to its protocol and log. Only turns may change it.
+// core is the state that all parts of a replica share: the time of the current turn, the
+// current run, and the way to its protocol and log. Only a turn, one pass of the replica's
+// event loop, may change it.
 type core struct {
 	history History // may be nil; it never changes, so any goroutine may use it
 
@@ -37,7 +38,8 @@ type core struct {
 	failed  error           // a write or sync failed, so the run ends with this turn
 	stopped protocol.Reason // why the protocol ended the run in this turn
 	epoch   chunk.Epoch     // the epoch that this replica leads, or 0
-	// elected is set from the protocol's OutLead until the barrier is written.
+	// elected is set from the protocol's OutLead until the new leader's first chunk, the
+	// barrier, is written.
 	elected           bool
 	closing, removing bool
 
@@ -47,8 +49,8 @@ type core struct {
 	results []protocol.Input
 }
 
-// run is the life of a replica from one opening of its log to the next. Reports,
-// requests and answers of one run are void in any other (A5).
+// run is the life of a replica from one opening of its log to the next. Reports, requests
+// and answers of one run are void in any other (rule A5 in replication/PROTOCOL.md).
 type run struct {
 	log      *segstore.Log
 	protocol *protocol.Replica
@@ -276,7 +278,8 @@ func (c *core) reset(start protocol.LogStart) {
 	c.results = append(c.results, protocol.Input{Kind: protocol.InReset})
 }
 
-// persist writes the protocol's promise and registration to the journal (A2).
+// persist writes the protocol's promise (the lowest epoch that it accepts) and registration
+// (the number of its entry in the metadata) to the journal (A2).
 func (c *core) persist(out *protocol.Output) {
 	run, id, keep := c.run, out.ID, out.Journal
 	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *journal.StreamState) {

@@ -11,8 +11,9 @@ import (
 // saveRetry is the pause after a failed write of the corrections.
 const saveRetry = 10 * time.Second
 
-// correctionsFile keeps the corrections of the time on disk. It writes on a goroutine of its
-// own, so a disk that hangs does not stop the node's time.
+// correctionsFile keeps the clock corrections on disk. They record when messages got
+// timestamps that were too low, so that retention does not delete those early. It writes on
+// a goroutine of its own, so a disk that hangs does not stop the node's time.
 type correctionsFile struct {
 	store  *segstore.Store
 	clock  Clock

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// damage decides what a damaged (corrupt or missing) segment means for the replica (A7).
+// damage decides what a damaged (corrupt or missing) segment means for the replica (rule A7
+// in replication/PROTOCOL.md).
 //
 // Damage at or below the known commit affects only that segment, and a peer can repair it. Above
 // the commit, no other replica need have the same chunks, so this one cannot prove what it has
@@ -36,8 +37,9 @@ func (d *damage) assessRecovery(found segstore.Recovery) {
 	}
 }
 
-// assess handles damage that was found during a run. Damage above the commit ends the
-// run, because a leader with such damage could neither serve its followers nor commit.
+// assess handles damage that was found during a run, the time from one opening of the log to
+// the next. Damage above the commit ends the run, because a leader with such damage could
+// neither serve its followers nor commit.
 func (d *damage) assess() {
 	c := d.core
 	if c.failed != nil || c.stopped != 0 || d.suspect {
@@ -57,9 +59,10 @@ func (d *damage) assess() {
 	c.fail(fmt.Errorf("%s is set aside, with damage above its known commit %d: %w", c.stream.Name, commit, found))
 }
 
-// endsUnit tells whether a leader should begin a unit of retention because the newest one is
-// damaged, and no other voter has a copy. A trim is then the only way past the damage, and it
-// never deletes the newest unit (E4).
+// endsUnit tells whether a leader should begin a retention unit (a run of segments that are
+// deleted together) because the newest one is damaged, and no other voter has a copy. An
+// operator's trim is then the only way past the damage, and it never deletes the newest unit
+// (E4).
 func (d *damage) endsUnit() bool {
 	u := d.core.run
 	leader, leads := u.protocol.Leading()
@@ -86,9 +89,9 @@ func (d *damage) setNonVoting(durable chunk.Tail) {
 }
 
 // dropIfLed truncates the log at the damage once a leader has opened a session. A damaged replica
-// accepts a session only after it has registered again. A majority elected that leader without this
-// replica, so the leader has every committed chunk. Until then nothing is truncated: a stream's
-// only replica keeps its damage until an operator accepts the loss.
+// accepts a session only after the metadata has listed it as non-voting. A majority elected that
+// leader without this replica, so the leader has every committed chunk. Until then nothing is
+// truncated: a stream's only replica keeps its damage until an operator accepts the loss.
 func (d *damage) dropIfLed() {
 	if !d.core.healthy() {
 		return

@@ -66,7 +66,7 @@ type diskWatch struct {
 // diskRound is one run of retention over all replicas for a low disk.
 type diskRound struct {
 	began   time.Time // zero if no round has run since the disk became low
-	waiting int       // replicas that have not had their turn
+	waiting int       // replicas that have not run retention yet
 }
 
 func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
@@ -212,7 +212,7 @@ func (d *diskWatch) retain() {
 	d.node.compaction.arm(0)
 }
 
-// retained counts a replica that had its turn.
+// retained counts a replica that has run retention.
 func (d *diskWatch) retained() {
 	d.mu.Lock()
 	d.round.waiting--
@@ -260,8 +260,8 @@ const (
 func (n *Node) DisksChanged() { n.Replicas(func(r *Replica) { r.inbox.wake() }) }
 
 // majorityLacksSpace reports whether some voter's disk is low and the healthy voters are no
-// majority. Unreachable voters alone do not count as lack of space: B7 bounds what the
-// leader accepts then.
+// majority. Unreachable voters alone do not count as lack of space: the limit on uncommitted
+// bytes bounds what the leader accepts then (rule B7 in replication/PROTOCOL.md).
 func majorityLacksSpace(members []protocol.Member, self protocol.NodeID, is func(protocol.NodeID) Neighbour) bool {
 	voters, well, low := 0, 0, 0
 	for i := range members {

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A disk has failed when the node cannot find, create or write its files. There are two
-// degrees:
+// A disk has failed when the node cannot find, create or write its files. A replica's run
+// lasts from one opening of its log to the next. There are two degrees:
 //
 //   - One replica has failed. Its run has ended (A7), and it keeps trying to start a new
 //     one. The node's other replicas continue.

@@ -2,8 +2,8 @@
 //
 // A Node holds one Replica for each of its streams. Package protocol, a pure state machine, decides
 // what a replica does. This package carries the decisions out: it writes and syncs the log, saves
-// promises and confirms batches. A stream with replication factor 1 takes the same path as one with
-// three, because it is its own quorum.
+// promised epochs and confirms batches. A stream with replication factor 1 takes the same path as
+// one with three, because it is its own quorum.
 //
 //	Publish ─▶ inbox ─▶ turn: assemble chunk ─▶ log.Append ─▶ log.Sync
 //	                      ▲                                       │ (Syncer)

@@ -16,7 +16,8 @@ type draft struct {
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	limit chunkLimit
-	// shares lets sub-batches share a chunk with other entries. It is set only from data format 3 on.
+	// shares lets sub-batches (entries that pack several messages) share a chunk with other entries.
+	// It is set only from data format 3 on.
 	shares bool
 
 	open bool // the builder has buffers, and at least one entry
@@ -147,7 +148,8 @@ func (d *draft) begin(head, data []byte) {
 	d.open = true
 }
 
-// sequences appends the sequences that the chunk's trailer must carry (F1).
+// sequences appends the sequences that the chunk's trailer must carry (rule F1 in
+// replication/PROTOCOL.md).
 func (d *draft) sequences(dst []tracking.SequenceUpdate) []tracking.SequenceUpdate {
 	for _, ref := range d.references {
 		dst = append(dst, tracking.SequenceUpdate{Ref: ref.name, Sequence: ref.last})

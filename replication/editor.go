@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// editor lets operators read and change stored offsets and publishers' sequences. It runs
-// in the leader's turn, which orders the changes among those of clients. It answers a
-// change when the chunk that carries it is committed.
+// editor lets operators read and change stored offsets and publishers' sequences. It runs in
+// the leader's turn (one pass of its event loop), which orders the changes among those of
+// clients. It answers a change when the chunk that carries it is committed.
 type editor struct {
 	core       *core
 	pacing     *pacing
@@ -24,7 +24,7 @@ type editor struct {
 type Tracked struct {
 	Time      chunk.Timestamp      // when the snapshot was taken
 	Offsets   []tracking.Reference // the least recently stored first
-	Starts    []tracking.Reference // hold tracking.AtStart, and so have no offset
+	Starts    []tracking.Reference // consumers that begin at offset 0 and have finished no message (tracking.AtStart)
 	Sequences []TrackedSequence    // the least recently written first
 	// Progress has the references for which the leader knows more than their offset.
 	Progress map[string]tracking.Progress
@@ -89,7 +89,8 @@ func (e *editor) accepts() bool {
 	return e.pacing.accepts() && !e.core.ending()
 }
 
-// TrackingChange is an operator's change of one reference.
+// TrackingChange is an operator's change of one reference: a consumer's or a publisher's
+// name.
 type TrackingChange struct {
 	Reference string
 	// Forget deletes the reference's stored offset, or its sequence if Publisher is set.
@@ -189,8 +190,8 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	return nil
 }
 
-// forgetSequences writes delta chunks that delete publishers' sequences. Pacing does not
-// apply to sequences (F7).
+// forgetSequences writes delta chunks that delete publishers' sequences. The write budget
+// for stored offsets does not apply to sequences (rule F7 in replication/PROTOCOL.md).
 func (e *editor) forgetSequences(writers []tracking.SequenceUpdate) {
 	slices.SortFunc(writers, func(a, b tracking.SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })
 	writers = slices.Compact(writers) // a chunk may name each reference only once

@@ -11,10 +11,10 @@ import (
 var (
 	// ErrNotLeader: this replica does not lead the stream, or no longer.
 	ErrNotLeader = errors.New("replication: not the leader")
-	// ErrHandingOver: the leader takes no changes of stored offsets during a handover (F5).
+	// ErrHandingOver: the leader takes no changes of stored offsets during a handover (rule F5
+	// in replication/PROTOCOL.md).
 	ErrHandingOver = fmt.Errorf("%w: it is handing the stream over", ErrNotLeader)
-	// ErrDisplaced: the publisher was closed, or another session has declared its reference
-	// (F4).
+	// ErrDisplaced: the publisher was closed, or another session has declared its name (F4).
 	ErrDisplaced = errors.New("replication: publisher is gone")
 	// ErrReferenceInUse: another session has the reference, and Config.Duplicates is Refuse
 	// (F4).
@@ -29,10 +29,11 @@ var (
 	ErrEntry = errors.New("replication: entry is larger than a chunk may be")
 	// ErrOvertaken: a resent offset was refused because a newer one may be stored.
 	ErrOvertaken = errors.New("replication: another node has stored the offset since")
-	// ErrTrackingUnknown: this replica's tracking is incomplete (F9). Ask the leader.
+	// ErrTrackingUnknown: this replica's stored offsets and sequences are incomplete, as after
+	// it has skipped chunks that the leader no longer had (F9). Ask the leader.
 	ErrTrackingUnknown = errors.New("replication: tracking is not known here")
-	// ErrUnavailable: damage or a disk failure has ended the replica's run. Stats.Err has
-	// the reason.
+	// ErrUnavailable: damage or a disk failure has stopped the replica. Stats.Err has the
+	// reason.
 	ErrUnavailable = errors.New("replication: replica is not available")
 	// ErrStuck: the leader has no majority, or has committed nothing for DelayMax. A batch that
 	// fails with it may still be committed.
@@ -41,8 +42,8 @@ var (
 	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
 	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.
 	ErrRestoreBatch = errors.New("replication: the batch can't be restored")
-	// ErrFormat: a copied chunk has holes or shared sub-batches, and this node's directory is not
-	// raised to format 3 yet.
+	// ErrFormat: a copied chunk has an offset gap or mixes sub-batches with other entries, and
+	// this node's directory is not upgraded to format 3 yet.
 	ErrFormat = fmt.Errorf("%w: holes and shared sub-batches wait until all nodes run release 0.3", ErrUnavailable)
 	// ErrMirror: the stream takes no publishers until it is promoted.
 	ErrMirror = fmt.Errorf("%w: the stream is a mirror", ErrUnavailable)
@@ -57,8 +58,8 @@ var (
 	ErrClosed = errors.New("replication: closed")
 )
 
-// RefusedError reports that the protocol refused a fence, an assignment or a query. A
-// refused query also matches ErrNotLeader.
+// RefusedError reports that the protocol refused a fence (a request to promise a new epoch),
+// a leader assignment or a query. A refused query also matches ErrNotLeader.
 type RefusedError struct {
 	Reason protocol.Reason
 	// Promise is the lowest epoch that the replica still accepts.

@@ -11,7 +11,8 @@ import (
 // The caller repeats the call while the list is not empty, because publishers may still send.
 //
 // A replica keeps its epoch and its log. So it goes on without an election if its majority returns,
-// and then commits the messages that it has written and failed (B7).
+// and then commits the messages that it has written and failed (rule B7 in
+// replication/PROTOCOL.md).
 func (n *Node) GiveUp(stuck []chunk.Incarnation) {
 	n.Replicas(func(r *Replica) {
 		_, listed := slices.BinarySearch(stuck, r.Incarnation())
@@ -32,7 +33,7 @@ func (n *Node) GiveUp(stuck []chunk.Incarnation) {
 func (a *assembly) giveUp() {
 	a.givingUp.Store(false)
 	if !a.stuck.Load() {
-		return // the turn has waited for its disk, which answers again
+		return // the replica has waited for its disk, which answers again
 	}
 	for a.waiting.Len() > 0 {
 		a.waiting.Pop().batch.fail(ErrStuck)

@@ -33,7 +33,7 @@ func (c *core) saved() (retention.Saved, bool) {
 	return c.history.Saved()
 }
 
-// First returns where the stream begins, or 0 between runs.
+// First returns where the stream begins, or 0 while the log is not open.
 func (r *Replica) First() chunk.Offset {
 	if log := r.log.Load(); log != nil {
 		return r.core.first(log)
@@ -41,7 +41,7 @@ func (r *Replica) First() chunk.Offset {
 	return 0
 }
 
-// LogFirst returns where the log begins, or 0 between runs.
+// LogFirst returns where the log begins, or 0 while the log is not open.
 func (r *Replica) LogFirst() chunk.Offset {
 	if log := r.log.Load(); log != nil {
 		return log.First()
@@ -73,7 +73,7 @@ func (c *core) pastOf(log *segstore.Log, listed chunk.Holes) *retention.Past {
 		start = max(start, segments[0].BaseOffset)
 	}
 	offsets := uint64(saved.Next.Offset - saved.First.Offset)
-	holes := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // of all parts
+	holes := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // in all of the bucket's objects
 	if holes > 0 && start < saved.Next.Offset {
 		local, _ := log.Holes(start, saved.Next.Offset) // an error only makes the count of messages too low
 		holes -= min(local, holes)
@@ -81,7 +81,7 @@ func (c *core) pastOf(log *segstore.Log, listed chunk.Holes) *retention.Past {
 	return retention.PastOf(&saved, start, max(holes, listed.Between(saved.First.Offset, start)), segments)
 }
 
-// pastUnder is pastOf with a policy, for a turn.
+// pastUnder is pastOf with a policy. Only the replica's event loop may call it.
 func (c *core) pastUnder(policy retention.Policy, now chunk.Timestamp) *retention.Past {
 	past := c.pastOf(c.run.log, c.stream.Settings.Holes)
 	if past == nil {
@@ -123,7 +123,8 @@ func searchOf(ctx context.Context, h History) retention.Search {
 	}
 }
 
-// boundLocally drops the units beyond the local limits that the bucket's parts hold.
+// boundLocally drops the retention units (runs of segments) that exceed the local limits and
+// are in the bucket already.
 func (r *retainer) boundLocally() error {
 	c := r.core
 	s := &c.stream.Settings

@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// inbox holds a replica's work until its next turn. Any goroutine may post to it.
+// inbox holds a replica's work until its next turn, one pass of its event loop. Any
+// goroutine may post to it.
 type inbox struct {
 	ready func() // gives the replica to the Scheduler
 
@@ -28,7 +29,7 @@ type work struct {
 // event is any input other than a batch or a frame.
 type event struct {
 	kind      eventKind
-	run       *run            // if set, other runs ignore the event
+	run       *run            // if set, the event is ignored once the log has been reopened
 	reference *reference      // eventForget
 	name      string          // eventSequence, eventOffset
 	id        uint64          // eventSynced, eventPersisted: the protocol's request
@@ -50,7 +51,7 @@ const (
 	eventSynced    eventKind = iota // a sync of the log has ended
 	eventPersisted                  // a write to the journal has ended
 	eventStep                       // the coordinator has an input for the protocol
-	eventForget                     // a reference may have lost its last session
+	eventForget                     // a publisher name may have lost its last session
 	eventSequence                   // a client asks for a publisher's sequence
 	eventOffset                     // a client asks for a stored offset
 	eventCall                       // call done inside the turn

@@ -11,8 +11,9 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// lifecycle starts a replica's runs, restarts it after a disk failure, lets it go idle
-// and closes it. These steps concern all parts, so it alone knows the whole Replica.
+// lifecycle starts a replica's runs, restarts it after a disk failure, lets it go idle and
+// closes it. A run lasts from one opening of the log to the next. These steps concern all
+// parts, so it alone knows the whole Replica.
 type lifecycle struct {
 	core    *core
 	replica *Replica
@@ -27,7 +28,7 @@ type lifecycle struct {
 
 	onClosed   []func(error)
 	aloneSince time.Time // while closing: since when no majority is reachable
-	closeBy    time.Time // while retiring: when the leader stops waiting for a commit
+	closeBy    time.Time // after the stream's deletion: when the leader stops waiting for a commit
 }
 
 // startRun opens the log and starts a run with a new ID. The replica is a follower
@@ -81,7 +82,8 @@ func recovered(inc chunk.Incarnation, log *segstore.Log, j *journal.Journal) pro
 		Commit: log.Commit(),
 	}
 	if kept.NonVoting == journal.NonVotingJournalLost {
-		// The replica's promises are lost, so it must register again (D1).
+		// The replica may have forgotten which epochs it has promised. So the metadata must register
+		// it again, as non-voting (rule D1 in replication/PROTOCOL.md).
 		from.Journal.Registration = protocol.Unregistered
 	}
 	if from.Commit < from.Tail {
@@ -128,7 +130,8 @@ func (l *lifecycle) checkRun() {
 	if reason != protocol.ReasonStorage {
 		c.counters.setRole(RoleStopped, 0)
 	} else if l.endRun(cause) {
-		// Begun must follow Lost, or the node would list the new run as stopped.
+		// The call of Config.Begun must follow that of Config.Lost, or the node would list the new
+		// run as stopped.
 		defer l.announce(l.restart())
 	}
 	if lost := c.node.config.Lost; lost != nil {
@@ -229,7 +232,7 @@ func (l *lifecycle) beginRetire(done func(error)) {
 	l.beginClose(false, done)
 }
 
-// overdue reports whether a retiring leader has waited long enough.
+// overdue reports whether the leader of a deleted stream has waited long enough.
 func (l *lifecycle) overdue() bool {
 	c := l.core
 	if l.closeBy.IsZero() || c.run.syncing || c.run.syncWanted {
@@ -333,7 +336,7 @@ func (l *lifecycle) scheduleNextTurn() {
 	}
 	durable := c.run.protocol.Durable().LSN
 	if durable == l.marked || !r.quiet() {
-		return // only an event can change that, and it brings a turn
+		return // only an event can change that, and it wakes the replica
 	}
 	if due := l.idleAt(); c.now.Before(due) {
 		c.wakeAt(due)

@@ -183,8 +183,8 @@ func sequencesLength(list []tracking.SequenceUpdate) (length int, _ error) {
 	return length, nil
 }
 
-// copier writes a MirrorBatch in the leader's turn. The chunks take the same path as published
-// ones, so followers and recovery need not know about mirrors.
+// copier writes a MirrorBatch in the leader's event loop. The chunks take the same path as
+// published ones, so followers and recovery need not know about mirrors.
 type copier struct {
 	core     *core
 	pacing   *pacing
@@ -268,7 +268,7 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 
 // correct makes the mirror's sequences equal to the given ones. Only a snapshot may hold a sequence
 // without its message, and it can add only unknown publishers, after a chunk without sequences. So a
-// delta first forgets the wrong ones. correct returns false if the run is over.
+// delta first forgets the wrong ones. correct returns false if the replica has stopped.
 func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 	var wrong, right []tracking.SequenceUpdate
 	for _, s := range sequences {

@@ -9,7 +9,7 @@ import (
 // MirrorChunk is a chunk of the source, with the sequences of its publishers.
 type MirrorChunk struct {
 	chunk.Content
-	Sequences []tracking.SequenceUpdate // each reference once
+	Sequences []tracking.SequenceUpdate // each publisher name once
 
 	// Stage sets these. The garbage collector takes a buffer that is never appended.
 	buffer  *segstore.Chunk

@@ -29,13 +29,14 @@ type Config struct {
 	Store *segstore.Store
 	// Transport reaches the other nodes. It may be nil on a single node.
 	Transport Transport
-	// Workers is the number of goroutines that run turns. The default is GOMAXPROCS.
+	// Workers is the number of goroutines that run turns. A turn is one pass of a replica's
+	// event loop. The default is GOMAXPROCS.
 	Workers int
 	// Scheduler runs the turns in place of Workers.
 	Scheduler Scheduler
 	// Clock defaults to the system clock.
 	Clock Clock
-	// Duplicates decides between two sessions of one reference.
+	// Duplicates decides between two sessions with the same publisher name (reference).
 	Duplicates Duplicates
 	// Limits bound what a replica queues for others.
 	Limits protocol.Limits
@@ -47,7 +48,8 @@ type Config struct {
 	Clocks func() retention.Clocks
 	// TimeChanged is called when clocks jump or disagree, for the operator's log.
 	TimeChanged func(change retention.TimeChange, by time.Duration)
-	// CorrectionsFailed is called when the corrections of the time can't be read or written.
+	// CorrectionsFailed is called when the records of timestamps that were too low
+	// (retention.Corrections) can't be read or written.
 	CorrectionsFailed func(error)
 	// Neighbour returns the state of another node. Call DisksChanged when its answer
 	// changes.
@@ -57,10 +59,11 @@ type Config struct {
 	CompactBytesPerSecond int64
 	// Propose passes a replica's proposal to the metadata.
 	Propose func(chunk.Incarnation, protocol.Proposal)
-	// Yield is called when a leader that is no longer a voter has handed its whole log to
-	// heir. The heir should be elected next (D3, D4).
+	// Yield is called when a leader that is no longer a voter has handed its whole log to heir.
+	// The heir should be elected next (rules D3, D4 in replication/PROTOCOL.md).
 	Yield func(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID)
-	// RunID returns a new, unique ID for a run. The default uses crypto/rand.
+	// RunID returns a new, unique ID for a run: the life of a replica from one opening of its
+	// log to the next. The default uses crypto/rand.
 	RunID func() protocol.RunID
 	// Lost is called when a replica's run has ended. If it was the leader, the stream needs
 	// an election.
@@ -70,7 +73,8 @@ type Config struct {
 	// Missing is called when a replica cannot restart because its files are gone. The
 	// caller should Drop it and let the metadata decide what follows.
 	Missing func(chunk.Incarnation)
-	// History returns what precedes a stream's log. It is called once for each replica.
+	// History returns the messages in tiered storage that precede a stream's log. It is called
+	// once for each replica.
 	History func(chunk.Incarnation) History
 	// Evicted is called when a stream has evicted references because it has too many, at
 	// most once a minute for each stream.
@@ -138,8 +142,9 @@ func NewNode(c Config) *Node {
 // extended reports whether leaders may make chunks of chunk.ExtendedVersion.
 func (n *Node) extended() bool { return n.config.Store.Journal().InForce(journal.Format3) }
 
-// firstEpoch is the epoch of a stream's first election. A new replica promises it at once,
-// which saves that election a sync. The promise excludes no leader, because no epoch is lower.
+// firstEpoch is the epoch of a stream's first election. A new replica promises at once to
+// refuse lower ones, which saves that election a sync. The promise excludes no leader, because
+// no epoch is lower.
 const firstEpoch chunk.Epoch = 1
 
 // Open starts the replica of a stream, or returns the running one. It creates the log only

@@ -13,8 +13,8 @@ import (
 // pacing holds the stored offsets that are not in the log yet, and writes them when
 // tracking.Pacer allows. An offset reaches the log in the trailer of a user chunk, in a
 // delta chunk, in the snapshot that starts a segment, or in the barrier that starts an
-// epoch. A follower keeps a copy of its leader's pending offsets, so that they survive
-// an election (F5).
+// epoch. A follower keeps a copy of its leader's pending offsets, so that they survive an
+// election (rule F5 in replication/PROTOCOL.md).
 type pacing struct {
 	core      *core
 	retention *retainer
@@ -25,8 +25,9 @@ type pacing struct {
 	expiry   tracking.Expiry // zero unless the replica leads
 	urgent   bool            // the pending offsets must not wait for a user chunk
 	lastUser chunk.Timestamp // monotonic time of this leader's last user chunk
-	// heard is the position at which this replica last learned something from another leader,
-	// or was opened. It knows of no change in earlier epochs that came later (F8).
+	// heard is the reading of the node's monotonic clock at which this replica last learned
+	// something from another leader, or was opened. It knows of no change in earlier epochs that
+	// came later (F8).
 	heard uint64
 
 	evictions         uint64 // the count at the last call of Config.Evicted
@@ -71,8 +72,8 @@ func (p *pacing) decode(dst []tracking.Update, encoded []byte) ([]tracking.Updat
 	return updates, err == nil
 }
 
-// lead writes a new leader's barrier with the inherited offsets (A6, F5), and starts
-// accepting offsets. It returns false if the run is over.
+// lead writes a new leader's first chunk, the barrier, with the inherited offsets (A6, F5),
+// and starts accepting offsets. It returns false if the replica has stopped.
 func (p *pacing) lead() bool {
 	c := p.core
 	if c.failed != nil {
@@ -145,7 +146,7 @@ func (p *pacing) change(c *TrackingChange) bool {
 	return true
 }
 
-// lookup returns a reference's pending offset, or else the one in the log.
+// lookup returns a consumer name's pending offset, or else the one in the log.
 func (p *pacing) lookup(reference string) (chunk.Offset, bool, error) {
 	if p.core.run == nil {
 		return 0, false, ErrUnavailable
@@ -221,9 +222,9 @@ func (p *pacing) writeDelta() {
 	}
 }
 
-// roll starts a new segment if one is due before next is appended. A segment starts
-// with a snapshot of all sequences and offsets, including the pending ones (F1). roll
-// returns false if the run is over.
+// roll starts a new segment if one is due before next is appended. A segment starts with a
+// snapshot of all sequences and offsets, including the pending ones (F1). roll returns false
+// if the replica has stopped.
 func (p *pacing) roll(next plan.Appending) bool {
 	log := p.core.run.log
 	var offsetBytes int64 // bytes of stored offsets that the next chunk will carry
@@ -297,7 +298,7 @@ func (p *pacing) observe(c *segstore.Chunk) {
 	p.pending.Observe(&c.Header, c.Header.TrailerOf(c.Head))
 }
 
-// scheduleWrite asks for a turn at the time when the pending offsets become due.
+// scheduleWrite wakes the replica at the time when the pending offsets become due.
 func (p *pacing) scheduleWrite() {
 	c := p.core
 	if p.pacer == nil {
@@ -321,7 +322,7 @@ func (p *pacing) updateStats() {
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
 	evictions := stats.OffsetsEvicted + stats.PublishersEvicted
 	if evictions < p.evictions {
-		p.evictions = 0 // a new run counts from 0
+		p.evictions = 0 // a reopened log counts from 0
 	}
 	report := c.node.config.Evicted
 	if evictions != p.evictions && report != nil && c.now.Sub(p.evictionsReported) >= evictionsEvery {

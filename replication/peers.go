@@ -73,7 +73,7 @@ func (p *peers) receiveFrame(a *arrival) {
 
 // verify checks a received chunk and describes it for the protocol. A bad chunk gets the
 // zero description, which continues no log. The check must precede the write: a malformed
-// trailer or a decreasing timestamp would end the run once it was in the file.
+// trailer or a decreasing timestamp would stop the replica once it was in the file.
 func (p *peers) verify(c *segstore.Chunk) protocol.Chunk {
 	if c == nil {
 		return protocol.Chunk{}
@@ -108,8 +108,8 @@ func (p *peers) mustPark(a *arrival) bool {
 // parkedBytesMax bounds the parked chunks of a whole node. Further chunks are dropped.
 const parkedBytesMax = 64 << 20
 
-// park keeps a frame for later. It returns the link credit at once, so that the leader's
-// other messages still arrive. The leader's own window bounds the chunks.
+// park keeps a frame for later. It returns the link's flow-control credit at once, so that
+// the leader's other messages still arrive. The leader's own window bounds the chunks.
 //
 // A dropped chunk leaves an empty frame, because the leader may never send a later chunk.
 // That frame ends the session once the disk has space, and a new session resends the chunks.
@@ -177,7 +177,8 @@ func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
 	f.Head, f.Data, f.Held = nil, nil, nil
 }
 
-// pendingBytesMax bounds one frame of pending offsets.
+// pendingBytesMax bounds one frame of pending offsets: stored offsets that are not in the
+// log yet.
 const pendingBytesMax = 1 << 20
 
 // sendPending sends all pending offsets above the message's version, in as many frames
@@ -189,7 +190,7 @@ func (p *peers) sendPending(to protocol.NodeID, f *Frame) {
 	}
 	rest := p.pacing.since(since)
 	if len(rest) == 0 && !f.Message.First && !p.pacing.stores.open() {
-		return // the next leader would doubt the stores that nodes have held until now (F8)
+		return // the next leader would take this for a newer change, and drop the stores that nodes have buffered (F8)
 	}
 	for ; ; f.Message.First = false {
 		n := tracking.UpdatesWithin(rest, pendingBytesMax)
@@ -211,8 +212,8 @@ type catchUpRead struct {
 	bytes int64
 }
 
-// A turn reads at most this much for one follower, so that a follower that catches up
-// does not delay publishers.
+// A turn (one pass of the replica's event loop) reads at most this much for one follower, so
+// that a follower that catches up does not delay publishers.
 const (
 	readBytesMax  = 1 << 20
 	readChunksMax = 256
@@ -322,7 +323,8 @@ func (p *peers) sendChunks(want catchUpRead, reader *segstore.Reader) (last chun
 	return last, nil
 }
 
-// segmentsBetween lists the segments that begin between two chunks (C5).
+// segmentsBetween lists the segments that begin between two chunks (rule C5 in
+// replication/PROTOCOL.md).
 func (p *peers) segmentsBetween(after, before chunk.LSN) (marks []protocol.SegmentMark) {
 	for _, s := range p.core.run.log.Segments() {
 		if s.FirstLSN > after && s.FirstLSN < before {

@@ -20,9 +20,10 @@ type RetentionQuery struct {
 	// TrimAt, if set, divides the messages in the bucket where a trim would, and not where the limits do.
 	TrimAt *retention.Mark
 
-	logOnly bool // the report may lack the History
-	// EndUnit first lets a leader begin a new unit, if the newest one has messages. A trim can
-	// then delete those (E4).
+	logOnly bool // the report may lack the messages in tiered storage (History)
+	// EndUnit first lets a leader begin a new retention unit (a run of segments that are deleted
+	// together), if the newest one has messages. A trim can then delete those (rule E4 in
+	// replication/PROTOCOL.md).
 	EndUnit bool
 }
 
@@ -44,7 +45,8 @@ type RetentionReport struct {
 	hold            retention.Hold
 }
 
-// retentionQuery is a query that waits for the end of the turn.
+// retentionQuery is a query that waits for the end of the turn, the current pass of the
+// replica's event loop.
 type retentionQuery struct {
 	query  RetentionQuery
 	answer func(*RetentionReport, error)
@@ -107,7 +109,7 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 }
 
 // forecast reports what the settings delete. It includes the units that only wait for the
-// clocks, or for the end of a restore's grace.
+// clocks, or for the end of the time for which max-age spares restored messages.
 func (r *retainer) forecast(s Settings, report *RetentionReport) {
 	c, log := r.core, r.core.run.log
 	now, known := c.node.time.TimeForAge(s.RetainAge, c.now)

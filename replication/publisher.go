@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Duplicates selects what happens when two sessions declare the same reference (F4).
+// Duplicates selects what happens when two sessions declare the same reference, the
+// publisher name that de-duplication goes by (rule F4 in replication/PROTOCOL.md).
 type Duplicates uint8
 
 const (
@@ -87,7 +88,7 @@ type reference struct {
 	sessions []*Publisher  // guarded by publishers.mu
 	declared atomic.Uint64 // declarations so far; counted under publishers.mu
 
-	// The turn owns the rest.
+	// The replica's event loop (its turn) owns the rest.
 
 	// loaded is set once the fields below were read from the log's tracking.
 	loaded bool
@@ -96,7 +97,8 @@ type reference struct {
 	seen bool
 	last uint64
 	lsn  chunk.LSN
-	// building is set while last is in the open chunk. lsn is out of date until then.
+	// building is set while last is in the chunk that is still being built. lsn is out of date
+	// until then.
 	building bool
 }
 

@@ -81,8 +81,8 @@ func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []s
 	return files, errors.Join(problems...)
 }
 
-// operateOn runs f inside a turn, provided that log is still the replica's log. It waits
-// even after the context ends, because f may be running.
+// operateOn runs f in the replica's event loop, provided that log is still the replica's
+// log. It waits even after the context ends, because f may be running.
 func (r *Replica) operateOn(ctx context.Context, log *segstore.Log, f func() error) error {
 	answered := make(chan error, 1)
 	r.inbox.call(func(err error) {
@@ -108,8 +108,8 @@ type Boundary struct {
 	Digest chunk.Digest
 }
 
-// Boundaries returns the log's committed boundaries in ascending order, or nil between
-// runs.
+// Boundaries returns the log's committed boundaries in ascending order, or nil while the log
+// is not open.
 func (r *Replica) Boundaries() []Boundary {
 	log := r.log.Load()
 	if log == nil {

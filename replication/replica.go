@@ -13,9 +13,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Replica is this node's copy of one stream. Any goroutine may call its methods. Those
-// with a callback never wait for the disk or for other nodes: they answer at once or
-// from a later turn.
+// Replica is this node's copy of one stream. Any goroutine may call its methods. Those with
+// a callback never wait for the disk or for other nodes: they answer at once or from a later
+// turn, one pass of the replica's event loop.
 type Replica struct {
 	// Callers and turns share these. Each has its own lock or is atomic.
 	inbox      inbox
@@ -25,7 +25,7 @@ type Replica struct {
 	watchers   watchers
 	epochs     epochs
 	counters   counters
-	log        atomic.Pointer[segstore.Log] // nil between runs
+	log        atomic.Pointer[segstore.Log] // nil while the log is not open, as after a disk failure
 	restoring  atomic.Bool                  // a copy of Settings.Restoring
 	mirrored   atomic.Bool                  // a copy of Settings.Mirror
 	holes      atomic.Pointer[chunk.Holes]  // a copy of Settings.Holes
@@ -93,9 +93,9 @@ func (r *Replica) Incarnation() chunk.Incarnation { return r.core.stream.Incarna
 // the order of its calls.
 func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 
-// Declare opens a publisher session. An empty reference turns de-duplication off. If
-// another session has the same reference, Config.Duplicates decides which one may publish
-// (F4).
+// Declare opens a publisher session. An empty reference (publisher name) turns
+// de-duplication off. If another session has the same reference, Config.Duplicates decides
+// which one may publish (rule F4 in replication/PROTOCOL.md).
 //
 // Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrStuck, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
@@ -202,8 +202,8 @@ func (r *Replica) BeginQueryOffset(reference string, answer func(offset chunk.Of
 	r.inbox.ask(event{kind: eventOffset, name: reference, offset: answer})
 }
 
-// Inspect returns the log and the protocol of the current run, or nil between runs. The
-// simulator calls it between turns.
+// Inspect returns the log and the protocol that are in use, or nil while the log is not
+// open. The simulator calls it between turns.
 func (r *Replica) Inspect() (*segstore.Log, *protocol.Replica) {
 	if u := r.core.run; u != nil {
 		return u.log, u.protocol
@@ -247,7 +247,7 @@ func (r *Replica) SetSettings(s Settings) {
 
 // Settings configure how a stream is stored. Zero fields take their defaults.
 type Settings struct {
-	// Log sets the sizes of segments and the caps of tracking.
+	// Log sets the sizes of segments and the limits on stored offsets and publishers.
 	Log segstore.Config
 	// RetainBytes bounds the user bytes that are kept, RetainAge their age; zero
 	// is no bound.
@@ -257,7 +257,8 @@ type Settings struct {
 	Trim retention.Trim
 	// Floor is set if the stream is saved to a bucket. Retention deletes only below it, and reports the rest in Progress.
 	Floor *chunk.Offset
-	// LocalBytes and LocalAge bound what the log keeps of the messages that its History has; zero is no bound.
+	// LocalBytes and LocalAge bound what the log keeps of the messages that its History (tiered storage)
+	// has; zero is no bound.
 	LocalBytes int64
 	LocalAge   time.Duration
 	// FilterLength is the size in bytes of a chunk's filter, if entries have
@@ -274,7 +275,8 @@ type Settings struct {
 	Restored chunk.Timestamp
 	// Mirror means that only BeginMirror appends messages.
 	Mirror bool
-	// Holes are skipped: no published message gets an offset below their end.
+	// Holes are offsets that a lost copy may have assigned. They are skipped: no published
+	// message gets an offset below their end.
 	Holes chunk.Holes
 	// BytesCap and AgeCap let a limit of a mirror delete messages that its source still has.
 	BytesCap, AgeCap bool

@@ -22,8 +22,8 @@ type requests struct {
 	queries map[uint64]sequenceQuery
 }
 
-// request is an unanswered request of the coordinator. A fence has report; all other
-// requests have done.
+// request is an unanswered request of the coordinator. A fence, which asks the replica to
+// promise a new epoch and describe its log, has report; all other requests have done.
 type request struct {
 	report func(*protocol.Report, error)
 	done   func(error)
@@ -40,8 +40,8 @@ func (q request) fail(err error) {
 	}
 }
 
-// sequenceQuery holds the sequence that a query found on arrival, until the protocol
-// allows the answer (F3).
+// sequenceQuery holds the sequence that a query found on arrival, until the protocol allows
+// the answer (rule F3 in replication/PROTOCOL.md).
 type sequenceQuery struct {
 	sequence uint64
 	ok       bool
@@ -125,7 +125,7 @@ func (r *requests) answer(id uint64) {
 	}
 }
 
-// reportBytesMax bounds the pending offsets in one report.
+// reportBytesMax bounds the pending offsets (stored, but not in the log yet) in one report.
 const reportBytesMax = 1 << 20
 
 // report completes a fence (A3).

@@ -11,15 +11,17 @@ import (
 )
 
 // retainer deletes old messages by moving the log start. It runs after a roll, at an
-// interval, when settings change and when the disk is low. The leader decides and tells
-// the protocol the new log start. Followers move theirs to it as soon as E3 allows.
+// interval, when settings change and when the disk is low. The leader decides and tells the
+// protocol the new log start. Followers move theirs to it as soon as a committed and durable
+// snapshot of the stored offsets and sequences follows it (rule E3 in
+// replication/PROTOCOL.md).
 type retainer struct {
 	core    *core
 	limited atomic.Bool                    // the stream has a limit or a trim; any goroutine may read this
 	expired atomic.Uint64                  // Progress.Expired; any goroutine may read this
 	past    atomic.Pointer[retention.Past] // see Replica.Past
 
-	due         bool      // check the limits at the end of this turn
+	due         bool      // check the limits at the end of this turn (pass of the event loop)
 	rollCheck   bool      // check whether age or damage calls for a new segment
 	leaderStart chunk.LSN // the log start that the protocol asks for, or 0
 	snapshot    chunk.LSN // the end of the newest snapshot, until it is committed
@@ -31,7 +33,7 @@ type retainer struct {
 	// so all later messages repeat it until that time comes. Meanwhile these two fields measure age by
 	// the monotonic clock.
 	sightings retention.Sightings // when the log reached which LSN
-	unitBegan chunk.Timestamp     // when the newest unit began, or 0 if unknown
+	unitBegan chunk.Timestamp     // when the newest retention unit (run of segments) began, or 0 if unknown
 }
 
 // request makes this turn check the limits and the age of the open segment.
@@ -99,8 +101,8 @@ func (r *retainer) apply() {
 	}
 }
 
-// moveStart advances the log start as far as the protocol or the limits ask and E3
-// allows, and tells the protocol.
+// moveStart advances the log start as far as the protocol or the limits ask and the
+// snapshots allow, and tells the protocol.
 func (r *retainer) moveStart() {
 	c := r.core
 	log, s := c.run.log, &c.stream.Settings

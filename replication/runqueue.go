@@ -6,8 +6,9 @@ import (
 	"github.com/millrace/millrace/internal/ring"
 )
 
-// Scheduler decides when replicas have their turns. The default uses Config.Workers
-// goroutines. The simulator has its own, on a single goroutine.
+// Scheduler decides when replicas have their turns. A turn is one pass over the work in a
+// replica's inbox. The default uses Config.Workers goroutines. The simulator has its own, on
+// a single goroutine.
 type Scheduler interface {
 	// Ready announces that a replica has work. The Scheduler must then call Turn, one call
 	// at a time, until it returns false. The replica is not announced again before that.

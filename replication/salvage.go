@@ -9,9 +9,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// An operator may continue a stream from a damaged replica (A9). Remains shows what that would
-// keep, and a fence with Salvage does it. Only the log's damaged end is truncated. A damaged
-// segment in the middle stays, because truncating there would lose all the good ones after it.
+// An operator may continue a stream from a damaged replica (rule A9 in
+// replication/PROTOCOL.md). Remains shows what that would keep, and the election's request (a
+// fence) with Salvage does it. Only the log's damaged end is truncated. A damaged segment in
+// the middle stays, because truncating there would lose all the good ones after it.
 
 // Remains returns what a recovery could keep of the replica. It changes nothing.
 //
@@ -65,8 +66,9 @@ func tailAt(log *segstore.Log, n chunk.LSN) chunk.Tail {
 	return tail
 }
 
-// damagedBase returns the damaged segment that keeps tracking from reaching the tail, or nil. A leader needs its tracking
-// (A6), so the damaged segments at the end of such a log must go too.
+// damagedBase returns the damaged segment that keeps the stored offsets and sequences from being
+// rebuilt up to the tail, or nil. A leader needs them (A6), so the damaged segments at the end of such
+// a log must go too.
 func (d *damage) damagedBase() (first *segstore.SegmentInfo) {
 	log := d.core.run.log
 	if state := log.Tracking(); state.Known() && state.Last().LSN == log.Tail().LSN {
@@ -83,7 +85,8 @@ func (d *damage) damagedBase() (first *segstore.SegmentInfo) {
 	return first
 }
 
-// salvageAndFence fails the fence if the truncation ends the run. The coordinator then asks the next run.
+// salvageAndFence fails the fence if the truncation restarts the replica. The coordinator then asks
+// again.
 func (n *Node) salvageAndFence(r *Replica, q FenceRequest, answer func(FenceResult)) {
 	r.inbox.call(func(err error) {
 		if err == nil {

@@ -21,7 +21,7 @@ type Role uint8
 const (
 	// RoleFollowing is any running replica that does not lead.
 	RoleFollowing Role = iota
-	// RoleElected is a leader whose barrier is not committed yet.
+	// RoleElected is a leader whose first chunk, the barrier, is not committed yet.
 	RoleElected
 	RoleLeading
 	// RoleStopped is a replica that accepts nothing. Stats.Err has the reason.
@@ -36,12 +36,12 @@ func (r Role) String() string {
 type Stats struct {
 	Role  Role
 	Epoch chunk.Epoch // the epoch that the replica leads, or 0
-	Err   error       // why the last run ended, or what went wrong since
+	Err   error       // why the replica last stopped, or what went wrong since
 	Runs  uint64
 
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
-	Messages  uint64       // committed records that the log or its History holds
+	Messages  uint64       // committed records that the log or tiered storage holds
 	Holes     chunk.Holes  // see Settings.Holes
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
@@ -49,7 +49,7 @@ type Stats struct {
 	Duplicate uint64       // entries that were stored already
 	Refused   uint64       // entries refused for lack of a majority or of memory
 	Chunks    uint64       // user chunks
-	Controls  uint64       // deltas, snapshots and barriers
+	Controls  uint64       // chunks without messages
 	Rolls     uint64
 	Syncs     uint64
 	Turns     uint64
@@ -59,8 +59,8 @@ type Stats struct {
 
 	StaleEvicted uint64 // stored offsets that this replica evicted after their grace period
 
-	// First is where the stream begins. Only its History has the messages from there up to Log.First.
-	// HistoryBytes is too low by what the bucket still lacks of the log.
+	// First is where the stream begins. Only its History (tiered storage) has the messages from there
+	// up to Log.First. HistoryBytes is too low by what the bucket still lacks of the log.
 	First                         chunk.Offset
 	HistoryMessages, HistoryBytes uint64
 
@@ -88,7 +88,8 @@ type Follower struct {
 	Behind uint64
 }
 
-// counters are the source of Stats. Turns and sessions update them.
+// counters are the source of Stats. The replica's event loop and client sessions update
+// them.
 type counters struct {
 	published, bytes, confirmed, duplicates, refused                 atomic.Uint64
 	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
@@ -139,7 +140,7 @@ func (c *counters) setRole(role Role, epoch chunk.Epoch) {
 	c.role, c.epoch = role, epoch
 }
 
-// begin records the start of a run and any damage that recovery found.
+// begin records an opening of the log and any damage that recovery found.
 func (c *counters) begin(found segstore.Recovery) {
 	c.runs.Add(1)
 	c.setRole(RoleFollowing, 0)
@@ -171,7 +172,7 @@ func (c *counters) setTracking(stats tracking.Stats, pending *tracking.Pending, 
 	}
 }
 
-// stop records why the replica has no run.
+// stop records why the replica has stopped.
 func (c *counters) stop(err error) {
 	c.fail(err)
 	c.setRole(RoleStopped, 0)
@@ -193,7 +194,7 @@ func (r *Replica) Stats() Stats {
 	st.Role, st.Epoch, st.Err = c.role, c.epoch, c.err
 	st.PendingOffsets, st.Tracking = c.pending+r.stores.waiting(), c.tracking
 	st.Followers = slices.Clone(c.followers)
-	// The window shrinks even on an idle stream, which has no turns to update it.
+	// The window shrinks even on an idle stream, whose event loop does not run to update it.
 	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Monotonic(r.core.node.config.Clock.Now()).Milliseconds()))
 	c.mu.Unlock()
 	var past *retention.Past
@@ -216,8 +217,8 @@ func (r *Replica) Stats() Stats {
 }
 
 // Count returns the number of records from one offset up to another, including deleted ones. It may
-// read from the disk if the stream has holes. Where the log can't tell, because retention has deleted
-// that part or a chunk can't be read, only Settings.Holes are left out.
+// read from the disk if the stream has offset gaps. Where the log can't tell, because retention has
+// deleted that part or a chunk can't be read, only Settings.Holes are left out.
 func (r *Replica) Count(from, to chunk.Offset) uint64 {
 	if from >= to {
 		return 0
@@ -236,8 +237,7 @@ func (r *Replica) Count(from, to chunk.Offset) uint64 {
 	return uint64(to-from) - listed.Between(from, to)
 }
 
-// Segments describes the segments of the present run's log. Error:
-// ErrUnavailable.
+// Segments describes the segments of the open log. Error: ErrUnavailable.
 func (r *Replica) Segments() ([]segstore.DetailedSegmentStats, error) {
 	log := r.log.Load()
 	if log == nil {

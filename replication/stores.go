@@ -10,13 +10,15 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// storesEvery is how long stored offsets collect before a turn takes them. Only the last
-// value of each reference remains. A leader's crash can lose these offsets and those still
-// in transit to the followers.
+// storesEvery is how long stored offsets collect before a turn (one pass of the replica's
+// event loop) takes them. Only the last value of each reference remains. A leader's crash
+// can lose these offsets and those still in transit to the followers.
 const storesEvery = 20 * time.Millisecond
 
 // stores lets clients store and query offsets without waiting for a turn. It holds the newest value
-// of each reference (consumer name) that was stored in this epoch, and judges late stores (F8).
+// of each reference (consumer name) that was stored in this epoch, and judges late stores. Those
+// are offset commits that a node has buffered, as during an election. They must not overwrite a
+// newer change (rule F8 in replication/PROTOCOL.md).
 //
 // A position is a reading of the node's monotonic clock (Node.position). No two changes have the
 // same position.

@@ -31,7 +31,8 @@ type timeKeeper struct {
 	slept  time.Duration // how long the machine had been suspended at the last comparison
 }
 
-// newTimeKeeper returns a timeKeeper with the corrections of the node's last run.
+// newTimeKeeper returns a timeKeeper with the clock corrections that the node saved before
+// its restart.
 func newTimeKeeper(c *Config) *timeKeeper {
 	k := &timeKeeper{
 		clock: c.Clock, started: c.Clock.Now(), clocks: c.Clocks, changed: c.TimeChanged,

@@ -10,7 +10,8 @@ import (
 )
 
 // Transport carries frames between nodes. Frames to one node arrive in order, or else the
-// link breaks and the Node is told. Replicas rely only on this and on their sessions (B3).
+// link breaks and the Node is told. Replicas rely only on this and on their sessions (rule
+// B3 in replication/PROTOCOL.md).
 //
 // A Transport reports back through the Node's LinkUp, LinkDown, StreamUp, StreamDown and
 // Deliver.

@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// Turn processes everything that has arrived since the last turn, and reports whether
-// more arrived meanwhile. The Scheduler never runs two turns of one replica at once.
+// Turn is one pass of the replica's event loop. It processes everything that has arrived
+// since the last turn, and reports whether more arrived meanwhile. The Scheduler never runs
+// two turns of one replica at once.
 //
 // The order of the steps batches messages. While a sync is in flight
 // (0.5 to 5 ms), new messages collect in the open chunk, and the turn appends that chunk
@@ -24,8 +25,8 @@ import (
 //   - Only a turn steps the protocol, and performing an output never steps it again.
 //     The protocol therefore sees one input at a time.
 //
-// A goroutine for each stream would be simpler. But 10,000 streams would need 10,000
-// stacks and as many separate syncs, and sync results, timers and fences would compete
+// A goroutine for each stream would be simpler. But 10,000 streams would need 10,000 stacks
+// and as many separate syncs, and sync results, timers and election requests would compete
 // for one lock. Here a publisher takes only the inbox lock, for one append to a slice.
 func (r *Replica) Turn() (again bool) {
 	r.inbox.swap(&r.work)
@@ -56,7 +57,8 @@ func (r *Replica) Turn() (again bool) {
 
 	r.lifecycle.checkRun()
 	if u := r.core.run; u != nil {
-		// The others may commit a chunk before it is durable here (B5).
+		// The others may commit a chunk before it is durable here (rule B5 in
+		// replication/PROTOCOL.md).
 		u.log.SetCommit(u.protocol.Persistable())
 	}
 	r.assembly.forgetUnused()

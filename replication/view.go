@@ -72,16 +72,17 @@ func (ws *watchers) notify() {
 }
 
 // ElectionState is a replica's election state. It lets the node check a frame or a request
-// without waiting for a turn.
+// without waiting for the replica's event loop.
 type ElectionState struct {
 	// Promise is the lowest epoch that the replica still accepts. It applies even before it
 	// is synced.
 	Promise chunk.Epoch
 	// Leads is the epoch that the replica leads, 0 if it leads none.
 	Leads chunk.Epoch
-	// Run is the id of the present run.
+	// Run is the id of the present run, which lasts until the log is opened again.
 	Run protocol.RunID
-	// Diverged means that the run has stopped, because its leader lacks committed chunks (B6).
+	// Diverged means that the run has stopped, because its leader lacks committed chunks (rule
+	// B6 in replication/PROTOCOL.md).
 	Diverged bool
 }
 
@@ -114,7 +115,8 @@ func storeIfChanged(to *atomic.Uint64, v uint64) {
 	}
 }
 
-// Leads reports whether this node's replica of a stream leads it. It waits for no turn.
+// Leads reports whether this node's replica of a stream leads it. It does not wait for the
+// event loop.
 func (n *Node) Leads(stream chunk.Incarnation) bool {
 	r, ok := n.Replica(stream)
 	return ok && r.ElectionState().Leads != 0

@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// conn is one connection of a bundle, with one reader, one writer and the writer's queue.
+// conn is one connection of a bundle, the set of connections to one node, with one reader,
+// one writer and the writer's queue.
 type conn struct {
 	b       *bundle
 	from    *peerConn // used to close the connection and to read its version
@@ -29,7 +30,8 @@ type conn struct {
 	control []byte // heartbeats and credit, sent before all other frames
 	queue   queue
 	flow    flow
-	// later wakes the writer for unhurried frames. It runs while waits is set, and is made by the first of them.
+	// later wakes the writer for unhurried frames, which may wait to share a write. It runs while waits is
+	// set, and is made by the first of them.
 	later *time.Timer
 	waits bool
 	asks  asks
@@ -57,7 +59,8 @@ func (c *conn) poke() {
 	}
 }
 
-// unhurriedWait keeps a commit within the 5 ms of rule B8, although timers fire up to 1 ms late.
+// unhurriedWait lets a follower learn of a commit within 5 ms (rule B8 in
+// replication/PROTOCOL.md), although timers fire up to 1 ms late.
 const unhurriedWait = 4 * time.Millisecond
 
 // pokeLater wakes the writer within unhurriedWait, unless it writes before that. The caller holds mu.
@@ -97,7 +100,8 @@ func (c *conn) send(f *Frame) {
 	c.poke()
 }
 
-// taken returns credit to the peer: at once from half a window, otherwise at the next tick.
+// taken returns flow-control credit for processed bytes to the peer: at once from half a
+// window, otherwise at the next tick.
 func (c *conn) taken(s chunk.Incarnation, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

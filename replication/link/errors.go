@@ -3,11 +3,11 @@ package link
 import "errors"
 
 var (
-	// ErrFrame: the peer sent a malformed frame. The bundle ends.
+	// ErrFrame: the peer sent a malformed frame. All connections to it are closed.
 	ErrFrame = errors.New("link: malformed frame")
 	// ErrTooLarge: a frame, a chunk or a body beyond its bound.
 	ErrTooLarge = errors.New("link: larger than the bound")
-	// ErrCredit: the peer sent more than it was allowed to. The bundle ends.
+	// ErrCredit: the peer sent more than it was allowed to. All connections to it are closed.
 	ErrCredit = errors.New("link: sent beyond its credit")
 
 	// ErrHandshake: the first bytes of a connection are not a valid handshake.

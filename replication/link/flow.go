@@ -45,7 +45,7 @@ func (f *flow) arrived(s chunk.Incarnation, n int, taken func(chunk.Incarnation)
 func (f *flow) taken(s chunk.Incarnation, n int) (give int) {
 	in := f.in[s]
 	if in == nil {
-		return 0 // the bundle is over
+		return 0 // the link has broken
 	}
 	if n > in.waiting {
 		panic(fmt.Sprintf("link: %d bytes of stream %v taken, %d had come", n, s, in.waiting))

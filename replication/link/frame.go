@@ -27,7 +27,7 @@ type Frame struct {
 	// Pending holds the encoded stored offsets of a MsgPending. Send copies them. The
 	// receiver of a delivered frame owns them.
 	Pending []byte
-	// Taken returns the frame's Credit to the peer. The receiver calls it, from any
+	// Taken returns the frame's flow-control Credit to the peer. The receiver calls it, from any
 	// goroutine, when it has processed the frame. It is nil if the frame costs no credit.
 	Taken func(credit int)
 }
@@ -118,7 +118,8 @@ var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, 
 // Bounds of a frame, in bytes.
 const (
 	lengthBytes = 4
-	// fieldsMax leaves space for a gap of 40,000 epochs or 100,000 segments.
+	// fieldsMax leaves space for a protocol.Gap (chunks that compaction has dropped) with 40,000
+	// epochs or 100,000 segments.
 	fieldsMax = 1 << 20
 	// pendingMax is twice what package replication puts into one frame.
 	pendingMax = 2 << 20

@@ -181,8 +181,8 @@ func (m *Mux) dialHandshake(ctx context.Context, conn net.Conn, h hello) (*peerC
 	return &peerConn{Conn: over, cork: under, peer: h.to, hello: h, bundle: welcome.bundle, version: challenge.version}, nil
 }
 
-// acceptHandshake performs the acceptor's side of the handshake. For a link, it also
-// returns the function that adds the connection to its bundle.
+// acceptHandshake performs the acceptor's side of the handshake. For a link, it also returns
+// the function that adds the connection to its bundle, the set of connections to that node.
 func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error) {
 	cred, err := m.credentials()
 	if err != nil {
@@ -214,7 +214,7 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	if len(cred.secrets) > 0 && secret == nil || len(cred.secrets) == 0 && !isEmpty(third) {
 		return nil, nil, refuse(over, fmt.Errorf("%s: %w", h.from, ErrUnproven))
 	}
-	if h.purpose != PurposeOneShot { // a one-shot RPC needs no membership
+	if h.purpose != PurposeOneShot { // a one-shot RPC, such as a join, needs no membership
 		if err := m.config.Member(h.purpose, h.from); err != nil {
 			return nil, nil, refuse(over, fmt.Errorf("%s: %w: %w", h.from, ErrStranger, err))
 		}

@@ -11,8 +11,8 @@ type StreamView struct {
 	Known bool
 	// Replica is set if the sender has a replica of it.
 	Replica bool
-	// Epoch is the newest epoch that the metadata has issued or this node has promised.
-	// Leader is its leader, or "" if that is not known yet.
+	// Epoch is the newest epoch that the metadata has issued or this node's replica has
+	// accepted. Leader is its leader, or "" if that is not known yet.
 	Epoch  chunk.Epoch
 	Leader protocol.NodeID
 	// Leads is the epoch in which this node leads the stream, 0 if it does not.
@@ -35,7 +35,8 @@ func Judge(s StreamView, from protocol.NodeID, f *Frame) error {
 	case m.Epoch > s.Epoch:
 		return ErrEpochAhead
 	case m.Epoch < s.Epoch:
-		// The protocol refuses these two, which tells a deposed leader to step down (A2).
+		// The protocol refuses these two, which tells a deposed leader to step down (rule A2 in
+		// replication/PROTOCOL.md).
 		if m.Kind == protocol.MsgHello || m.Kind == protocol.MsgCheck {
 			return nil
 		}

@@ -69,7 +69,7 @@ func (c *Config) setDefaults() {
 	def(&c.BackoffMax, 2*time.Second)
 }
 
-// slotsMax bounds the connections of a bundle.
+// slotsMax bounds the connections of a bundle, the set that forms the link to one node.
 const slotsMax = 16
 
 // Links are this node's links to all others.
@@ -219,7 +219,7 @@ func (l *Links) peer(node protocol.NodeID) *peer {
 }
 
 // admit accepts or refuses a connection from an authenticated node. The caller passes the
-// connection to join after it has sent the welcome.
+// connection to join after it has sent the handshake's last message.
 func (l *Links) admit(h *hello) (bundle uint64, join func(*peerConn), err error) {
 	if l == nil {
 		return 0, nil, ErrClosed

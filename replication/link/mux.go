@@ -17,7 +17,7 @@ type MuxConfig struct {
 	// Listener is the port between nodes; the mux closes it.
 	Listener net.Listener
 	// Cluster is the id of the node's cluster. It may be empty until Belong sets it. Meanwhile only
-	// one-shot RPCs are accepted.
+	// one-shot RPCs (single questions that need no membership, such as a join) are accepted.
 	Cluster  string
 	Node     protocol.NodeID
 	Security Security

@@ -12,9 +12,9 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// peer is another node. It has at most one bundle, which either side may dial. If both dial
-// at once, the node with the lower name wins: it refuses the incoming connection, and the
-// other node cancels its own attempt.
+// peer is another node. It has at most one bundle of connections, which either side may
+// dial. If both dial at once, the node with the lower name wins: it refuses the incoming
+// connection, and the other node cancels its own attempt.
 type peer struct {
 	links *Links
 	node  protocol.NodeID

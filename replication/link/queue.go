@@ -5,9 +5,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// queue holds the frames that wait for a connection's writer. Each stream has its own line,
-// so a stream without credit blocks no other, and small messages overtake other streams'
-// chunks.
+// queue holds the frames that wait for a connection's writer. Each stream has its own FIFO
+// queue, a line, so a stream without flow-control credit blocks no other, and small messages
+// overtake other streams' chunks.
 //
 //	line A  ack                  ─▶ urgent ─┐
 //	line B  chunk chunk commit   ─▶ bulk   ─┼─▶ batch ─▶ writer

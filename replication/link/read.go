@@ -131,7 +131,7 @@ func (c *conn) takenOf(s chunk.Incarnation) func(int) {
 	return func(n int) { c.taken(s, n) }
 }
 
-// readPayload reads a chunk into the handler's memory, or pending offsets into new memory.
+// readPayload reads a chunk into the handler's memory, or stored offsets into new memory.
 // For an unusually large chunk, it asks for the memory only after all bytes have arrived.
 func (c *conn) readPayload(f *Frame, b payloadSizes) (err error) {
 	if f.Message.Kind != protocol.MsgChunk {

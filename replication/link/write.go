@@ -46,8 +46,8 @@ func (c *conn) write() error {
 	}
 }
 
-// tick returns owed credit, sends a heartbeat if the connection was idle, and expires
-// requests. Idle streams cost it nothing.
+// tick returns the flow-control credit for processed bytes, sends a heartbeat if the
+// connection was idle, and expires requests. Idle streams cost it nothing.
 func (c *conn) tick() {
 	c.mu.Lock()
 	c.flow.tick(func(s chunk.Incarnation, n int) {

@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// backlog holds, for each chunk above the commit that this run has seen, where
-// its records end and how many bytes it has.
+// backlog holds, for each chunk above the commit that the replica has seen since it started,
+// where its records end and how many bytes it has.
 type backlog struct {
 	marks ring.Queue[mark]
 	first chunk.LSN // LSN of the oldest entry
@@ -18,8 +18,8 @@ type mark struct {
 	bytes uint32
 }
 
-// push adds a chunk. After a gap it starts over, because everything up to a gap is
-// committed.
+// push adds a chunk. After a gap (chunks that the leader has compacted away) it starts over,
+// because everything up to a gap is committed.
 func (b *backlog) push(c *Chunk) {
 	if b.marks.Len() == 0 || c.LSN != b.first+chunk.LSN(b.marks.Len()) {
 		b.marks.Clear()

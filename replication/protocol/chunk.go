@@ -12,7 +12,7 @@ type Chunk struct {
 	Bytes   uint32 // the full length, which windows and limits count
 	Type    chunk.Type
 	Flags   chunk.Flags
-	// Before and After are the running digest around the chunk.
+	// Before and After are the running hash over the log's messages around the chunk.
 	Before, After chunk.Digest
 }
 
@@ -32,8 +32,8 @@ func (c *Chunk) Tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN
 
 func (c *Chunk) has(f chunk.Flags) bool { return c.Flags&f == f }
 
-// Gap stands for chunks that compaction dropped between two that are sent
-// (C5). The LSNs of the gap end just below the chunk it comes with.
+// Gap stands for chunks that compaction dropped between two that are sent (rule C5 in
+// replication/PROTOCOL.md). The LSNs of the gap end just below the chunk it comes with.
 type Gap struct {
 	Lines    []EpochLine   // epochs that begin inside, the chunk's own included
 	Segments []SegmentMark // segments that begin inside
@@ -42,5 +42,5 @@ type Gap struct {
 // SegmentMark is a segment boundary whose first chunk is gone.
 type SegmentMark struct {
 	LSN  chunk.LSN
-	Unit bool // it also begins a unit of retention
+	Unit bool // it also begins a retention unit, a run of segments that are deleted together
 }

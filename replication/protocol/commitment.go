@@ -6,12 +6,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Commitment decides what is committed (B4): the highest LSN that a majority
-// of the voters holds durably, if its chunk is of the leader's epoch.
+// Commitment decides what is committed (rule B4 in replication/PROTOCOL.md): the highest LSN
+// that a majority of the voters holds durably, if its chunk is of the leader's epoch.
 type Commitment struct {
-	// First is the epoch's first LSN, the barrier's; 0 before it is written.
+	// First is the LSN of the leader's first chunk, the barrier; 0 before it is written.
 	First chunk.LSN
-	// Quorum is a majority of all voters, including those that are marked NonVoting.
+	// Quorum is a majority of all voters, including those that are marked NonVoting until they
+	// catch up.
 	Quorum int
 
 	acks []chunk.LSN // the durable LSNs of the voters that count, unordered

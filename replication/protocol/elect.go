@@ -14,7 +14,8 @@ const (
 	Wait DecisionKind = iota
 	// Elected: Node becomes the leader, provided that its report is still true.
 	Elected
-	// Lost: every voter has reported, but too few of them count. An operator must decide (A9).
+	// Lost: every voter has reported, but too many have lost data and are non-voting. An
+	// operator must decide (rule A9 in replication/PROTOCOL.md).
 	Lost
 )
 
@@ -30,24 +31,25 @@ type Decision struct {
 	Inheritance Inheritance
 	// Wait: voters that have not reported, in the configuration's order.
 	Missing []NodeID
-	// After Wait or Lost, Mark is how far a damaged replica's log was durable, and Tail is
-	// the best undamaged tail. The difference shows an operator what may be lost. Mark
-	// never affects the decision.
+	// After Wait or Lost, Mark is how far a damaged replica's log was durable, and Tail is the
+	// highest undamaged tail. The difference shows an operator what may be lost. Mark never
+	// affects the decision.
 	Mark chunk.Tail
 }
 
-// SelectLeader chooses the leader of an epoch from the fence reports of that
-// epoch (A4, A7). Reports of other epochs, of learners and of nodes outside
-// the configuration are ignored; a second report of a node replaces the first.
-// Among equal tails the first of prefer wins, then the first in the
-// configuration's order.
+// SelectLeader chooses the leader of an epoch from the replicas' reports of their logs. The
+// highest durable tail wins (A4, A7). Reports of other epochs, of learners and of nodes
+// outside the configuration are ignored; a second report of a node replaces the first. Among
+// equal tails the first of prefer wins, then the first in the configuration's order.
 //
 // A voter that is marked NonVoting cannot win or vote, but a majority is still counted over all
 // voters. Every majority that committed a chunk therefore shares a voter with the electing
 // majority, and that voter still has the chunk. A chunk that only damaged replicas held was never
 // committed.
 //
-// Of paired voters one is enough, once the other has reported that it does not count (A8).
+// Two voters are paired if the metadata knows that each has all committed chunks, unless it
+// is non-voting. One of them is then enough, once the other has reported that it does not
+// count (A8).
 func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer ...NodeID) Decision {
 	var d Decision
 	var best *Report

@@ -14,9 +14,9 @@ type EpochLine struct {
 	Offset chunk.Offset // of that chunk
 }
 
-// EpochTable lists a log's epochs in order (C1). It knows the epoch of an LSN even after
-// compaction has dropped the chunk, so replicas can find where their logs diverge without
-// reading chunks.
+// EpochTable lists a log's epochs in order (rule C1 in replication/PROTOCOL.md). It knows
+// the epoch of an LSN even after compaction has dropped the chunk, so replicas can find
+// where their logs diverge without reading chunks.
 //
 // Invariant: epochs and LSNs of the lines both strictly increase.
 type EpochTable struct {
@@ -87,9 +87,9 @@ func (t *EpochTable) Line(n chunk.LSN) EpochLine {
 	return EpochLine{}
 }
 
-// End answers a search step (C2): the largest epoch at or below e that the log
-// holds, and that epoch's last LSN given the log's tail. Both are 0 if there
-// is none.
+// End answers one step of a follower's search for the point of divergence (C2): the largest
+// epoch at or below e that the log holds, and that epoch's last LSN given the log's tail.
+// Both are 0 if there is none.
 func (t *EpochTable) End(e chunk.Epoch, tail chunk.LSN) (chunk.Epoch, chunk.LSN) {
 	end := tail
 	for _, l := range slices.Backward(t.lines) {
@@ -101,8 +101,9 @@ func (t *EpochTable) End(e chunk.Epoch, tail chunk.LSN) (chunk.Epoch, chunk.LSN)
 	return 0, 0
 }
 
-// Between returns the lines whose first LSN is above from and at most to: what
-// a gap's frame must carry (C5). It is a copy, since the frame may outlive it.
+// Between returns the lines whose first LSN is above from and at most to: what the leader
+// must send when it skips compacted chunks (C5). It is a copy, since the frame may outlive
+// it.
 func (t *EpochTable) Between(from, to chunk.LSN) []EpochLine {
 	i := slices.IndexFunc(t.lines, func(l EpochLine) bool { return l.LSN > from })
 	if i < 0 {

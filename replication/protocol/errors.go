@@ -2,7 +2,7 @@ package protocol
 
 import "errors"
 
-// ErrEpochOrder: epoch lines must rise in epoch and in LSN.
+// ErrEpochOrder: the entries of an epoch table must rise in epoch and in LSN.
 var ErrEpochOrder = errors.New("epoch lines out of order")
 
 // ErrRecovered: what recovery found on disk contradicts itself.

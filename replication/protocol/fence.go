@@ -2,7 +2,8 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// fenced promises an epoch; the report follows once the promise is synced.
+// fenced handles a fence, the first step of an election: the replica promises to refuse all
+// lower epochs. It reports the end of its log once the promise is synced.
 func (r *Replica) fenced(in *Input, out []Output) []Output {
 	e := in.Epoch
 	switch {
@@ -43,7 +44,8 @@ func (r *Replica) Describe() Report {
 	}
 }
 
-// assigned makes this replica the leader if its report is still true (A5).
+// assigned makes this replica the leader if its report is still true (rule A5 in
+// replication/PROTOCOL.md).
 func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	a := in.Assignment
 	if why := r.startCheck(a); why != 0 {
@@ -103,7 +105,8 @@ func (r *Replica) startCheck(a *Assignment) Reason {
 
 // configured records a newer configuration. If that lets the replica's current registration count,
 // the replica is no longer non-voting. An older registration of the same node does not clear it
-// (D2).
+// (D2). A registration numbers the replica's entry in the metadata, and rises each time that it
+// loses data.
 func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	if c.Version < r.config.Version {
 		return out
@@ -122,8 +125,9 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	return out
 }
 
-// askRegistration asks the metadata to replace the spent registration. The request names that
-// one, so a repeat changes nothing. A run without a configuration does not know it yet.
+// askRegistration asks the metadata to replace the registration under which the replica lost
+// data. The request names that one, so a repeat changes nothing. A restarted replica without
+// a configuration does not know it yet.
 func (r *Replica) askRegistration(out []Output) []Output {
 	if r.config.Members == nil {
 		return out
@@ -132,8 +136,8 @@ func (r *Replica) askRegistration(out []Output) []Output {
 		Kind: ProposeRegister, Node: r.self, Epoch: r.journal.Promise, Config: r.config.Version, Registration: r.spent}})
 }
 
-// fresh reports whether the replica has never had a registration, so that no leader can have
-// vouched for it under that one (D1).
+// fresh reports whether the replica has never had the given registration, so that no leader
+// can have declared it caught up under that one (D1).
 func (r *Replica) fresh(as Registration) bool {
 	if r.journal.Registration == Unregistered {
 		return r.config.Members != nil && as > r.spent

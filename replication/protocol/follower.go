@@ -7,8 +7,8 @@ type followPhase uint8
 
 const (
 	followIdle       followPhase = iota // no session
-	followPromising                     // hello has arrived, and the promise is being synced
-	followSearching                     // waiting for the answer to find
+	followPromising                     // the leader's hello has arrived, and its epoch is being synced to the journal
+	followSearching                     // searching for the point where the logs diverge
 	followTruncating                    // a truncation or reset is under way
 	followStreaming                     // chunks may come
 )
@@ -17,8 +17,9 @@ func (p followPhase) String() string {
 	return [...]string{"idle", "promising", "searching", "cutting", "streaming"}[p]
 }
 
-// Follower is the role that copies the log from the leader of the promised epoch.
-// Replica.Following returns it. All its inputs go through Replica.Step.
+// Follower is the role that copies the log from the leader of the promised epoch, the lowest
+// one that this replica still accepts. Replica.Following returns it. All its inputs go
+// through Replica.Step.
 type Follower struct {
 	*local
 	phase   followPhase
@@ -76,7 +77,8 @@ func (f *Follower) step(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// hello opens a session, once its epoch is promised and synced (A2, B1).
+// hello opens a session, once its epoch is promised and synced (rules A2, B1 in
+// replication/PROTOCOL.md).
 func (f *Follower) hello(from NodeID, m *Message, out []Output) []Output {
 	switch {
 	case m.Stream != f.stream:
@@ -106,8 +108,9 @@ func (l *local) refusal(to NodeID, m *Message, why Reason) Output {
 		Kind: MsgRefuse, Epoch: m.Epoch, Session: m.Session, Reason: why, Promised: l.journal.Promise}}
 }
 
-// promised sends the welcome once the journal is synced and no earlier session's truncation is
-// running. It sends another whenever the registration or the non-voting state changes.
+// promised sends the welcome, its answer to hello, once the journal is synced and no earlier
+// session's truncation is running. It sends another whenever the registration (the number of
+// its entry in the metadata) or the non-voting state changes.
 func (f *Follower) promised(out []Output) []Output {
 	if f.phase == followIdle || f.busy || f.synced != f.journal {
 		return out
@@ -207,8 +210,8 @@ func (f *Follower) continues(m *Message, gap bool) bool {
 	return c.Epoch >= f.table.Last() && c.Epoch <= m.Epoch
 }
 
-// skip crosses a gap. The missing chunks must be committed, and the message carries their
-// epoch lines and segment boundaries (C5).
+// skip crosses a gap: chunks that the leader has compacted away. The missing chunks must be
+// committed, and the message carries their epoch table entries and segment boundaries (C5).
 func (f *Follower) skip(m *Message, out []Output) []Output {
 	end := m.Chunk.LSN - 1
 	if m.Commit < end {
@@ -245,7 +248,8 @@ func (f *Follower) ack(out []Output) []Output {
 	return f.post(Message{Kind: MsgAck, LSN: f.reach()}, out)
 }
 
-// hold asks the driver to keep the leader's pending offsets in memory (F5).
+// hold asks the driver to keep the leader's pending offsets (stored, but not in the log yet)
+// in memory (F5).
 func (f *Follower) hold(m *Message, out []Output) []Output {
 	if f.phase != followStreaming {
 		return out

@@ -1,7 +1,7 @@
 package protocol
 
-// found handles one answer of the divergence search (C2). After the last one, it truncates
-// the chunks that the leader does not have.
+// found handles one answer of the divergence search (rule C2 in replication/PROTOCOL.md).
+// After the last one, it truncates the chunks that the leader does not have.
 func (f *Follower) found(m *Message, out []Output) []Output {
 	if f.phase != followSearching {
 		return out
@@ -16,7 +16,7 @@ func (f *Follower) found(m *Message, out []Output) []Output {
 	case n+1 < f.leaderStart.LSN:
 		return f.startOver(out)
 	case n < f.commit:
-		f.stopReason = ReasonTruncateCommitted // B6: keep the data, stop
+		f.stopReason = ReasonTruncateCommitted // committed chunks are never truncated (B6)
 		return out
 	case n < f.tail:
 		f.phase, f.busy = followTruncating, true

@@ -10,15 +10,17 @@ const (
 
 	// From the coordinator and the metadata.
 
-	// InFence asks for a promise of Epoch and a report; ID returns with it.
+	// InFence asks the replica to refuse all epochs below Epoch, and to report the end of its
+	// log. ID returns with the report.
 	InFence
-	// InAssign brings an Assignment, perhaps with an Inheritance; Known tells
-	// whether the log's tracking is known by F9.
+	// InAssign brings an Assignment, perhaps with an Inheritance; Known tells whether the log's
+	// stored offsets and sequences are complete (rule F9 in replication/PROTOCOL.md).
 	InAssign
 	// InConfig brings the newest Config, to leader and followers alike.
 	InConfig
-	// InRegistered offers the Registration of a non-voting replica, with the stream's Epoch (D1). It
-	// comes before the InConfig that shows it, and may be repeated.
+	// InRegistered offers the Registration (the number of the new entry in the metadata) of a
+	// non-voting replica, with the stream's Epoch (D1). It comes before the InConfig that shows it,
+	// and may be repeated.
 	InRegistered
 	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
 	// chooses.
@@ -41,7 +43,7 @@ const (
 	InDamaged
 	// InSalvaged: an operator has accepted the loss, and the log ends before the damage (A9).
 	InSalvaged
-	// InFailed: a write or sync failed; this run of the replica is over.
+	// InFailed: a write or sync failed; the replica stops until its log is reopened.
 	InFailed
 	// InClosed: the replica was closed or removed; no input follows.
 	InClosed
@@ -52,7 +54,8 @@ const (
 	InAppend
 	// InFlushed: what OutFlush asked for is appended.
 	InFlushed
-	// InStored: tracking holds pending updates of this epoch, up to version ID.
+	// InStored: clients have stored offsets in this epoch that are not in the log yet, up to
+	// version ID.
 	InStored
 	// InQuery asks whether a publisher's sequence, applied by the chunk LSN,
 	// may be answered; ID returns with the answer.
@@ -65,8 +68,9 @@ const (
 	InDisconnected
 	// InMessage brings Message from Peer.
 	InMessage
-	// InRead brings a Chunk that was read for Peer after OutRead ID, with Segments if a gap
-	// precedes it. InReadEnd ends the read. A read without any chunk has failed.
+	// InRead brings a Chunk that was read for Peer after OutRead ID, with Segments if compaction
+	// has dropped chunks before it. InReadEnd ends the read. A read without any chunk has
+	// failed.
 	InRead
 	InReadEnd
 

@@ -21,21 +21,22 @@ type Leader struct {
 	count    Commitment
 	streak   streak
 
-	ready   bool // the barrier is committed
-	settled bool // adopted is settled (D3)
+	ready   bool // the epoch's first chunk, the barrier, is committed
+	settled bool // ready, and a majority of adopted holds the commit durably (D3)
 
-	version  uint64   // the version of the newest pending offset
+	version  uint64   // the version of the newest stored offset that waits for the log
 	transfer transfer // the current handover (D4)
 	queries  []query  // the waiting sequence queries (F3)
-	round    uint64   // last check round begun
+	round    uint64   // last round of asking the followers whether the epoch is current
 	asking   bool     // that round is open
 	checked  uint64   // last round that a majority confirmed
 
 	superseded bool   // a higher epoch was promised by a follower
-	stopReason Reason // if set, this run must stop
+	stopReason Reason // if set, the replica must stop
 }
 
-// begin starts leading an epoch. The barrier must be its first chunk (A6).
+// begin starts leading an epoch. The barrier must be its first chunk (rule A6 in
+// replication/PROTOCOL.md).
 func (l *Leader) begin(now Tick, a *Assignment, left Inheritance, out []Output) []Output {
 	*l = Leader{local: l.local, epoch: a.Epoch, peers: l.peers[:0], queries: l.queries[:0], count: l.count}
 	l.count.First = 0
@@ -160,7 +161,7 @@ func (l *Leader) tally() {
 }
 
 // counts reports whether neither the metadata nor the replica has marked it as non-voting, and both
-// agree on its registration.
+// agree on its registration, a number that rises when the replica loses data.
 func (l *Leader) counts(m Member, nonVoting bool, r Registration) bool {
 	return m.Counts() && !nonVoting && r == m.Registration
 }

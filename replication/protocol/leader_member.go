@@ -6,7 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// adopt switches to a newer configuration (D3). Members that stay keep their sessions.
+// adopt switches to a newer configuration (rule D3 in replication/PROTOCOL.md). Members that
+// stay keep their sessions.
 func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 	if c.Version < l.adopted.Version || c.Version == l.adopted.Version && l.adopted.Members != nil {
 		return out
@@ -33,7 +34,9 @@ func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 }
 
 // proposeChanges tells the metadata when the configuration is settled (D3), and asks it to
-// let replicas count that have caught up (D2).
+// let replicas count that have caught up (D2). Settled means that the leader's first chunk,
+// the barrier, is committed, and that a majority of the voters holds the commit durably.
+// Only then may the voters change again.
 func (l *Leader) proposeChanges(now Tick, out []Output) []Output {
 	if !l.settled && l.ready && l.count.Held() >= l.commit {
 		l.settled = true
@@ -116,7 +119,7 @@ func (l *Leader) leave(now Tick, out []Output) []Output {
 	return l.handOver(now, &Input{Kind: InTransfer}, out)
 }
 
-// successor returns the counting follower with the highest ack, or the first of several.
+// successor returns the voting follower with the highest ack, or the first of several.
 func (l *Leader) successor() NodeID {
 	var best NodeID
 	var far chunk.LSN

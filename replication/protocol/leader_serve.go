@@ -2,7 +2,8 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// stored shares the pending offsets up to a new version.
+// stored shares the pending offsets up to a new version. Pending offsets are those that
+// clients have stored and that are not in the log yet.
 func (l *Leader) stored(now Tick, version uint64, out []Output) []Output {
 	l.version = max(l.version, version)
 	for i := range l.peers {
@@ -11,9 +12,10 @@ func (l *Leader) stored(now Tick, version uint64, out []Output) []Output {
 	return out
 }
 
-// share sends pending offsets to a follower (F5), in order with the chunks. It waits until
-// the barrier is sent: the follower must keep the previous epoch's offsets until it has the
-// barrier that contains them.
+// share sends pending offsets to a follower (rule F5 in replication/PROTOCOL.md), in order
+// with the chunks. It waits until the epoch's first chunk, the barrier, is sent: the
+// follower must keep the previous epoch's offsets until it has the barrier that contains
+// them.
 func (l *Leader) share(p *Progress, now Tick, out []Output) []Output {
 	if !l.shareable(p) || p.pendingSet && now-p.pendingAt < l.limits.PendingEvery {
 		return out
@@ -28,7 +30,7 @@ func (l *Leader) shareable(p *Progress) bool {
 		(!p.pendingSet || p.pendingTo < l.version)
 }
 
-// query is a waiting sequence query (F3).
+// query is a client's waiting query for a publisher's last sequence (F3).
 type query struct {
 	id    uint64
 	lsn   chunk.LSN // chunk that applied the sequence

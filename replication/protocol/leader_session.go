@@ -10,7 +10,8 @@ func (l *Leader) connected(now Tick, n NodeID, out []Output) []Output {
 	return out
 }
 
-// hello begins a new session and forgets the acks of the old one (B3).
+// hello begins a new session and forgets the acks of the old one (rule B3 in
+// replication/PROTOCOL.md).
 func (l *Leader) hello(p *Progress, now Tick, out []Output) []Output {
 	l.drop(p, phaseHello, now)
 	l.sessions++
@@ -62,8 +63,8 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// welcomed records that the follower has promised the epoch, or that it is no longer non-voting. It
-// ignores a follower that has restarted since the session began.
+// welcomed records that the follower has promised to refuse lower epochs, or that it is no longer
+// non-voting. It ignores a follower that has restarted since the session began.
 func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Output {
 	switch {
 	case p.phase == phaseHello:
@@ -78,7 +79,7 @@ func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Out
 	return l.recount(now, out)
 }
 
-// joined starts streaming after the search has found both logs equal up to n.
+// joined starts streaming after the divergence search has found both logs equal up to n.
 func (l *Leader) joined(p *Progress, n chunk.LSN, now Tick, out []Output) []Output {
 	if p.phase != phaseSearching {
 		return out
@@ -124,9 +125,9 @@ func (l *Leader) pump(p *Progress, now Tick, out []Output) []Output {
 // windowBytes bounds the bytes that a follower has been sent and has not acked (B7).
 //
 // A follower takes one window for each of its syncs. At full load the log grows by the window of
-// the fastest follower in that time, so an equal window would never close a gap. A follower whose
-// next chunk is already committed therefore gets half as much again. Much more would overflow the
-// link's queue for the stream.
+// the fastest follower in that time, so an equal window would never let a slower one catch up. A
+// follower whose next chunk is already committed therefore gets half as much again. Much more
+// would overflow the link's queue for the stream.
 func (l *Leader) windowBytes(p *Progress) int64 {
 	if p.next <= l.commit {
 		return l.limits.WindowBytes * 3 / 2
@@ -138,7 +139,8 @@ func (l *Leader) windowFull(p *Progress) bool {
 	return p.flight.full(l.windowBytes(p), l.limits.WindowChunks)
 }
 
-// read sends one chunk that was read. LSNs missing before it make a gap.
+// read sends one chunk that was read. LSNs missing before it were compacted away, and make a
+// gap.
 func (l *Leader) read(now Tick, in *Input, out []Output) []Output {
 	p := l.peer(in.Peer)
 	c := &in.Chunk

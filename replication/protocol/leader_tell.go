@@ -1,6 +1,7 @@
 package protocol
 
-// tell sends a changed commit or log start to the followers (B5).
+// tell sends a changed commit or log start to the followers (rule B5 in
+// replication/PROTOCOL.md).
 func (l *Leader) tell(now Tick, out []Output) []Output {
 	for i := range l.peers {
 		p := &l.peers[i]
@@ -16,7 +17,7 @@ func (l *Leader) tell(now Tick, out []Output) []Output {
 }
 
 // commitMayWait reports whether the follower can learn the commit from the next chunk (B8).
-// That saves a write here, and a read and a turn there. It pays only on a busy stream:
+// That saves a write here, and a read and a wake-up there. It pays only on a busy stream:
 // otherwise no chunk comes in time, and the timer is an extra cost.
 func (l *Leader) commitMayWait(p *Progress, now Tick) bool {
 	return p.noReaders && l.busy() && now < p.commitDue(l.limits.CommitDelay)

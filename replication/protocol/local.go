@@ -4,7 +4,8 @@ import "github.com/millrace/millrace/segstore/chunk"
 
 // Limits bound what a replica queues. Zero fields take the defaults.
 type Limits struct {
-	// UncommittedBytes bounds the bytes that a leader appends beyond its commit (B7).
+	// UncommittedBytes bounds the bytes that a leader appends beyond its commit (rule B7 in
+	// replication/PROTOCOL.md).
 	UncommittedBytes int64
 	// WindowBytes and WindowChunks bound what is sent to one follower and not
 	// acked by it. A follower that catches up gets more bytes; see Leader.windowBytes.
@@ -19,8 +20,7 @@ type Limits struct {
 	TransferAfter Tick
 	// HoldAfter is how long publishers are held for a target that does not reach the tail.
 	HoldAfter Tick
-	// PendingEvery is the shortest time between two frames of pending updates
-	// to one follower.
+	// PendingEvery is the shortest time between two frames of stored offsets to one follower.
 	PendingEvery Tick
 	// CommitDelay bounds how long a commit waits for a chunk to carry it (B8).
 	CommitDelay Tick
@@ -72,8 +72,9 @@ type local struct {
 	stream chunk.Incarnation
 	limits Limits
 
-	// journal applies at once, and synced is what a restart would find. Invariant (I2): no
-	// message relies on a promise before it is in synced.
+	// journal applies at once, and synced is what a restart would find. Invariant I2 of
+	// integration/INVARIANTS.md: no message relies on a promise (to refuse lower epochs) before
+	// it is in synced.
 	journal   Journal
 	synced    Journal
 	persistID uint64
@@ -99,7 +100,7 @@ type local struct {
 	resetTo    LogStart // the target of that reset
 
 	startWanted  chunk.LSN // log start that the leader has, or that was inherited
-	lastSnapshot chunk.LSN // last part of the newest complete snapshot seen in this run
+	lastSnapshot chunk.LSN // last chunk of the newest complete snapshot of stored offsets and sequences since the start
 }
 
 // tailOf returns an LSN of the log together with its epoch.
@@ -156,7 +157,8 @@ func (l *local) synchronised(in *Input, out []Output) []Output {
 	return l.sync(l.passed(before, out))
 }
 
-// advance moves the known commit up to n; it never moves down (I8).
+// advance moves the known commit up to n; it never moves down (invariant I8 in
+// integration/INVARIANTS.md).
 func (l *local) advance(n chunk.LSN, out []Output) []Output {
 	if n = min(n, l.tail); n <= l.commit {
 		return out
@@ -173,8 +175,8 @@ func (l *local) advance(n chunk.LSN, out []Output) []Output {
 	return l.passed(before, out)
 }
 
-// passed asks again for a wanted log start once a newer snapshot is committed
-// and durable, since E3 may allow it then.
+// passed asks again for a wanted log start once a newer snapshot is committed and durable,
+// because the log may start only where such a snapshot follows (E3).
 func (l *local) passed(before chunk.LSN, out []Output) []Output {
 	if before < l.lastSnapshot && l.lastSnapshot <= l.persistable() {
 		return l.wantStart(l.startWanted, out)
@@ -215,7 +217,8 @@ func (l *local) truncate(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 	l.syncing, l.busy = false, false
 }
 
-// restarted records a finished reset (C4).
+// restarted records a finished reset, which empties the log and starts it where the leader's
+// starts (C4).
 func (l *local) restarted(out []Output) []Output {
 	s := l.resetTo
 	l.truncate(0, 0, 0)

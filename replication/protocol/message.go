@@ -21,8 +21,8 @@ const (
 	// first chunk, and one after a Gap, also sets First and names the previous chunk in
 	// Tail.
 	MsgChunk
-	// MsgPending carries, as payload, the leader's pending offsets with a version above ID.
-	// If First is set, they replace all that the follower holds.
+	// MsgPending carries, as payload, the leader's pending offsets (stored, but not in the log
+	// yet) with a version above ID. If First is set, they replace all that the follower holds.
 	MsgPending
 	// MsgCommit moves commit and log start: Commit, Start.LSN.
 	MsgCommit
@@ -31,14 +31,15 @@ const (
 
 	// From a follower.
 
-	// MsgWelcome: the epoch is promised and synced: Run, Registration, NonVoting.
+	// MsgWelcome answers MsgHello once the follower has durably promised to refuse lower epochs:
+	// Run, Registration, NonVoting.
 	MsgWelcome
-	// MsgFind asks for the next search step: Tail.
+	// MsgFind asks for the next step of the search for the point where the logs diverge: Tail.
 	MsgFind
 	// MsgJoined ends the search: LSN is the last chunk that both share.
 	MsgJoined
-	// MsgAck: everything up to LSN is durable here. The driver sets NoReaders if no
-	// reader waits for this replica's commit (B8).
+	// MsgAck: everything up to LSN is durable here. The driver sets NoReaders if no reader waits
+	// for this replica's commit (rule B8 in replication/PROTOCOL.md).
 	MsgAck
 	// MsgChecked: the epoch was current when the check ID arrived.
 	MsgChecked

@@ -2,7 +2,7 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// OutputKind says what the driver must do.
+// OutputKind says what the driver, the code that calls Replica.Step, must do.
 type OutputKind uint8
 
 const (
@@ -12,8 +12,8 @@ const (
 
 	// OutReport answers InFence ID: Report, to which the driver adds Pending.
 	OutReport
-	// OutRefuse answers InFence, InAssign, InAppend, InTransfer or InQuery ID
-	// with Reason; Epoch is the promise.
+	// OutRefuse answers InFence, InAssign, InAppend, InTransfer or InQuery ID with Reason; Epoch
+	// is the lowest one that the replica accepts.
 	OutRefuse
 	// OutPropose asks for a metadata command: Proposal.
 	OutPropose
@@ -24,14 +24,16 @@ const (
 
 	// Changes of role.
 
-	// OutLead: this replica leads Epoch. Append the barrier at LSN, a delta with
-	// the flag epoch-start that holds the merged pending updates or nothing.
+	// OutLead: this replica leads Epoch. Append its first chunk, the barrier, at LSN. That is a
+	// delta with the flag epoch-start. It holds the pending offsets (stored, but not in the log
+	// yet) from the election, if any.
 	OutLead
 	// OutReady: the barrier of Epoch is committed.
 	OutReady
 	// OutDeposed: this replica no longer leads Epoch. Fail all unconfirmed publishes.
 	OutDeposed
-	// OutStopped: this run of the replica is over. Report Reason to the operator.
+	// OutStopped: this run of the replica is over, and only a new Replica can go on. Report
+	// Reason to the operator.
 	OutStopped
 
 	// To the local disk. The driver performs these in order.
@@ -43,15 +45,15 @@ const (
 	OutGap
 	// OutWrite: append Chunk.
 	OutWrite
-	// OutSync: sync the log, then InDurable ID with what is durable. Do it
-	// once, after all writes of the turn.
+	// OutSync: sync the log, then InDurable ID with what is durable. Do it once, after all
+	// writes that are due.
 	OutSync
 	// OutTruncate: truncate the log to LSN durably, then InTruncated.
 	OutTruncate
 	// OutReset: drop the log and begin at Start, durably, then InReset.
 	OutReset
-	// OutLogStart: move the log start up to LSN, as far as E3 allows now, then
-	// InLogStart if it moved.
+	// OutLogStart: move the log start up to LSN, as far as a committed and durable snapshot
+	// follows (rule E3 in replication/PROTOCOL.md), then InLogStart if it moved.
 	OutLogStart
 
 	// OutHold: keep the pending offsets of the message just stepped. If First is set, drop
@@ -65,7 +67,7 @@ const (
 	OutCommit
 	// OutAnswer: the query ID may be answered now.
 	OutAnswer
-	// OutFlush: append all pending tracking, then InFlushed.
+	// OutFlush: append all pending offsets, then InFlushed.
 	OutFlush
 
 	// To other replicas.
@@ -113,7 +115,8 @@ type Output struct {
 type Journal struct {
 	// Promise is the lowest epoch that the replica still accepts (A2).
 	Promise chunk.Epoch
-	// Registration is the last registration that the replica has received.
+	// Registration is the last registration that the replica has received. It numbers the
+	// replica's entry in the metadata, and rises after a loss of data.
 	Registration Registration
 	// NonVoting excludes the replica from majorities until the metadata clears that
 	// registration.
@@ -134,7 +137,8 @@ const (
 	ProposeClear
 	// ProposePromote: the learner Node has caught up; make it a voter (D2, D3).
 	ProposePromote
-	// ProposeSettled: Config is settled under the leader of Epoch (D3).
+	// ProposeSettled: the leader of Epoch has committed its barrier, and a majority of Config
+	// holds the commit. The voters may change again (D3).
 	ProposeSettled
 )
 
@@ -181,7 +185,7 @@ const (
 	ReasonTruncateCommitted // a truncation would truncate committed chunks (B6)
 	ReasonResetCommitted    // a reset would drop committed chunks (C4)
 	ReasonGapUncommitted    // a gap ends above the commit (C5)
-	ReasonTrackingUnknown   // the winner's tracking is unknown (A6)
+	ReasonTrackingUnknown   // the winner's stored offsets and sequences are incomplete (A6)
 	ReasonStorage           // a write or sync failed
 )
 

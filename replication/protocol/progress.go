@@ -12,7 +12,7 @@ const (
 	phaseDown      phase = iota // no link
 	phaseRefused                // waits for the next try
 	phaseHello                  // hello is sent
-	phaseSearching              // welcome has arrived, and the search is running
+	phaseSearching              // the follower has answered, and searches for the point where the logs diverge
 	phaseStreaming              // chunks flow
 )
 
@@ -21,7 +21,7 @@ func (p phase) String() string {
 }
 
 // Progress is a leader's state for one other replica. The end of a session resets all of it
-// except Member (B3).
+// except Member (rule B3 in replication/PROTOCOL.md).
 type Progress struct {
 	Member  Member
 	phase   phase
@@ -44,12 +44,12 @@ type Progress struct {
 	commitSent chunk.LSN
 	commitAt   Tick // when a chunk or a commit was last sent
 	startSent  chunk.LSN
-	pendingAt  Tick   // when pending updates were last sent
+	pendingAt  Tick   // when pending offsets (stored, but not in the log yet) were last sent
 	pendingSet bool   // this session has had the full set
 	pendingTo  uint64 // the version of the newest pending offset that was sent
 
-	checked    uint64 // highest check confirmed
-	proposed   bool   // a clearing or promotion is asked for
+	checked    uint64 // the last round in which the follower confirmed the epoch
+	proposed   bool   // the metadata was asked to let this follower vote
 	proposedAt Tick
 }
 
@@ -63,7 +63,8 @@ func (p *Progress) Session() SessionID { return p.session }
 func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 
 // established reports whether chunks flow to the replica that the configuration names. A replica
-// with an older registration may be gone, and its successor does not know the session (D1).
+// with an older registration (the number of its entry in the metadata) may be gone, and its
+// successor does not know the session (D1).
 func (p *Progress) established() bool {
 	return p.Streaming() && p.registration >= p.Member.Registration
 }

@@ -10,11 +10,13 @@ import (
 type Role uint8
 
 const (
-	// Following: the replica copies the leader of its promised epoch, if there is one.
+	// Following: the replica copies the leader of its promised epoch (the lowest that it
+	// accepts), if there is one.
 	Following Role = iota
 	// Leading: it appends.
 	Leading
-	// Stopped: a violated invariant or a storage failure has ended this run.
+	// Stopped: a violated invariant or a storage failure has ended this run, the life of one
+	// Replica value.
 	Stopped
 )
 
@@ -30,12 +32,14 @@ type Replica struct {
 
 	fence    fence
 	reported Report // this run's last report; Epoch is 0 if none is valid
-	// spent is the highest registration that the replica may have had before it lost data. The
-	// journal does not keep it, so a new run takes it from its first configuration.
+	// spent is the highest registration (number of its entry in the metadata) that the replica
+	// may have had before it lost data. The journal does not keep it, so a new run takes it from
+	// its first configuration.
 	spent Registration
 }
 
-// fence is a fence request that waits for its report.
+// fence is an election's request to promise an epoch, while it waits for the replica's
+// report.
 type fence struct {
 	open  bool
 	epoch chunk.Epoch
@@ -63,7 +67,8 @@ func New(self NodeID, run RunID, limits Limits, from Recovered) (*Replica, error
 	}}
 	r.commit = max(r.commit, from.Proof, from.Start.LSN-1)
 	if r.commit > r.tail {
-		// Chunks that were known to be committed are not there: damage (A7).
+		// Chunks that were known to be committed are not there: damage (rule A7 in
+		// replication/PROTOCOL.md).
 		mark := chunk.Tail{Epoch: table.Last(), LSN: r.commit}
 		r.commit = r.tail
 		r.setNonVoting(mark)
@@ -166,7 +171,7 @@ func (r *Replica) stoppedStep(in *Input, out []Output) []Output {
 	return out
 }
 
-// challenged handles a hello that arrives while this replica leads.
+// challenged handles another leader's hello that arrives while this replica leads.
 func (r *Replica) challenged(now Tick, in *Input, out []Output) []Output {
 	switch m := in.Message; {
 	case m.Stream != r.stream:
@@ -218,7 +223,7 @@ func (r *Replica) Diverged() bool {
 	return r.follower.stopReason == ReasonTruncateCommitted || r.follower.stopReason == ReasonResetCommitted
 }
 
-// Epochs are the log's epoch lines; the caller must not change them.
+// Epochs says where each of the log's epochs begins. The caller must not change the result.
 func (r *Replica) Epochs() []EpochLine { return r.table.Lines() }
 
 // Confirmable reports whether a message in the chunk at n, or a duplicate of it, may be

@@ -10,14 +10,14 @@ import (
 // NodeID names a broker process; it is the same for all its streams.
 type NodeID string
 
-// RunID is a random number drawn at each start of a replica. It tells a
-// replica that restarted since its report from one that did not (A5).
+// RunID is a random number drawn at each start of a replica. It tells a replica that
+// restarted since its report from one that did not (rule A5 in replication/PROTOCOL.md).
 type RunID uint64
 
 // SessionID numbers a leader's sessions with all its peers, within one epoch.
 type SessionID uint64
 
-// ConfigVersion counts the changes of a stream's voters and their marks (D3).
+// ConfigVersion counts the changes of a stream's voters and their flags (D3).
 type ConfigVersion uint64
 
 // Registration numbers a replica's entry in the metadata. It increases whenever a new,
@@ -38,7 +38,8 @@ type Member struct {
 	// A Learner receives chunks but is not a voter.
 	Learner bool
 	// A voter that is marked NonVoting receives chunks, but its acks and reports do not count until
-	// the leader has it cleared (D2). It still adds to the size of a majority.
+	// it has caught up and the metadata clears the flag (D2). It still adds to the size of a
+	// majority.
 	NonVoting bool
 	// Registration is the registration that these flags apply to.
 	Registration Registration
@@ -95,13 +96,13 @@ type Assignment struct {
 type Inheritance struct {
 	// LogStart is the highest first LSN that a reporting replica still holds.
 	LogStart chunk.LSN
-	// Pending are the reported pending updates, one encoding for each report
-	// that has any; the winner's tracking merges them with its own.
+	// Pending are the reported stored offsets that are not in the log yet, one encoding for each
+	// report that has any; the winner's tracking merges them with its own.
 	Pending [][]byte
 }
 
-// Report is a replica's answer to a fence. It describes the log after the replica has
-// promised never to follow a lower epoch again (A2, A3).
+// Report is a replica's answer to a fence, the request that begins an election. It describes
+// the log after the replica has promised never to follow a lower epoch again (A2, A3).
 type Report struct {
 	Stream       chunk.Incarnation
 	Epoch        chunk.Epoch // the promised epoch
@@ -121,7 +122,8 @@ type Report struct {
 	Pending []byte
 }
 
-// Remains is what a recovery could keep of a replica (A9).
+// Remains is what could be kept of a replica if an operator continued the stream from it
+// without a majority (A9).
 type Remains struct {
 	Report              // without an epoch; Tail ends before any damage that must be truncated
 	Next   chunk.Offset // the offset after Tail
