@@ -19,12 +19,13 @@ type Balance struct {
 	// then its plan, which changes with the sizes.
 	Continues bool
 	// Later counts the moves of replicas that must wait for another call. Their nodes can't take
-	// more at once, or their streams have too few good copies. It is 0 with Continues.
+	// more at once, or their streams have too few in-sync, undamaged copies. It is 0 with
+	// Continues.
 	Later int
 }
 
 // Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
-// It does not wait for them, and the streams stay available. Nothing moves to a sick disk.
+// It does not wait for them, and the streams stay available. Nothing moves to an unhealthy disk.
 func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	view, states := c.View(), c.Disks()
 	var b Balance

@@ -21,14 +21,17 @@ type CreateStream struct {
 	Creator   string // user name
 	// Local is the node that the client is connected to; "" is this one.
 	Local protocol.NodeID
-	// Incarnation is set by Cluster. It lets a retry recognize the stream of an earlier attempt.
+	// Incarnation, the stream's random id, is set by Cluster. It lets a retry recognize the
+	// stream of an earlier attempt.
 	Incarnation chunk.Incarnation
-	// Origin is set for a restore. The caller must check that all members know it.
+	// Origin is set for a restore. The caller must check that the releases of all members
+	// support it.
 	Origin catalog.Origin `json:",omitzero"`
 	// Copies, if set, is the wanted number of replicas in place of the declared one. The caller
-	// must check that all members know it.
+	// must check that the releases of all members support it.
 	Copies int `json:",omitempty"`
-	// Mirror creates a mirror without a feed. The caller must check that all members know it.
+	// Mirror creates a mirror that is not attached to a source (a feed) yet. The caller must
+	// check that the releases of all members support it.
 	Mirror bool `json:",omitempty"`
 }
 

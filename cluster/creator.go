@@ -42,7 +42,7 @@ type creator struct {
 
 // creation is one queued create.
 type creation struct {
-	ctx     context.Context // the caller's, with its actor
+	ctx     context.Context // the caller's, which names the user for the audit log
 	request CreateStream
 	// decided is set by whichever comes first: the answer, or the caller giving up.
 	decided  atomic.Bool
@@ -208,7 +208,7 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 // answer releases the callers of a batch, and deletes the streams whose callers have given up.
 // The proposal may have taken seconds, so such a stream can already have a leader; see undoable.
 func (c *creator) answer(ctx context.Context, batch []*creation) {
-	var unwanted []catalog.Command // one for each stream, because their actors differ
+	var unwanted []catalog.Command // one for each stream, because different users may have asked for them
 	for _, x := range batch {
 		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil && c.undoable(x.request) {
 			deletion := &catalog.DeleteStreams{Streams: []catalog.OldStream{x.request.old()}, Unled: c.spareLed()}

@@ -136,8 +136,8 @@ func (g *groups) watchNodes(ctx context.Context) {
 	}
 }
 
-// away returns how long each node has been gone. The group timeout does not apply to a withdrawn node,
-// because that node has closed its consumers' connections.
+// away returns how long each node has been gone. The group timeout does not apply to a node that has
+// withdrawn because its disk hangs: it has closed its consumers' connections.
 func (g *groups) away(since map[protocol.NodeID]time.Time) catalog.Away {
 	away := g.presence.Away(since, time.Now())
 	for node, state := range g.disks() {

@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Holdings says what depends on this node. It asks gossip who is there, because a withdrawn node has
-// no links. It waits for neither the disk nor raft.
+// Holdings says what depends on this node. It asks gossip who is there, because a node whose disk
+// hangs may have cut its links. It waits for neither the disk nor raft.
 func (c *Cluster) Holdings() disks.Holdings {
 	view, states := c.View(), c.Disks()
 	works := func(n protocol.NodeID) bool {

@@ -24,7 +24,7 @@ func (c *Cluster) LeaderOver(stream chunk.Incarnation, epoch chunk.Epoch) {
 }
 
 // LeaderYields reports that the local replica, which is being removed, has handed the stream over
-// to heir (D3, D4).
+// to heir (rules D3, D4 in replication/PROTOCOL.md).
 func (c *Cluster) LeaderYields(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID) {
 	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch, Heir: heir})
 }
@@ -76,8 +76,9 @@ func (c *Cluster) MoveLeader(ctx context.Context, stream chunk.Incarnation, to p
 	return err
 }
 
-// PinLeader makes automatic balancing keep a stream's leader on a node, or with "" releases it.
-// It does nothing while the cluster has a node that knows no pins, because nothing is balanced then.
+// PinLeader makes automatic balancing keep a stream's leader on a node, or with "" releases it. It
+// does nothing while the cluster has a node whose release lacks pins, because nothing is balanced
+// then.
 func (c *Cluster) PinLeader(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	if c.View().Agreed() < catalog.Release02 {
 		return nil

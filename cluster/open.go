@@ -37,9 +37,11 @@ type Config struct {
 	Version   string
 	// Users are created with a new cluster, and get all permissions in virtual host "/".
 	Users []catalog.User
-	// Fencer reaches replicas. It must already answer while Open runs.
+	// Fencer carries the requests of elections to replicas. It must already answer while Open
+	// runs.
 	Fencer Fencer
-	// Inspector tells which copies are good. Without one, every voter that answers is.
+	// Inspector tells which copies are good: in sync and undamaged. Without one, every voter
+	// that answers is.
 	Inspector Inspector
 	// Network reaches the other nodes. It is nil for a node that stays alone.
 	Network Network
@@ -53,14 +55,16 @@ type Config struct {
 	Timed func(write func() error) error
 	// Format3, if set, tells whether earlier releases refuse the data directory. Raft then syncs less often.
 	Format3 func() bool
-	// Syncs, if set, returns a number that rises when the node's replicas write. An idle node begins no generations.
+	// Syncs, if set, returns a number that rises when the node's replicas write. While it rises, the node
+	// keeps advancing its generation, the number that reveals an old copy of its data directory.
 	Syncs func() uint64
 	// Waiting, if set, receives what Open is waiting for.
 	Waiting func(what string)
 	// GroupTimeout is how long a node may be gone before its single active consumers are
 	// replaced. The default is 10 s.
 	GroupTimeout time.Duration
-	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
+	// BalanceDelay is how long the nodes must have been unchanged before leaders are spread, or 0
+	// for never.
 	BalanceDelay time.Duration
 	// Balancing says when replicas are rebalanced.
 	Balancing planner.Balancing
@@ -198,8 +202,8 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	return c
 }
 
-// start finds the cluster, opens raft and enters. With secrets, gossip starts before raft. Without
-// them it starts last, because its key is in the catalog.
+// start finds the cluster, opens raft and waits until the node is admitted. With secrets, gossip
+// starts before raft. Without them it starts last, because its key is in the catalog.
 func (c *Cluster) start(ctx context.Context, config Config) error {
 	leaderTasks := []func(context.Context){c.coordinator.Run}
 	if config.Network != nil {

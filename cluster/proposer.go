@@ -12,9 +12,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Proposed queues a local replica's proposal (D1, D2, D3). It never blocks. A failed proposal is
-// dropped, because the replica repeats it for as long as it applies. Two kinds are retried here,
-// because a replica sends them only once: a registration, and the news that its voters are settled.
+// Proposed queues a local replica's proposal (rules D1, D2, D3 in replication/PROTOCOL.md). It
+// never blocks. A failed proposal is dropped, because the replica repeats it for as long as it
+// applies. Two kinds are retried here, because a replica sends them only once: a registration,
+// which asks to rejoin as non-voting after a loss of data, and the news that its voters are
+// settled, which means that a majority of them holds the commit.
 func (c *Cluster) Proposed(stream chunk.Incarnation, p protocol.Proposal) { c.proposer.add(stream, p) }
 
 // retryPause is the time before a failed proposal or group change is tried again.

@@ -9,8 +9,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// AwaitRecovered waits until the replica that a recovery has chosen leads its stream. It returns false
-// if ctx ends first, or if the stream is deleted.
+// AwaitRecovered waits until the replica that a recovery has chosen leads its stream. In a recovery,
+// an operator continues a stream that has lost its majority. AwaitRecovered returns false if ctx ends
+// first, or if the stream is deleted.
 func (c *Cluster) AwaitRecovered(ctx context.Context, stream chunk.Incarnation) bool {
 	changed := metaraft.NewSignal()
 	defer c.Subscribe(func([]catalog.Change) { changed.Notify() })()

@@ -15,7 +15,7 @@ import (
 )
 
 // AddReplica adds a replica on a node. It returns once the catalog lists it. The replica votes when
-// it has caught up (D2, D3).
+// it has caught up (rules D2, D3 in replication/PROTOCOL.md).
 func (c *Cluster) AddReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
 		if err := cmp.Or(view.CanAdd(s, node, c.Up), c.checkFreeSpace(node)); err != nil {
@@ -55,7 +55,7 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 }
 
 // RemoveNodes starts to take nodes out of the cluster; see membership.Members.Remove. It also
-// refuses if a stream would keep too few good copies.
+// refuses if a stream would keep too few good copies: voters that are in sync and undamaged.
 func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) error {
 	if err := c.Current(ctx); err != nil {
 		return err
@@ -101,7 +101,8 @@ type refusal struct {
 	err    error
 }
 
-// refusals tries commands on the catalog, and surveys the streams from which they take a voter.
+// refusals tries commands on the catalog, and inspects the copies of the streams from which
+// they take a voter.
 func (c *Cluster) refusals(ctx context.Context, bodies ...catalog.Body) (list []refusal) {
 	after, streams := c.View().Shrinking(bodies...)
 	for i, found := range c.surveyor.inspect(ctx, streams) {

@@ -51,7 +51,8 @@ func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) err
 	return c.define(ctx, body)
 }
 
-// announceDeletion tells Config.Deleting which saved streams a command would delete.
+// announceDeletion tells Config.Deleting which streams in tiered storage a command would
+// delete.
 func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body, f Finality) error {
 	switch body.(type) {
 	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost:

@@ -18,7 +18,7 @@ import (
 
 // Inspector asks the replicas of any node. Its methods return soon after ctx ends.
 type Inspector interface {
-	// Inspect returns the findings about each stream, in order.
+	// Inspect returns the findings (lag and damage of the copies) about each stream, in order.
 	Inspect(ctx context.Context, streams []*catalog.Stream) []catalog.Findings
 	// Verify reads every byte of one replica. It fails unless the replica is whole.
 	Verify(ctx context.Context, stream *catalog.Stream, node protocol.NodeID) error
@@ -34,7 +34,8 @@ const (
 	proofsMax = 4
 )
 
-// surveyor collects findings in the background, for the loops that must not wait (D5).
+// surveyor collects findings in the background, for the loops that must not wait to learn
+// whether a replica can be removed safely (rule D5 in replication/PROTOCOL.md).
 type surveyor struct {
 	self      protocol.NodeID
 	life      context.Context
@@ -120,8 +121,9 @@ func (v *surveyor) inspect(ctx context.Context, streams []*catalog.Stream) []cat
 	return v.inspector.Inspect(ctx, streams)
 }
 
-// prove returns an error until a stream's last copies are verified, and starts to verify them. It
-// leaves out copies that are known to be bad.
+// prove returns an error until a stream's last copies (the voters of which one will be its only
+// replica) are verified, and starts to verify them. It leaves out copies that are known to be
+// bad.
 //
 // The stream's leader does that. Other nodes do it too while a member runs an older release,
 // because such a leader verifies nothing.

@@ -9,10 +9,11 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// These checks come before an operator's change of replicas or nodes. The replication
-// rules keep data safe in any case (D2, D3). The checks explain in advance why a change
-// would stall or cost a majority. up tells which nodes answer. They need no request to another
-// node. A change that passes them and drops a voter must also pass CanShrink, with findings.
+// These checks come before an operator's change of replicas or nodes. The replication rules
+// keep data safe in any case (rules D2, D3 in replication/PROTOCOL.md). The checks explain in
+// advance why a change would stall or cost a majority. up tells which nodes answer. They need
+// no request to another node. A change that passes them and drops a voter must also pass
+// CanShrink, which needs the nodes' reports of lag and damage.
 
 // CanAdd says why a stream can't get a replica on a node now, or nil.
 func (s *State) CanAdd(stream *Stream, node protocol.NodeID, up func(protocol.NodeID) bool) error {
@@ -103,7 +104,8 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 	return nil
 }
 
-// LearnersMax learners may be catching up on one node at the same time.
+// LearnersMax learners (new replicas without a vote) may be catching up on one node at the
+// same time.
 const LearnersMax = 8
 
 // AdmitMoves splits moves into those that can start now and those that must wait. At most

@@ -83,7 +83,8 @@ type Arguments struct {
 	// Others is a JSON object with the arguments that have no effect. Two creates agree even if
 	// they differ in these, because release 0.2 has dropped them.
 	Others string `json:"others,omitempty" since:"4"`
-	// Preset is no part of the declaration, so Map leaves it out. The methods for single values use it.
+	// Preset holds the defaults that a policy gave the new stream. It is no part of the declaration, so
+	// Map leaves it out. The methods for single values use it.
 	Preset Preset `json:"preset,omitzero" since:"5"`
 }
 

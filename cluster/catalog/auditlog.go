@@ -50,7 +50,7 @@ const (
 	DeletionEvent EventClass = "deletion" // messages were deleted or given up
 	AccessEvent   EventClass = "access"   // users and permissions
 	SettingEvent  EventClass = "setting"  // limits, policies, stored offsets, mirrors and nodes
-	RoutineEvent  EventClass = "routine"  // declarations, bindings, leaders, replicas and scratch streams
+	RoutineEvent  EventClass = "routine"  // declarations, bindings, leaders, replicas and short-lived streams
 )
 
 // EventClasses lists the classes. A snapshot depends on their order.

@@ -97,7 +97,8 @@ func (a *auditor) auditLifecycle(body Body) bool {
 // thousands of streams, often as the user whose real deletions they would push out.
 const scratchMillis = 10 * 60 * 1000
 
-// deletionOf returns the class for the deletion of streams. A copy has messages that are older than itself.
+// deletionOf returns the class for the deletion of streams. A mirror or a restored stream has messages
+// that are older than itself.
 func (a *auditor) deletionOf(vhost string, names ...string) EventClass {
 	for _, name := range names {
 		s, ok := a.before.Stream(vhost, name)
@@ -181,7 +182,8 @@ func (a *auditor) auditStreams(body Body) bool {
 	return true
 }
 
-// mirrorActions has the steps that operators take. Feeds take the others.
+// mirrorActions has the steps that operators take. A feed, which mirrors streams from a
+// source cluster, takes the others.
 var mirrorActions = map[MirrorStep]string{
 	MirrorResume: "resumed mirror", MirrorAcceptGap: "accepted a gap in mirror", MirrorPromote: "promoted mirror", MirrorDemote: "demoted stream",
 }

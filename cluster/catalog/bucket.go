@@ -10,14 +10,16 @@ import (
 )
 
 // Bucket says where the cluster saves its streams for backup and tiered storage, and whether it may
-// write there. bucket/FORMAT.md explains the claims.
+// write there. It may write while it holds a fresh claim: an object that it writes at intervals, to
+// detect a second cluster in the same folder. bucket/FORMAT.md has the details.
 type Bucket struct {
 	URL string `json:"url"`
 	// Cluster names this cluster's folder. It is drawn anew whenever saving is turned on.
 	Cluster string `json:"cluster"`
 	// Version counts the changes of Held, Pending and Halt.
 	Version uint64 `json:"version,omitempty"`
-	// Held is the newest claim that was written and found without a rival.
+	// Held is the newest claim that was written and found without a rival, another cluster's
+	// claim.
 	Held Claim `json:"held,omitzero"`
 	// Pending are later claims, oldest first. Each may or may not be in the bucket.
 	Pending []Claim `json:"pending,omitempty"`
@@ -30,7 +32,8 @@ type Bucket struct {
 	Streams        string `json:"streams,omitempty"`
 	// Members have reported their settings.
 	Members []BucketMember `json:"members,omitempty"`
-	// Findings are those of the last sweep, at most FindingsMax.
+	// Findings are those of the last sweep (the pass that checks and deletes objects), at most
+	// FindingsMax.
 	Findings []SweepFinding `json:"findings,omitempty"`
 
 	pattern *regexp.Regexp // Streams, compiled

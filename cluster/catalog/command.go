@@ -38,7 +38,7 @@ type Outcome struct {
 	Refusal     *Refusal          `json:"refusal,omitempty"` // nil: it was done
 	Incarnation chunk.Incarnation `json:"incarnation,omitzero"`
 	Epoch       chunk.Epoch       `json:"epoch,omitempty"`
-	// Registration is the replica's new one.
+	// Registration is the new number of the replica's entry, if the command has registered it.
 	Registration protocol.Registration `json:"registration,omitempty"`
 }
 

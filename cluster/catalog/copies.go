@@ -22,7 +22,8 @@ type Copies struct {
 	Wanted int `json:"wanted"`
 	// Inherited means that nobody chose Wanted: the stream had that many replicas at the upgrade.
 	Inherited bool `json:"inherited,omitempty"`
-	// Placed means that the cluster moves no replica to spread racks or bytes. OrderBalance ends that.
+	// Placed means that an operator may have chosen the nodes, so the cluster moves no replica to
+	// spread racks or bytes. OrderBalance ends that.
 	Placed bool `json:"placed,omitempty"`
 	// Moved means that an operator has changed the replicas of an Inherited stream. Without it,
 	// such a stream is Placed only because an operator may have done so.

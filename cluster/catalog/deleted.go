@@ -9,10 +9,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Deleted is a deleted stream whose replicas keep their files. UndeleteStreams gives it a
-// new epoch with the same voters, so an ordinary election finds every confirmed message (A4).
+// Deleted is a deleted stream whose replicas keep their files. UndeleteStreams gives it a new
+// epoch with the same voters, so an ordinary election finds every confirmed message (rule A4
+// in replication/PROTOCOL.md).
 //
-// Invariant: the copies that count are a majority. Otherwise the record is dropped.
+// Invariant: the copies that may vote are a majority. Otherwise the record is dropped.
 type Deleted struct {
 	Stream *Stream         `json:"stream"` // as it was at the deletion
 	At     chunk.Timestamp `json:"at"`     // only for display
@@ -188,7 +189,8 @@ func (e *edit) dropCopies(node protocol.NodeID) {
 
 // without returns the record without a node's copy, and whether an election would still find every
 // confirmed message. A smaller quorum might consist of replicas that lag, unless the voters were
-// settled. Then this is one change of the voters (D3), and no leader settles the result.
+// settled: a leader had confirmed that a majority of them holds its commit. Then this is one
+// change of the voters (D3), and no leader settles the result.
 func (d *Deleted) without(node protocol.NodeID) (_ *Deleted, survives bool) {
 	at := d.Stream.replica(node)
 	if at < 0 {

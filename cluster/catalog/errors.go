@@ -45,7 +45,8 @@ var (
 	// ErrShortens: a stream would keep fewer messages, and the command does not allow that.
 	ErrShortens = errors.New("this would shorten retention")
 
-	// ErrFeedExists: a feed of that name exists, with any source.
+	// ErrFeedExists: a feed of that name exists, with any source. A feed names a source cluster
+	// that mirrors follow.
 	ErrFeedExists = errors.New("feed exists")
 	// ErrFeedMissing: no feed of that name.
 	ErrFeedMissing = errors.New("feed does not exist")
@@ -80,8 +81,8 @@ var (
 	// ErrStaleVersion: the command builds on a configuration version that is
 	// not the newest.
 	ErrStaleVersion = errors.New("configuration version is not the newest")
-	// ErrUnsettled: the present configuration is not settled by the leader of
-	// the newest epoch, or an election is under way (D3).
+	// ErrUnsettled: the newest leader has not yet confirmed that a majority of the present
+	// voters holds its commit, or an election is under way (rule D3 in replication/PROTOCOL.md).
 	ErrUnsettled = errors.New("configuration is not settled")
 	// ErrLeader: the replica leads the stream; move the leader first.
 	ErrLeader = errors.New("replica leads the stream")

@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Covers reports whether the feed may have mirrors in a virtual host.
+// Covers reports whether the feed may have mirrors in a virtual host. A feed names a source
+// cluster, and the streams of it that this cluster mirrors.
 func (f *Feed) Covers(vhost string) bool { return f.All || f.VHost == vhost }
 
 // SourceVHost returns the source's name for a virtual host of this cluster.
@@ -27,7 +28,8 @@ func (f *Feed) Taker() func(vhost, name string) bool {
 	}
 }
 
-// Released reports whether a stream of the feed was promoted. The feed then leaves it alone.
+// Released reports whether a stream of the feed was promoted from a mirror to an ordinary
+// stream. The feed then leaves it alone.
 func (f *Feed) Released(vhost, name string) bool {
 	return f.Covers(vhost) && slices.Contains(f.Promoted, f.promotedName(vhost, name))
 }

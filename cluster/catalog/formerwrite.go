@@ -6,8 +6,8 @@ import "github.com/millrace/millrace/segstore/chunk"
 const FormerWriteMillis = 24 * 60 * 60 * 1000
 
 // FormerWrite is the write pattern that a permission had before a change. Operators take that right
-// away to stop the publishers of a source, and a feed copies the change. The promotion must not
-// leave the same publishers locked out here.
+// away to stop the publishers of a source, and the cluster that mirrors it copies the change. The
+// promotion of the mirrors must not leave the same publishers locked out here.
 type FormerWrite struct {
 	Pattern string          `json:"pattern"`
 	Until   chunk.Timestamp `json:"until"`

@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// This file says which copies of a stream are good, and when one may go (D5).
+// This file says which copies of a stream are good (voting, in sync and undamaged), and when
+// one may go (rule D5 in replication/PROTOCOL.md).
 //
 // The catalog alone can't say that: a voter may be far behind, or damaged. So each decision
 // takes a Survey. Commands and planner.Reconcile ask CanShrink before they mark a replica as leaving.
@@ -66,8 +67,8 @@ func (v Survey) GoodMajority(replicas []Replica) bool {
 }
 
 // CanShrink says why a stream can't do without the replicas that are to go, or returns nil. Those
-// are its leaving ones, those on leaving nodes, and its surplus. A replica that is yet to be filled
-// counts as good if a good copy can fill it.
+// are its leaving ones, those on leaving nodes, and any beyond its replication factor. A replica
+// that is yet to be filled counts as good if a good copy can fill it.
 func (s *State) CanShrink(stream *Stream, v Survey) error {
 	var flaws []string
 	stay, good, coming, source := 0, 0, 0, false

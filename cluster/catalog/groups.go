@@ -32,8 +32,8 @@ type Member struct {
 	MemberID
 	Role  Role  `json:"role"`
 	Reach Reach `json:"reach,omitempty"`
-	// Revoked counts the member's turns as the active consumer that ended without its answer. A node that
-	// catches up skips states, so it may find the member Active both before and after another one's turn.
+	// Revoked counts the member's terms as the active consumer that ended without its answer. A node that
+	// catches up skips states, so it may find the member Active both before and after another one's term.
 	Revoked uint64 `json:"revoked,omitempty" since:"4"`
 }
 

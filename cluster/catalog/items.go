@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Item names one definition that a feed of a whole cluster can copy and delete. Streams and virtual
-// hosts are not items, because a feed never deletes them.
+// Item names one definition that a feed can copy and delete when it mirrors a whole source cluster.
+// Streams and virtual hosts are not items, because a feed never deletes them.
 type Item struct {
 	Kind  ItemKind `json:"kind"`
 	VHost string   `json:"vhost,omitempty"`
@@ -119,7 +119,8 @@ func (s *State) Items() (list []Item) {
 }
 
 // Copied reports whether a feed has made or adopted the item. The mark outlasts the deletion of the
-// feed, so that a feed with a new login continues. A promotion ends it.
+// feed, so that a feed with a new login continues. The promotion of the mirrors to ordinary streams
+// ends it.
 func (s *State) Copied(i Item) bool {
 	_, ok := s.copied.get(i.key())
 	return ok

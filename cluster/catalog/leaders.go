@@ -16,7 +16,8 @@ type Grant struct {
 	Prefer protocol.NodeID `json:"prefer,omitempty"`
 }
 
-// GrantEpochs gives out epochs for many streams independently (A1).
+// GrantEpochs gives out epochs for many streams independently (rule A1 in
+// replication/PROTOCOL.md).
 type GrantEpochs struct {
 	Streams []Grant `json:"streams"`
 }
@@ -164,7 +165,8 @@ func (s *Stream) transferable(to protocol.NodeID) *Refusal {
 	return nil
 }
 
-// PinLeader sets Stream.Pinned. An empty Node removes the pin.
+// PinLeader sets Stream.Pinned, the node to which balancing returns the leader. An empty
+// Node removes the pin.
 type PinLeader struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Node   protocol.NodeID   `json:"node"`

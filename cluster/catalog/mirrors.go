@@ -13,13 +13,14 @@ import (
 // FeedsMax bounds the feeds of a cluster. The metadata's leader asks each source every 30 s.
 const FeedsMax = 100
 
-// Feed names a source, and the streams of it that mirrors follow.
+// Feed names a source cluster, and the streams of it that mirrors follow.
 type Feed struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
 	// All follows every virtual host, with the definitions. VHost, Match and Source.VHost are then empty.
 	All bool `json:"all,omitempty" since:"5"`
-	// Site is State.Site of the source, if All is set and the source has told it.
+	// Site identifies the source cluster (its State.Site), if All is set and the source has told
+	// it.
 	Site string `json:"site,omitempty" since:"5"`
 	// Match is a regular expression for the names of streams and super streams.
 	Match  string     `json:"match,omitempty"`
@@ -59,7 +60,8 @@ type Mirror struct {
 	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
 	Feed string `json:"feed,omitempty"`
 	Halt Halt   `json:"halt,omitzero"`
-	// Gap, if given, is the end of the mirror at which an operator has accepted a gap.
+	// Gap, if given, is the end of the mirror at which an operator has accepted the loss of
+	// messages that the source has deleted.
 	Gap Number `json:"gap,omitzero"`
 	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`

@@ -12,9 +12,9 @@ type PutNode struct {
 	Endpoints Endpoints       `json:"endpoints"`
 	Rack      string          `json:"rack,omitempty"`
 	Version   string          `json:"version,omitempty"`
-	// Replace accepts that the member comes back with another disk: all its
-	// replicas become non-voting (D1). Without it such a node is refused, since it
-	// may be a second one under the same name.
+	// Replace accepts that the member comes back with another disk: all its replicas become
+	// non-voting until they have caught up (rule D1 in replication/PROTOCOL.md). Without it such
+	// a node is refused, since it may be a second one under the same name.
 	Replace bool `json:"replace,omitempty"`
 }
 

@@ -43,7 +43,8 @@ func (a Arguments) OthersIn(given map[string]string) map[string]json.RawMessage 
 	return others
 }
 
-// Keepable drops the Preset and the arguments that have no effect, unless all members can keep them.
+// Keepable drops the Preset (a policy's defaults) and the arguments that have no effect, unless all
+// members can keep them.
 func (s *State) Keepable(a Arguments) Arguments {
 	if s.Agreed() < Release03 {
 		a.Others = ""

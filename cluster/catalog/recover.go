@@ -8,7 +8,8 @@ import (
 )
 
 // A stream without a majority waits, because the missing replicas may hold confirmed messages.
-// An operator can give these up, and continue the stream from its best copy (A9).
+// An operator can give these up, and continue the stream from the reachable copy whose log
+// ends highest, by epoch and then LSN (rule A9 in replication/PROTOCOL.md).
 
 // SelectLeader is protocol.SelectLeader with what the catalog knows about a sole voter.
 func (s *Stream) SelectLeader(reports []protocol.Report, prefer ...protocol.NodeID) protocol.Decision {
@@ -144,7 +145,8 @@ type Recovery struct {
 
 // RecoverStreams continues many streams independently. The chosen replica becomes the only voter
 // of a new epoch. The replicas in GivenUp are dropped, and the others become learners. All get a
-// new registration, so nothing that an earlier leader has said about them counts.
+// new registration (the number of their entry here), so nothing that an earlier leader has said
+// about them counts.
 type RecoverStreams struct {
 	Streams []Recovery `json:"streams"`
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Registered is one replica to be registered again.
+// Registered is one replica to be registered again. A registration numbers a replica's entry
+// in the catalog. After a new one, the replica's earlier acks no longer count.
 type Registered struct {
 	Stream chunk.Incarnation `json:"stream"`
 	// From is the replica's registration as its node saw it in the catalog, so
@@ -16,9 +17,10 @@ type Registered struct {
 }
 
 // RegisterReplicas makes replicas of one node non-voting because they were emptied or damaged
-// (D1, A7). Each outcome holds the stream's newest epoch, which the replica must first
-// sync as its promise. If the replica was the leader, a new epoch begins, because an epoch
-// must never have a second leader (A1).
+// (rules D1, A7 in replication/PROTOCOL.md). Each outcome holds the stream's newest epoch,
+// which the replica must first sync as its promise, the lowest epoch that it accepts. If the
+// replica was the leader, a new epoch begins, because an epoch must never have a second
+// leader (A1).
 type RegisterReplicas struct {
 	Node    protocol.NodeID `json:"node"`
 	Streams []Registered    `json:"streams"`
@@ -65,9 +67,9 @@ type Cleared struct {
 	Epoch        chunk.Epoch           `json:"epoch"`        // of the leader that says so
 }
 
-// ClearReplicas lets non-voting replicas count towards the quorum again (D2). Only the leader of a stream's
-// newest epoch proposes it, once the replica holds its barrier and
-// everything committed. The coordinator proposes it for a sole voter that leads.
+// ClearReplicas lets non-voting replicas count towards the quorum again (D2). Only the leader of a
+// stream's newest epoch proposes it, once the replica holds that leader's first chunk (the barrier)
+// and everything committed. The coordinator proposes it for a sole voter that leads.
 type ClearReplicas struct {
 	Replicas []Cleared `json:"replicas"`
 }

@@ -5,11 +5,13 @@ import "github.com/millrace/millrace/replication/protocol"
 // Found is what a node's disk says about its replica of a stream.
 type Found struct {
 	Files bool
-	// Remembered means that the node's journal lists the replica, with Registration.
+	// Remembered means that the node's journal lists the replica, with Registration. That
+	// numbers the replica's entry in the catalog, and rises after a loss of data.
 	Remembered   bool
 	Registration protocol.Registration
-	// Forgotten means that the replica's promises were lost with a journal. It requests a
-	// new registration itself, because the one in the catalog may predate the loss.
+	// Forgotten means that the replica's promises (to refuse lower epochs) were lost with a
+	// journal. It requests a new registration itself, because the one in the catalog may predate
+	// the loss.
 	Forgotten bool
 }
 
@@ -25,8 +27,8 @@ const (
 )
 
 // Residence decides how a node starts its replica. Only a replica that never existed may
-// start empty under its original registration. One that has lost acknowledged data must
-// not count (D1).
+// start empty under its original registration. One that has lost acknowledged data must not
+// count (rule D1 in replication/PROTOCOL.md).
 func (s *Stream) Residence(node protocol.NodeID, f Found) Residence {
 	entry, _ := s.Replica(node)
 	switch {

@@ -5,10 +5,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// An even number of voters confirms with one more copy than an election needs, once the voters are
-// settled (D3). So one of two can lead after the other has lost its data (A8), and a deleted stream
-// can lose a voter although its quorum falls (Deleted.without). The catalog does not record that an
-// odd number is settled, because nothing would follow from it.
+// A stream's voters are settled once its leader has committed a chunk of its own epoch, and a
+// majority of them holds the commit (rule D3 in replication/PROTOCOL.md). An even number of voters
+// then confirms with one more copy than an election needs. So one of two can lead after the other
+// has lost its data (A8), and a deleted stream can lose a voter although its quorum falls
+// (Deleted.without). The catalog does not record that an odd number is settled, because nothing
+// would follow from it.
 
 // Settlement names a configuration that its leader has called settled.
 type Settlement struct {

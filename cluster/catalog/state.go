@@ -155,11 +155,12 @@ type Stream struct {
 	Declared *Arguments `json:"declared,omitempty"`
 	// Set names limits that were set on the stream. Read it with setLimits.
 	Set LimitSet `json:"set,omitzero" since:"4"`
-	// Policy and OperatorPolicy are those that govern it. They are kept here, so that a fence
-	// carries them to a node whose catalog lags.
+	// Policy and OperatorPolicy are those that govern it. They are kept here, so that an
+	// election's request (a fence) carries them to a node whose catalog lags.
 	Policy         Rule `json:"policy,omitzero" since:"4"`
 	OperatorPolicy Rule `json:"operator-policy,omitzero" since:"4"`
-	// Trim is the furthest trim so far. Every leader applies it.
+	// Trim is the furthest deletion of old messages that an operator has ordered. Every leader
+	// applies it.
 	Trim Trim `json:"trim,omitzero" since:"3"`
 	// Origin is set if the stream comes from a backup, or begins above offset 0.
 	Origin Origin `json:"origin,omitzero" since:"3"`
@@ -172,7 +173,8 @@ type Stream struct {
 	// Stored is set if the stream is saved to the bucket.
 	Stored Stored `json:"stored,omitzero" since:"5"`
 
-	// Epoch is the newest leader epoch that was granted (A1). It only grows.
+	// Epoch is the newest leader epoch that was granted (rule A1 in replication/PROTOCOL.md). It
+	// only grows.
 	Epoch chunk.Epoch `json:"epoch"`
 	// Leader leads Epoch; zero while an election is under way.
 	Leader Leader `json:"leader,omitzero"`
@@ -182,9 +184,11 @@ type Stream struct {
 	Copies Copies `json:"copies,omitzero" since:"4"`
 	// ConfigVersion counts the changes of Replicas; the first is 1.
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`
-	// Settled means that the number of voters is even, and that a leader has called them settled (D3).
+	// Settled means that the number of voters is even, and that a leader has confirmed that a majority
+	// of them holds its commit (D3).
 	Settled bool `json:"settled,omitempty" since:"5"`
-	// Recovered is the first epoch after the last recovery. Chunks of earlier epochs may be lost (A9).
+	// Recovered is the first epoch after the last recovery. In a recovery, an operator continues the
+	// stream without its majority. Chunks of earlier epochs may be lost (A9).
 	Recovered chunk.Epoch `json:"recovered,omitempty" since:"5"`
 	// Preferred breaks ties in elections: the node that was chosen for the
 	// leader, or the target of the last transfer.
@@ -197,7 +201,8 @@ type Stream struct {
 	Pinned protocol.NodeID `json:"pinned,omitempty" since:"3"`
 }
 
-// Leader is the node that leads the newest epoch, and the run of its replica.
+// Leader is the node that leads the newest epoch, and the run id of its replica, which
+// changes at each restart.
 type Leader struct {
 	Node protocol.NodeID `json:"node"`
 	Run  protocol.RunID  `json:"run"`
@@ -214,10 +219,11 @@ type Replica struct {
 	// Leaving means that the replica is removed once the others can do without it.
 	Leaving bool `json:"leaving,omitempty"`
 	// NonVoting means that the replica receives chunks, but its votes and acknowledgements don't count
-	// towards the quorum until it is cleared (D2). "aside" is the stored name.
+	// towards the quorum until it has caught up after being added or losing data (D2). "aside" is the
+	// stored name.
 	NonVoting bool `json:"aside,omitempty"`
-	// Registration is the configuration version at which the replica was last registered
-	// (D1). It is 0 for an original replica.
+	// Registration is the configuration version at which the replica was last registered: when
+	// it was added, or after a loss of data or a recovery (D1). It is 0 for an original replica.
 	Registration protocol.Registration `json:"registration,omitempty"`
 	// Chosen means that an operator continues the stream from this replica, whatever it has
 	// lost (A9). That ends when the replica leads.

@@ -8,7 +8,8 @@ import (
 
 // Stored says what the bucket (tiered storage) holds of a stream. It is zero if the stream is not saved.
 //
-// Invariants: First ≤ Next. The bucket's parts have every offset between them. No log start passes Next.
+// Invariants: First ≤ Next. The bucket's parts, the objects with the stream's chunks, have every
+// offset between them. No log start passes Next.
 type Stored struct {
 	// Since is the epoch in which saving began or was last resumed. Only then can First or Next fall.
 	Since chunk.Epoch `json:"since"`
@@ -42,8 +43,8 @@ func (t Totals) Minus(u Totals) Totals {
 // AtMost returns the lower of each count.
 func (t Totals) AtMost(u Totals) Totals { return t.Minus(t.Minus(u)) }
 
-// SavedRestorePoint describes the last restore point that is known to be in the bucket. "cut" is its
-// stored name.
+// SavedRestorePoint describes the last restore point (a consistent backup of the stream) that is
+// known to be in the bucket. "cut" is its stored name.
 type SavedRestorePoint struct {
 	Epoch       chunk.Epoch     `json:"epoch"`
 	ClockMillis int64           `json:"clock-ms"`
@@ -83,7 +84,8 @@ func (s *Stream) beginSaving() {
 	s.Stored = Stored{Since: s.Epoch, First: s.Origin.FirstOffset, Next: s.Origin.FirstOffset}
 }
 
-// beginEpoch ends the present epoch. The election's fences tell the replicas what the stream is now.
+// beginEpoch ends the present epoch. The election's requests tell the replicas what the stream is
+// now.
 func (s *Stream) beginEpoch(epoch chunk.Epoch) {
 	s.Preferred = s.place()
 	s.Epoch = epoch

@@ -19,7 +19,7 @@ type NewStream struct {
 	VHost     string    `json:"vhost"`
 	Name      string    `json:"name"`
 	Arguments Arguments `json:"arguments"`
-	// Incarnation is drawn at random by the proposer; it is not 0.
+	// Incarnation, the stream's id, is drawn at random by the proposer; it is not 0.
 	Incarnation chunk.Incarnation `json:"incarnation"`
 	// Replicas are the nodes of the voters, without repetition.
 	Replicas []protocol.NodeID `json:"replicas"`
@@ -30,7 +30,8 @@ type NewStream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Copies, if set, is the wanted number of replicas in place of the declared one.
 	Copies int `json:"copies,omitempty" since:"4"`
-	// Mirror creates a mirror without a feed. It begins at Origin.FirstOffset.
+	// Mirror creates a mirror that is not attached to a source (a feed) yet. It begins at
+	// Origin.FirstOffset.
 	Mirror bool `json:"mirror,omitempty" since:"4"`
 }
 

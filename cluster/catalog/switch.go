@@ -9,7 +9,8 @@ type Switch struct {
 	Step SwitchStep `json:"step,omitempty"`
 	// Serial counts the steps. It keeps a step of an undone switch out of a later one.
 	Serial uint64 `json:"serial,omitempty"`
-	// ReadOnly names the mirrors whose sources were demoted before the switch. An undo leaves those alone.
+	// ReadOnly names the mirrors whose sources were made read-only (demoted) before the switch. An undo
+	// leaves those alone.
 	ReadOnly []chunk.Incarnation `json:"read-only,omitempty"`
 }
 
@@ -39,7 +40,8 @@ func (s SwitchStep) follows(before SwitchStep) bool {
 	return s == SwitchNone && before == SwitchUndoing
 }
 
-// StepSwitch takes the next step of a feed's switch.
+// StepSwitch takes the next step of a feed's switch. A feed is the set of mirrors that
+// follow one source.
 type StepSwitch struct {
 	Feed string `json:"feed"`
 	// Created tells the feed from a later one of its name.

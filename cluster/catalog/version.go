@@ -184,7 +184,7 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 		e.record.begin(e.at)
 	}
 	e.agreed = max(e.agreed, c.To)
-	if e.nodes.len() == 0 && c.To >= Release04 { // a founder raises the version before it enters
+	if e.nodes.len() == 0 && c.To >= Release04 { // a new cluster's first node raises the version before it is listed
 		e.balancing.ByDefault = true
 	}
 	e.unbindDeleted()

@@ -40,7 +40,7 @@ func (c *Coordinator) AwaitAll(ctx context.Context, _ metaraft.None) (first erro
 	return first
 }
 
-// addWaiters registers a waiter for each stream, and makes the streams due.
+// addWaiters registers a waiter for each stream, and has the next round look at the streams.
 func (c *Coordinator) addWaiters(orStuck bool, streams ...chunk.Incarnation) []*waiter {
 	list := make([]*waiter, len(streams))
 	c.mu.Lock()

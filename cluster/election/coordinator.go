@@ -21,23 +21,25 @@ import (
 // after ctx ends. Fence and Install return one answer for each request, in order, or one error if
 // the node could not be reached.
 type Fencer interface {
-	// Fence makes replicas promise their streams' newest epochs and report (A2, A3). The node
-	// creates replicas that it does not have yet.
+	// Fence makes replicas refuse all but their streams' newest epochs, and report the ends of
+	// their logs (rules A2, A3 in replication/PROTOCOL.md). The node creates replicas that it
+	// does not have yet.
 	Fence(ctx context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error)
 	// Install tells replicas that they lead (A5). An answer is nil if the replica leads the
 	// epoch, and planner.ErrVoid if it never will. Any other error allows a retry.
 	Install(ctx context.Context, node protocol.NodeID, installations []planner.Installation) ([]error, error)
 	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns
-	// nil once the heir holds everything durably. The leader then accepts nothing until it learns
-	// of the next epoch or times out. After an error it continues to lead.
+	// nil once the heir, the next leader, holds everything durably. The leader then accepts
+	// nothing until it learns of the next epoch or times out. After an error it continues to
+	// lead.
 	HandOver(ctx context.Context, handover planner.Handover) error
 }
 
 // Coordinator exists on every node, and is active during Run. It is safe for concurrent use.
 type Coordinator struct {
-	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
-	// LowDisks returns the nodes that should get none. Disks returns the state of all that are not
-	// sound. Set all three before Run.
+	// BalanceDelay is how long the nodes must have been unchanged before leaders are spread, or 0
+	// for never. LowDisks returns the nodes that should get none. Disks returns the state of all
+	// unhealthy disks. Set all three before Run.
 	BalanceDelay time.Duration
 	LowDisks     func() map[protocol.NodeID]bool
 	Disks        func() map[protocol.NodeID]disks.State
@@ -45,7 +47,7 @@ type Coordinator struct {
 	// ReplaceAfter is how long a node must be gone before its replicas are replaced, or 0 for
 	// never. Set it before Run.
 	ReplaceAfter time.Duration
-	// Lookup reports on the copies of a stream. Set it before Run.
+	// Lookup reports lag and damage of the copies of a stream. Set it before Run.
 	Lookup catalog.Lookup
 	// Balancing says when replicas are rebalanced, and Usage asks a node for the sizes of its replicas. Set
 	// both before Run.

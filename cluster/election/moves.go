@@ -20,9 +20,9 @@ type move struct {
 
 // The stages of a move, each with the condition that ends it.
 const (
-	stageHandover = iota // the old leader has stopped, and the heir holds all chunks (D4)
+	stageHandover = iota // the old leader has stopped, and its successor holds all chunks (D4)
 	stageGrant           // the next epoch is in the catalog
-	stageReports         // the voters have promised it and reported
+	stageReports         // the voters have accepted it and reported their logs
 	stageAssign          // the new leader is in the catalog, where clients find it
 	stageInstall         // the new leader confirms that it leads
 )

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// batchTimeout bounds one call of Fence or Install, which may open and sync many logs.
+	// batchTimeout bounds one call of Fence or Install, the election's requests to a node's
+	// replicas, which may open and sync many logs.
 	batchTimeout = 10 * time.Second
 	// handoverTimeout bounds how long a handover may block a stream's publishers.
 	handoverTimeout = 5 * time.Second

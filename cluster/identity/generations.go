@@ -19,7 +19,8 @@ import (
 // too. It has one line of JSON, and then a line with the CRC-32C of that JSON in hex.
 const generationFile = "generations"
 
-// Generation tells the states of one data directory apart. Its Number only rises.
+// Generation tells the states of one data directory apart. Its Number only rises. The other
+// nodes remember it, so they notice a node that starts from an old copy of its directory.
 type Generation struct {
 	Disk   string `json:"disk"`
 	Number uint64 `json:"number"`
@@ -109,7 +110,7 @@ func (g *Generations) Miss(number uint64) {
 	}
 }
 
-// Missed returns the highest number given to Miss that no Advance has settled, or 0.
+// Missed returns the highest number given to Miss that no Advance has cleared, or 0.
 func (g *Generations) Missed() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -117,8 +118,8 @@ func (g *Generations) Missed() uint64 {
 }
 
 // Advance begins a generation whose Number is above the last one, above settled, and at least floor.
-// It settles a Missed of up to settled. Own shows the generation only once it is durable, so
-// that no other node can know one that a power loss takes back.
+// It clears a Missed of up to settled. Own shows the generation only once it is durable, so that no
+// other node can know one that a power loss takes back.
 func (g *Generations) Advance(disk string, floor, settled uint64, checkDir func() error) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()

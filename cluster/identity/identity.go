@@ -31,7 +31,7 @@ type Identity struct {
 	Directory string `json:"directory,omitempty"`
 	// Since is a catalog version that listed the node with Disk, or 0 if none is known.
 	Since uint64 `json:"since,omitempty"`
-	// Stale means that the raft store dates from before the directory was replaced. The
+	// Stale means that the raft store dates from before the node ran with another directory. The
 	// node must delete the store before it joins again.
 	Stale bool `json:"stale,omitempty"`
 	// Founding means that this node began to found the cluster and may not have finished.

@@ -34,7 +34,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	if err := m.c.Raft.View().Admits(put.ID, put.Version); err != nil {
 		return tooOld{err}
 	}
-	founder := put.ID == id.Node && id.Founding // it is in raft before it is in the catalog
+	founder := put.ID == id.Node && id.Founding // a cluster's first node is in raft before it is in the catalog
 	switch old, ok := m.c.Raft.View().Node(put.ID); {
 	case a.Cluster != "" && a.Cluster != id.Cluster:
 		return fmt.Errorf("%w: node %q is of cluster %s, this is %s", metaraft.ErrOtherCluster, put.ID, a.Cluster, id.Cluster)
@@ -67,7 +67,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 
 // dropOldDisk removes a member from raft because it returns with another disk. Its votes and
 // entries were on the old one, so raft must add it as a new server. The PutNode that follows
-// makes its replicas non-voting (D1).
+// makes its replicas non-voting (rule D1 in replication/PROTOCOL.md).
 func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot string) error {
 	if node == m.c.Node {
 		return fmt.Errorf("%w: %q leads the metadata with another data directory", metaraft.ErrTwin, node)

@@ -26,7 +26,7 @@ import (
 // So the node takes part in nothing until a majority knows it by this directory. If another
 // directory has replaced this one, the node drops its metadata and joins again under a new disk
 // id. It keeps its streams' files, and the cluster keeps those replicas non-voting until they have
-// caught up (D1, D2).
+// caught up (rules D1, D2 in replication/PROTOCOL.md).
 //
 // The node that answers may be out of date too. The catalog's version tells which of two disks
 // is the newer one.
@@ -91,9 +91,9 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 	return unsure
 }
 
-// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot RPCs
-// also give the others the node's current address. It returns an ErrTwin if another process has the
-// node's name.
+// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot
+// RPCs (requests that need no link) also give the others the node's current address. It returns an
+// ErrTwin if another process has the node's name.
 func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id, others := l.Identity.Get(), l.Addresses.Others(l.Node)
 	records := map[protocol.NodeID]record{}
@@ -131,7 +131,8 @@ func silent(nodes []protocol.NodeID, records map[protocol.NodeID]record) []proto
 }
 
 // collectRecords asks every linked node and every known address once. When enough returns true, the
-// rest get answerTimeout, because one of them may know a newer generation. The only error is an ErrTwin.
+// rest get answerTimeout, because one of them may know that this directory is an old copy
+// (generation.go). The only error is an ErrTwin.
 func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]record, enough func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -25,8 +25,9 @@ type electorate struct {
 	up, lost func(protocol.NodeID) bool
 }
 
-// next returns the change that brings the voters closer to the wanted ones. A lost voter goes
-// first, which never costs a majority. A live one goes last, when its successor votes.
+// next returns the change that brings the voters closer to the wanted ones. A voter that has
+// been gone for too long goes first, which never costs a majority. A live one goes last, when
+// its successor votes.
 func (e *electorate) next() voterChange {
 	if i := slices.IndexFunc(e.voters, e.isLost); i >= 0 && len(e.voters) > votersMin {
 		return voterChange{demote, e.voters[i]}
@@ -88,7 +89,8 @@ func (e *electorate) eligible() (nodes []*catalog.Node) {
 	return nodes
 }
 
-// claim ranks the nodes of equally full racks. Lower is better.
+// claim ranks nodes for a vote when their racks have equally many: this node first, then
+// voters that are up, then voters that are down, then non-voters. Lower is better.
 func (e *electorate) claim(id protocol.NodeID) int {
 	switch {
 	case id == e.self:

@@ -30,7 +30,7 @@ const (
 )
 
 // Enter waits until the leader has admitted this node and the node has caught up with the
-// catalog. It first finishes a founding or a recovery.
+// catalog. It first finishes the founding of a new cluster, or a Recover.
 func (l *Local) Enter(ctx context.Context) error {
 	id := l.Identity.Get()
 	if id.Founding {
@@ -69,8 +69,8 @@ func (l *Local) Enter(ctx context.Context) error {
 	return err
 }
 
-// Register has the leader record this node with its current Endpoints. It uses one-shot RPCs, because a
-// removed node gets no link and must still learn why.
+// Register has the leader record this node with its current Endpoints. It uses one-shot RPCs, which
+// need no membership, because a removed node gets no link and must still learn why.
 func (l *Local) Register(ctx context.Context) error {
 	me := applicant{*l.self(), l.peers.boot, l.Identity.Get().Cluster}
 	for {

@@ -20,8 +20,8 @@ import (
 //	waiting ── sees enough, comes first ──► pledged to itself ── enough pledges ──► founds
 //	   └────── asked by a founder ────────► pledged to it ─────── it is a member ──► joins
 //
-// A founder gives up when it meets a founder with a lower name. Its supporters learn that at
-// their next one-shot RPC, and are free again.
+// A founder gives up when it meets a founder with a lower name. Its supporters learn that
+// the next time that they ask it, and are free again.
 
 var noPledge identity.Pledge
 

@@ -15,9 +15,10 @@ import (
 )
 
 // An earlier copy of a data directory has the right disk id, so comeback.go can't tell it from the
-// present one. Generations can. A node begins one at each start and stop, and every few seconds
-// while it writes. It syncs the number and then announces it, and the other nodes keep it. A node
-// that is remembered with a higher number than its directory has is outdated (outdated.go).
+// present one. A generation can: it is a rising number in the directory. A node begins a new one
+// at each start and stop, and every few seconds while it writes. It syncs the number and then
+// announces it, and the other nodes keep it. A node that is remembered with a higher number than
+// its directory has is outdated (outdated.go).
 //
 // The numbers follow the clock. Otherwise a copy that has run unnoticed would use them a second
 // time. A wrong clock does no harm, because they never fall.
@@ -43,8 +44,8 @@ type gap struct {
 	begun         bool // this process has begun a generation
 }
 
-// begin records the step to a new generation. Only the first step leaves a gap. A step that
-// settles an outdated directory closes it.
+// begin records the step to a new generation. Only the first step leaves a gap. The step
+// after the catalog has marked the directory as outdated closes it.
 func (g *gap) begin(from, to uint64, settles bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -88,8 +89,8 @@ func (l *Local) heard(from protocol.NodeID, body []byte) {
 	}
 }
 
-// advance begins a generation, and settles what was missed up to settled. It does nothing while a
-// node of an earlier release could not follow a catalog.MarkOutdated.
+// advance begins a generation, and forgets the missed generations up to settled. It does nothing
+// while a node of an earlier release could not follow a catalog.MarkOutdated.
 func (l *Local) advance(settled uint64) {
 	if settled == 0 && (!l.Identity.Get().Together || l.Raft.View().Agreed() < catalog.Release04) {
 		return
@@ -162,7 +163,7 @@ func (l *Local) WatchGenerations(ctx context.Context) {
 		l.logUnsaved(l.Generations.Save(l.Raft.CheckDir))
 		if l.peers.entered.Load() {
 			marking, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
-			_ = l.markOutdated(marking) // the next turn tries again
+			_ = l.markOutdated(marking) // the next iteration tries again
 			cancel()
 		}
 	}

@@ -26,7 +26,8 @@ type Joins struct {
 func (j Joins) Alone() bool { return len(j.Addresses) == 0 && j.Expect <= 1 }
 
 const (
-	// searchPause is the time between two rounds of one-shot RPCs.
+	// searchPause is the time between two rounds of one-shot RPCs, the requests that a node may
+	// send without being a member.
 	searchPause = 100 * time.Millisecond
 	// reportEvery is how often a waiting node logs what it waits for.
 	reportEvery = 5 * time.Second

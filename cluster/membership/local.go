@@ -64,7 +64,8 @@ type Local struct {
 	noted, linked metaraft.Signal
 }
 
-// New makes both sides of membership. Local answers one-shot RPCs at once, before raft is open.
+// New makes both sides of membership. Local answers one-shot RPCs (requests that need no
+// membership) at once, before raft is open.
 func New(config Config) (*Local, *Members) {
 	p := &peers{Config: &config, boot: identity.NewID()}
 	l := &Local{Config: &config, peers: p, members: newMembers(&config, p), noted: metaraft.NewSignal(), linked: metaraft.NewSignal()}
@@ -108,7 +109,7 @@ func (l *Local) nodesChanged(changes []catalog.Change) {
 		case member:
 			newDisk := l.Addresses.Peers()[n.ID].Disk != n.Disk
 			l.Addresses.Put(n.ID, identity.Peer{Address: n.Endpoints.Node, Disk: n.Disk, Version: view.Version()})
-			if newDisk { // a crash must not make this node vouch for the old disk
+			if newDisk { // a crash must not make this node confirm the other node's old data directory
 				l.SaveAddresses()
 			}
 			l.Connect(n.ID)

@@ -180,7 +180,8 @@ func (m *Members) Remove(ctx context.Context, nodes ...protocol.NodeID) error {
 }
 
 // removeAllHere drains the nodes first, so that no replica is copied from one of them to another.
-// Each mark is a command of its own. After an error some may be set, and a repetition sets the rest.
+// Each node is marked by a command of its own. After an error some may be set, and a repetition sets
+// the rest.
 func (m *Members) removeAllHere(ctx context.Context, nodes []protocol.NodeID) error {
 	if err := m.CanRemove(nodes...); err != nil {
 		return err

@@ -24,7 +24,8 @@ type Network interface {
 	// Belong sets this node's cluster. Links and raft's connections work only afterwards.
 	// A change breaks the links.
 	Belong(cluster string)
-	// OneShotRPC sends a question to whichever node is at an address.
+	// OneShotRPC sends a question to whichever node is at an address. It needs neither a link
+	// nor membership.
 	OneShotRPC(ctx context.Context, addr string, question []byte) ([]byte, error)
 	// Connect keeps a link to a node until Forget.
 	Connect(node protocol.NodeID)
@@ -63,7 +64,9 @@ func (l *Local) Address(node protocol.NodeID) (string, error) {
 	return "", fmt.Errorf("%w, and so is its address", nodeMissing(node))
 }
 
-// Member implements Host. A node without a catalog accepts every node of its cluster.
+// Member implements Host. It accepts the nodes in the catalog or the address book. A node
+// that is still joining has neither, and the leader must connect to it to send the catalog.
+// So it accepts every node of its cluster.
 func (l *Local) Member(node protocol.NodeID) error {
 	view, peers := l.Raft.View(), l.Addresses.Peers()
 	_, known := peers[node]

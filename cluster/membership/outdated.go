@@ -13,10 +13,10 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// An outdated node lacks votes, entries and messages that it has acknowledged. It keeps its raft closed
-// until the others have committed a catalog.MarkOutdated without it. That makes its replicas non-voting.
-// It also proves that a majority of the others holds every earlier entry, so the node's old log can no
-// longer decide an election.
+// An outdated node runs on an old copy of its data directory, so it lacks votes, entries and messages
+// that it has acknowledged. It keeps its raft closed until the others have committed a
+// catalog.MarkOutdated without it. That makes its replicas non-voting. It also proves that a majority
+// of the others holds every earlier entry, so the node's old log can no longer decide an election.
 //
 // The others can't do that if they are outdated too, as after a restore of snapshots that were
 // taken one after the other. Once every member answers, the outdated ones then open their rafts
@@ -31,8 +31,9 @@ const (
 	turnTimeout = 3 * time.Second
 )
 
-// turnOf returns an outdated node's place among those that open their rafts unmarked, from 1. It
-// returns 0 if the node must wait: a missing member may have newer data, or the others can do without it.
+// turnOf returns an outdated node's place among those that open their rafts without a MarkOutdated,
+// from 1. It returns 0 if the node must wait: a missing member may have newer data, or the others can
+// do without it.
 func turnOf(self protocol.NodeID, others []protocol.NodeID, records map[protocol.NodeID]record) int {
 	turn, needed := 1, len(others) < 2
 	for _, node := range others {
@@ -51,7 +52,8 @@ func turnOf(self protocol.NodeID, others []protocol.NodeID, records map[protocol
 	return turn
 }
 
-// noticeOutdated compares this directory's generation with what the other nodes remember.
+// noticeOutdated compares this directory's generation, a number that rises while the node
+// runs, with what the other nodes remember.
 func (l *Local) noticeOutdated(records map[protocol.NodeID]record) {
 	own := l.peers.generation()
 	for node, r := range records {

@@ -17,7 +17,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// The questions of a one-shot RPC.
+// The questions of a one-shot RPC: a single request on its own connection, which needs no
+// membership.
 const (
 	askHello  = "hello"  // who are you?
 	askPledge = "pledge" // may I found a cluster with you?
@@ -68,7 +69,8 @@ type response struct {
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
 	// You is the asker's entry in the responder's address book.
 	You identity.Peer `json:"you,omitzero"`
-	// YourGeneration is the newest generation that the asker has announced to the responder.
+	// YourGeneration is the newest generation that the asker has announced to the responder. A
+	// generation is a rising number that reveals an old copy of a data directory.
 	YourGeneration identity.Generation `json:"your_generation,omitzero"`
 }
 

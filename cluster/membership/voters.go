@@ -26,7 +26,7 @@ func (m *Members) Wake() { m.wake.Notify() }
 // Run keeps raft's servers equal to the catalog's nodes while this node leads. It makes one
 // change at a time, and decides each from the current state.
 func (m *Members) Run(ctx context.Context) {
-	goneSince := map[protocol.NodeID]time.Time{} // counts from this term on, as for replicas
+	goneSince := map[protocol.NodeID]time.Time{} // counts from when this node became leader
 	for tick := time.Tick(votersCheckEvery); ; {
 		away := m.c.Presence.Away(goneSince, time.Now())
 		lost := func(n protocol.NodeID) bool {

@@ -12,14 +12,15 @@ import (
 
 // This file takes a user's name to the leader, and gets users' changes into the node's log.
 
-// onBehalf is the request of MethodOnBehalf: another request, with the actor of its context.
+// onBehalf is the request of MethodOnBehalf: another request, with the user who makes it
+// (the actor).
 type onBehalf struct {
 	By      catalog.Actor   `json:"by"`
 	Method  uint16          `json:"method"`
 	Request json.RawMessage `json:"request"`
 }
 
-// actorOf returns the actor of a context, once all members know actors.
+// actorOf returns the actor of a context, once the releases of all members support actors.
 func (r *Raft) actorOf(ctx context.Context) (by catalog.Actor, named bool) {
 	if r.View().KeepsEvents() {
 		by = actor.Of(ctx)
@@ -47,9 +48,9 @@ func (r *Raft) serveOnBehalf(ctx context.Context, body []byte) (any, error) {
 	return handle(actor.With(ctx, q.By), q.Request)
 }
 
-// LogUnrecorded runs a change. If a user makes it and the catalog keeps no events yet, LogUnrecorded
-// logs those that the bodies would cause. Propose does that by itself, so only a change that
-// the leader proposes needs this call.
+// LogUnrecorded runs a change. If a user makes it and the catalog has no audit log yet, because a
+// member runs an older release, LogUnrecorded logs those that the bodies would cause. Propose does
+// that by itself, so only a change that the leader proposes needs this call.
 func (r *Raft) LogUnrecorded(ctx context.Context, change func(context.Context) error, bodies ...catalog.Body) error {
 	view, by := r.View(), actor.Of(ctx)
 	if by == (catalog.Actor{}) || view.KeepsEvents() {

@@ -17,11 +17,13 @@ type machine struct {
 	failed  func(error)
 	state   *catalog.State
 	applied uint64 // index of the last entry in state
-	// published is the index that an earlier raft instance has brought the view to. The
-	// machine publishes nothing while it replays the entries before it.
+	// published is the index that an earlier raft instance has brought the view (the catalog
+	// that readers see) to. The machine publishes nothing while it replays the entries before
+	// it.
 	published uint64
 	broken    error // once set, nothing more is applied
-	// logEvent, if set, gets the events after the index logged. Earlier entries are a replay.
+	// logEvent, if set, gets the audit events after the index logged. Earlier entries are a
+	// replay.
 	logEvent func(*catalog.Event)
 	logged   uint64
 }

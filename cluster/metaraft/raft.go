@@ -102,9 +102,10 @@ func New(life context.Context, config Config) *Raft {
 	return r
 }
 
-// Open opens the store and starts raft. A founder bootstraps an empty store, and a joining
-// node waits for a leader to fill it. For any other node an empty store means lost data.
-// Once the store has proven sound, Open calls connect for each other known member.
+// Open opens the store and starts raft. A new cluster's first node bootstraps an empty
+// store, and a joining node waits for a leader to fill it. For any other node an empty store
+// means lost data. Once the store has proven sound, Open calls connect for each other known
+// member.
 func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err error) {
 	if r.store, err = raftstore.Open(r.config.Dir, r.raftLogger(), r.FailDisk); err != nil {
 		return err

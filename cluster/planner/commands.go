@@ -16,8 +16,8 @@ type Command struct {
 	Streams []chunk.Incarnation
 }
 
-// Commands returns the commands of a round. The caller proposes them one after the other, and
-// starts no Round meanwhile.
+// Commands returns the commands of a round, one pass of the Planner. The caller proposes them
+// one after the other, and starts no Round meanwhile.
 func Commands(steps *Steps) []Command {
 	if steps.Balanced != 0 { // it comes alone
 		return []Command{{Body: &catalog.EndBalance{Order: steps.Balanced}}}
@@ -50,7 +50,7 @@ func split[T any](items []T, stream func(T) chunk.Incarnation, body func([]T) ca
 }
 
 // CommandAnswered records a command's result, and tells whether any part was refused. A refused
-// stream has changed since the round saw it, so it is due again.
+// stream has changed since the round saw it, so the next round looks at it again.
 func (p *Planner) CommandAnswered(c Command, result catalog.Result) (refused bool) {
 	for i, o := range result.Outcomes {
 		if o.Refusal != nil {

@@ -15,8 +15,8 @@ func (g *Elections) SeeDisk(node protocol.NodeID, s disks.State) { g.disks[node]
 func (g *Elections) Disk(node protocol.NodeID) disks.State { return g.disks[node] }
 
 // relieve asks a leader whose disk is full to hand over, if a majority of the voters has free space
-// (G4). Neither a pin nor an operator's transfer prevents that. relieve returns false if the
-// leader has no such reason to go.
+// (rule G4 in replication/PROTOCOL.md). Neither a pinned leader nor an operator's transfer prevents
+// that. relieve returns false if the leader has no such reason to go.
 func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	if !d.elections.Disk(s.Leader.Node).Is(disks.Full) || d.state.Agreed() < catalog.Release03 {
 		return false
@@ -38,7 +38,7 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	case len(d.elections.handing) >= handoversMax:
 		d.wake(s, d.now+deferral)
 	default:
-		// A handover fails if its heir lags, so each attempt takes the next one.
+		// A handover fails if its target lags, so each attempt takes the next candidate.
 		d.steps.Handovers = append(d.steps.Handovers, d.elections.BeginHandover(s, heirs[p.reliefs%len(heirs)]))
 		p.reliefs++
 	}

@@ -24,8 +24,9 @@ func (p Presence) String() string { return [...]string{"up", "gone"}[p] }
 
 // The coordinator's waits, in ticks (milliseconds).
 const (
-	// fenceTimeout is how long an election with a majority of reports waits
-	// for the voters that are up and have not reported: one may hold more.
+	// fenceTimeout is how long an election with a majority of reports waits for the voters that
+	// are up and have not reported: one may hold more. A fence is the request that makes a
+	// replica refuse older epochs and report the end of its log.
 	fenceTimeout protocol.Tick = 100
 	// placeTimeout is how long a stream's first election waits for the preferred node. It
 	// delays only the creator. With a shorter wait, a node with a slow disk would lead
@@ -68,20 +69,22 @@ type election struct {
 	retry   protocol.Tick // the earliest time for the next attempt
 	pause   protocol.Tick // the next pause
 	reliefs int           // handovers that were begun for a full disk
-	// inheritance is for the winner, once there is one.
+	// inheritance is what the winner gets from the other reports: the log start and unwritten
+	// stored offsets.
 	inheritance protocol.Inheritance
 
 	installing bool // the leader is being told
 	installed  bool // the leader said that it leads
 	over       bool // the leader said that it does not, or no longer
 	// passed is the handover that ended this epoch, and before is the one that ended the
-	// previous epoch (D4). Each is zero if there was none.
+	// previous epoch (rule D4 in replication/PROTOCOL.md). Each is zero if there was none.
 	passed, before succession
 }
 
-// succession is a finished handover. All chunks of the old leader are committed and
-// durable at the heir, and it accepts no more messages. So no third replica holds more
-// than these two. Only the old leader has the offsets that were stored since.
+// succession is a finished handover. All chunks of the old leader are committed and durable
+// at its successor (the heir), and the old leader accepts no more messages. So no third
+// replica holds more than these two. Only the old leader has the offsets that were stored
+// since.
 type succession struct{ from, to protocol.NodeID }
 
 type refusal struct {

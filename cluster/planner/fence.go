@@ -16,9 +16,10 @@ import (
 
 // The coordinator sends three kinds of request to the replicas of a node.
 //
-// A fence makes replicas promise a new epoch and report. An installation tells a replica
-// that it leads. A handover makes a leader step down for another one. This file encodes
-// those requests and their answers. Package election asks, and the node answers.
+// A fence makes replicas refuse all epochs below a new one, and report the ends of their
+// logs. An installation tells a replica that it leads. A handover makes a leader step down
+// for another one. This file encodes those requests and their answers. Package election
+// asks, and the node answers.
 //
 // The layouts are in replication/PROTOCOL.md, "Requests to replicas". Read FenceAnswer
 // first, then the Encode functions; testdata has a golden body for each.

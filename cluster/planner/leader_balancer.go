@@ -21,15 +21,16 @@ const (
 	failureDelays = 10
 )
 
-// balancer spreads leaders over the nodes once the cluster has been calm for a delay.
+// balancer spreads leaders over the nodes once those have been unchanged for a delay.
 //
 // A move is a single handover that is not recorded in the catalog. So it never overwrites an
 // operator's transfer, and nobody repeats it if it fails. The balancer need not know which
 // replicas are in sync: a leader hands over only to a replica that has its whole log, and it
-// keeps accepting messages until that replica has caught up (D4).
+// keeps accepting messages until that replica has caught up (rule D4 in
+// replication/PROTOCOL.md).
 type balancer struct {
 	disturbed bool                     // since the last call
-	fit       map[protocol.NodeID]bool // whether each member may get leaders
+	fit       map[protocol.NodeID]bool // whether each member may get leaders: up, not draining, and with a healthy disk
 	calmAt    protocol.Tick            // nothing moves before this time
 	nextAt    protocol.Tick            // the streams are not examined before this time
 	streams   map[chunk.Incarnation]history
@@ -153,7 +154,8 @@ func (b *balancer) destination(s *catalog.Stream) protocol.NodeID {
 }
 
 // bestMove returns a stream's index and its next leader, or "" if no move helps. Pinned leaders
-// return to their nodes first. Any other move has a gain, so the moves come to an end.
+// return to their nodes first. Otherwise it takes the move that evens out the leader counts
+// most. Each has a gain, so the moves come to an end.
 func bestMove(streams []*catalog.Stream, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) (at int, to protocol.NodeID) {
 	best := 0
 	for i, s := range streams {

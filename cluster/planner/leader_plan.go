@@ -42,7 +42,8 @@ func BalanceLeaders(s *catalog.State, up func(protocol.NodeID) bool) []catalog.T
 	return transfers
 }
 
-// least returns the eligible node to which a leader would best move, or at if there is none.
+// least returns the eligible node to which a move evens out the leader counts most, or at if
+// there is none.
 func least(s *catalog.Stream, at protocol.NodeID, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {

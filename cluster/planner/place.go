@@ -131,7 +131,8 @@ func (p *Placer) fill(n *catalog.Node) float64 {
 	return 0
 }
 
-// best returns the next node for a stream that has some already.
+// best returns the next node for a stream that has some already, by the order that Place
+// describes.
 func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64) *catalog.Node {
 	var best *catalog.Node
 	var lowest [7]float64
@@ -157,7 +158,8 @@ func (p *Placer) best(chosen []*catalog.Node, local protocol.NodeID, salt uint64
 	return best
 }
 
-// leader returns the node among the chosen for the leader.
+// leader returns the node among the chosen for the leader. It prefers a healthy node, then
+// local, then the one with the fewest leaders.
 func (p *Placer) leader(chosen []*catalog.Node, local protocol.NodeID, salt uint64) protocol.NodeID {
 	return slices.MinFunc(chosen, func(a, b *catalog.Node) int {
 		return cmp.Or(

@@ -58,7 +58,7 @@ func (p *Planner) Leads(s *catalog.Stream) bool {
 	return p.elections.IsInstalled(s.Incarnation, s.Epoch)
 }
 
-// Touch makes streams due.
+// Touch has the next Round look at streams.
 func (p *Planner) Touch(streams ...chunk.Incarnation) {
 	for _, i := range streams {
 		p.due[i] = true
@@ -125,7 +125,8 @@ func (p *Planner) Resigned(view *catalog.State, stream chunk.Incarnation, epoch 
 	p.Touch(stream)
 }
 
-// FenceAnswered records a node's report. After an error the node is asked again later.
+// FenceAnswered records a node's answer to a fence, the election's request to promise an
+// epoch and report the end of its log. After an error the node is asked again later.
 func (p *Planner) FenceAnswered(node protocol.NodeID, q FenceRequest, a FenceAnswer, now protocol.Tick) {
 	if a.Err == nil {
 		p.elections.Reported(a.Report)
@@ -135,8 +136,8 @@ func (p *Planner) FenceAnswered(node protocol.NodeID, q FenceRequest, a FenceAns
 	p.Touch(q.Stream.Incarnation)
 }
 
-// InstallAnswered records a new leader's answer. ErrVoid ends the epoch (A5). After any
-// other error the installation is repeated later.
+// InstallAnswered records a new leader's answer. ErrVoid ends the epoch (rule A5 in
+// replication/PROTOCOL.md). After any other error the installation is repeated later.
 func (p *Planner) InstallAnswered(view *catalog.State, a protocol.Assignment, err error, now protocol.Tick) {
 	switch s, ok := view.Incarnation(a.Stream); {
 	case err == nil:

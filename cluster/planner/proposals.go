@@ -9,13 +9,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Proposals queues what the replicas of one node ask of the metadata (D1, D2, D3). It
-// keeps one proposal of each kind for each replica.
+// Proposals queues what the replicas of one node ask of the metadata (rules D1, D2, D3 in
+// replication/PROTOCOL.md). It keeps one proposal of each kind for each replica.
 type Proposals struct {
 	node    protocol.NodeID
 	waiting map[proposalKey]protocol.Proposal
-	// settled is the newest configuration that a stream's leader on this node
-	// called settled, and its epoch.
+	// settled is the newest configuration that a stream's leader on this node called settled,
+	// and its epoch. Settled means that a majority of its voters holds the leader's commit, so
+	// the voters may change again.
 	settled map[chunk.Incarnation]settlement
 }
 
@@ -44,7 +45,8 @@ func NewProposals(node protocol.NodeID) *Proposals {
 }
 
 // Add queues a new or a retried proposal. A retried one may be outdated, so the settled
-// configuration only moves forward, and so does the registration that is to be replaced.
+// configuration only moves forward, and so does the registration (the number of a replica's
+// entry in the catalog) that is to be replaced.
 func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 	at := w.settled[stream]
 	if p.Kind == protocol.ProposeSettled && (p.Epoch > at.epoch || p.Epoch == at.epoch && p.Config > at.version) {
@@ -112,7 +114,7 @@ func Registrations(view *catalog.State, node protocol.NodeID, list []Proposal) (
 	return body, asked
 }
 
-// Clearings builds the command that lets caught-up replicas count again (D2). A leader
+// Clearings builds the command that lets caught-up replicas vote again (D2). A leader
 // repeats a refused proposal if it still applies.
 func Clearings(list []Proposal) *catalog.ClearReplicas {
 	body := &catalog.ClearReplicas{}
@@ -124,10 +126,10 @@ func Clearings(list []Proposal) *catalog.ClearReplicas {
 	return body
 }
 
-// VoterChanges builds the command that promotes caught-up learners and demotes leaving
-// voters. It changes one voter for each stream, only from a settled configuration (D3),
-// and only if a majority of good copies remains. A refusal means that the stream has changed, which
-// Changed notices.
+// VoterChanges builds the command that promotes caught-up learners and demotes leaving voters. It
+// changes one voter for each stream, only from a settled configuration (D3), and only if a majority
+// of good copies (in sync and undamaged) remains. A refusal means that the stream has changed,
+// which Changed notices.
 //
 // A leader says only once that its voters are settled, so the caller must queue such
 // proposals again: those in settled if the command fails, and those in later always. The

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// These constants throttle rebalancing. Every running copy counts towards the limits, so rebalancing
-// waits for repairs and leaves capacity for them.
+// These constants throttle rebalancing. Every replica that is being copied to a node counts towards
+// the limits, so rebalancing waits for repairs and leaves capacity for them.
 const (
 	// movesMax copies may run to one node, and as many from the leaders of one node.
 	movesMax = catalog.LearnersMax / 2
@@ -65,7 +65,8 @@ func (o *offer) keepsRacks(from, to *load) bool {
 	return more <= 0
 }
 
-// route is the way from a node to a rack. It is barred if it would crowd the rack for all offers.
+// route is a move from a node to a rack. It is barred if, for every replica that the node offers,
+// more of that stream's replicas would share a rack.
 type route struct {
 	from *load
 	rack string
@@ -253,7 +254,8 @@ func (e *rebalancer) acrossTheMean(measure func(*load) float64) func(from, to *l
 	}
 }
 
-// moveBest moves the replica that rate likes best, and tells whether it rated any above 0.
+// moveBest moves the replica to which rate gives the highest score, and tells whether it
+// rated any above 0.
 func (e *rebalancer) moveBest(from, to *load, rate func(offer) float64) bool {
 	if from == to || e.eligibility[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
 		return false

@@ -14,7 +14,8 @@ type Eligibility uint8
 const (
 	// NodeReady: the node is up and has free space.
 	NodeReady Eligibility = iota
-	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is sick.
+	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is
+	// unhealthy.
 	NodeUnfit
 	// NodeFull: the node is up, but has too little free space. The copies that run to it are given up.
 	NodeFull
@@ -42,7 +43,7 @@ const (
 //	two in one rack, and a free one → move one there, unless they were placed by hand
 //	uneven nodes                    → move one, as far as RebalanceOptions allow (rebalance.go)
 //
-// The old replica of a move leaves only when the new one counts (NextChange). A stream without a
+// The old replica of a move leaves only when the new one votes (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
 func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, rebalance RebalanceOptions) Steps {
 	if s.Agreed() < catalog.Release03 {
@@ -96,7 +97,7 @@ type reconciler struct {
 	paced       bool                       // false in a plan of all moves
 	steps       Steps
 
-	copying          int                        // learners that are being filled
+	copying          int                        // learners (new replicas without a vote) that are catching up
 	filling, feeding map[protocol.NodeID]copies // those learners, by their own node and by their leader's node
 	weighed          *scale                     // read it with weigh
 }
@@ -232,7 +233,9 @@ func (r *reconciler) rackmates(s *catalog.Stream, n *catalog.Node, but protocol.
 	return mates
 }
 
-// missedLeast returns the node of the staying replica that a stream can best do without.
+// missedLeast returns the node of the staying replica that a stream can best do without. It
+// prefers one that is down, lagging or damaged, then one that shares a rack, then one on a
+// draining node. Among equals it spares the pinned node and the leader.
 func (r *reconciler) missedLeast(s *catalog.Stream, v catalog.Survey) protocol.NodeID {
 	staying := slices.DeleteFunc(slices.Clone(s.Replicas), func(x catalog.Replica) bool { return x.Leaving })
 	return slices.MaxFunc(staying, func(a, b catalog.Replica) int {
@@ -260,7 +263,8 @@ func (r *reconciler) drained(id protocol.NodeID) int {
 	return 0
 }
 
-// uselessness ranks a replica for removal. It is 0 for a good copy.
+// uselessness ranks a replica for removal. It is 0 for a voter that is up, in sync and
+// undamaged.
 func (r *reconciler) uselessness(x catalog.Replica, v catalog.Survey) int {
 	switch {
 	case r.eligibility[x.Node] == NodeLost:

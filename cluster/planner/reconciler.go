@@ -32,7 +32,7 @@ type Reconciler struct {
 	ReplaceAfter protocol.Tick
 	// SteadyAfter is how long a node must be up before it gets a replica.
 	SteadyAfter protocol.Tick
-	// Lookup, if set, reports on the copies of a stream that has too many.
+	// Lookup, if set, reports lag and damage of the copies of a stream that has too many.
 	Lookup catalog.Lookup
 	Balancing
 
@@ -177,7 +177,7 @@ func (r *Reconciler) rebalanceOptions(view *catalog.State, now protocol.Tick) Re
 
 // doneOrder is called when nothing is to move. It returns the operator's order to balance, unless
 // a node or a stream may yet allow further moves. Otherwise it returns 0. So the order stays open
-// while a node is down, drained or unfit.
+// while a node is down, drained or unable to take replicas.
 func (r *Reconciler) doneOrder(view *catalog.State) uint64 {
 	order := view.Balancing().Order
 	if order == 0 || !r.sizes.Shows(order) {

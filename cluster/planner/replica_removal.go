@@ -9,7 +9,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// move replaces the replicas on leaving nodes, and removes retired learners.
+// move replaces the replicas on leaving nodes, and removes the replicas that are marked as
+// leaving and have no vote (learners).
 func (d *decider) move(s *catalog.Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
@@ -55,8 +56,8 @@ func (d *decider) replace(s *catalog.Stream, node protocol.NodeID, stay int) {
 }
 
 // place chooses a node for another replica. ok is false if there is no candidate. to is "" if those
-// with the best disks and racks have too many learners now. The copy waits for these, because
-// it would have to move again from a worse one.
+// with the healthiest disks and least used racks have too many learners now. The copy waits for
+// these, because it would have to move again from a worse one.
 func (d *decider) place(s *catalog.Stream) (to protocol.NodeID, ok bool) {
 	var staying, free []*catalog.Node
 	for _, r := range s.Replicas {
@@ -106,11 +107,12 @@ func (d *decider) takers() []taker {
 	return d.known
 }
 
-// NextChange returns the next demotion that a stream's leader should propose, or nil.
-// settled is the configuration version that the leader knows to be settled (D3). Leaving
-// voters become learners once no replica is joining, and the leader goes last. A voter
-// stays while it is needed for a majority of good copies (D5); blocked reports that. Promotions come from
-// the protocol, which knows when a learner has caught up.
+// NextChange returns the next demotion that a stream's leader should propose, or nil. settled is the
+// configuration version that the leader knows to be settled: a majority of its voters holds the commit
+// (rule D3 in replication/PROTOCOL.md). Leaving voters become learners once no replica is joining, and
+// the leader goes last. A voter stays while it is needed for a majority of in-sync, undamaged copies
+// (D5); blocked reports that. Promotions come from the protocol, which knows when a learner has caught
+// up.
 func NextChange(s *catalog.Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool, lookup catalog.Lookup) (next *catalog.VoterChange, blocked bool) {
 	if s.Leader.Node != leader || settled != s.ConfigVersion ||
 		slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return !r.Voter && !r.Leaving }) {

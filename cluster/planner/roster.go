@@ -13,9 +13,10 @@ import (
 
 // This file decides which streams should have a replica on one node.
 //
-// The catalog places replicas, but this node's copy of it may lag. A fence from the
-// coordinator therefore carries its stream, and the newer of the two states counts.
-// A Roster only decides. Package hosting and the simulator act on its answers.
+// The catalog places replicas, but this node's copy of it may lag. A fence, the
+// coordinator's request that begins an election, therefore carries its stream, and the newer
+// of the two states counts. A Roster only decides. Package hosting and the simulator act on
+// its answers.
 
 // Roster is what one node knows about streams beyond its view of the catalog. It has no
 // lock. A nil view stands for a catalog that is not open yet.

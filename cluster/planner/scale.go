@@ -123,7 +123,8 @@ func (k *scale) cost(n *load, bytes float64) float64 {
 	return k.perByte*bytes*space{n.capacity, n.bytes + bytes/2}.fill() + k.perReplica*n.replicas
 }
 
-// cheapest returns the best of some nodes for another replica of a stream.
+// cheapest returns the node on which another replica of a stream adds least to the
+// unevenness. Nodes that it would fill beyond fillHigh come last.
 func (k *scale) cheapest(s *catalog.Stream, nodes []*catalog.Node) protocol.NodeID {
 	size := k.size(s)
 	return slices.MinFunc(nodes, func(x, y *catalog.Node) int {

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// FenceRequest asks a replica to promise an epoch and to report (A2, A3).
+// FenceRequest asks a replica to refuse all epochs below a new one, and to report the end of
+// its log (rules A2, A3 in replication/PROTOCOL.md).
 type FenceRequest struct {
 	Stream *catalog.Stream // as it was when the epoch was granted; Epoch is the one to promise
 }
@@ -158,7 +159,8 @@ func (d *decider) led(s *catalog.Stream) {
 	}
 }
 
-// clearLeader lets a sole voter count again once it leads. No other replica can vouch for it (D2).
+// clearLeader ends the NonVoting flag of a sole voter once it leads. No other leader could confirm
+// that it has caught up (D2).
 func (d *decider) clearLeader(s *catalog.Stream) {
 	if r, _ := s.Replica(s.Leader.Node); r.NonVoting || r.Chosen {
 		d.steps.Cleared = append(d.steps.Cleared, catalog.Cleared{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration, Epoch: s.Epoch})

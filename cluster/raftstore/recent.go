@@ -23,7 +23,8 @@ const (
 	recentBytes = 256 << 10
 )
 
-// generationKey names the generation among the votes.
+// generationKey is the key, in raft's stable store, of the generation: the number that valid
+// records of RecentFile carry.
 var generationKey = []byte("RecentGeneration")
 
 // database is bbolt's store, or a test's.

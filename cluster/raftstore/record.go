@@ -53,8 +53,9 @@ func recordAt(file []byte, at int) (generation uint64, body []byte, ok bool) {
 	return binary.BigEndian.Uint64(b[4:]), b[recordHead:end], true
 }
 
-// decodeRecords returns the entries of a generation, and where its records end. A record is synced
-// before the next one is written, so a crash can tear only the last. A record behind a gap is damage.
+// decodeRecords returns the entries of a generation (one use of the file, until it is emptied), and
+// where its records end. A record is synced before the next one is written, so a crash can tear only
+// the last. A record after an invalid one is damage.
 func decodeRecords(file []byte, generation uint64) (entries []raft.Log, end int, err error) {
 	end = recordsStart
 	for at := end; at < len(file); at += recordAlign {
