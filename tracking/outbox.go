@@ -12,10 +12,11 @@ import (
 type Nanos int64
 
 const (
-	// HoldFor is how long a node holds an offset store that no leader has taken. An election or a broken
-	// link that lasts longer has sent the client to another node.
+	// HoldFor is how long a node holds an offset store (an offset commit) that no leader has taken. An
+	// election or a broken link that lasts longer has sent the client to another node.
 	HoldFor Nanos = 60e9
-	// HeldMax bounds the references in an Outbox, to about 30 MB with the longest names.
+	// HeldMax bounds the references (consumer names) in an Outbox, to about 30 MB with the
+	// longest names.
 	HeldMax = 65_536
 
 	// freshFor is how long a store may wait and still be sent without its time.
@@ -70,7 +71,7 @@ type Batch struct {
 type BatchOutcome uint8
 
 const (
-	// Taken: the leader has stored all offsets that were not overtaken.
+	// Taken: the leader has stored all offsets that were not overtaken by a newer change.
 	Taken BatchOutcome = iota
 	// Paused: the leader is handing over. It may yet go on to lead.
 	Paused
@@ -87,14 +88,14 @@ const (
 // Receipt answers a batch.
 type Receipt struct {
 	Verdict BatchOutcome
-	// Clock is the leader's clock. For a fresh batch, it is the position of the last store, or 0.
+	// Clock is the leader's clock. For a fresh batch, it is the reading at the last store, or 0.
 	Clock uint64
 	// Overtaken lists, ascending, the stores after which the reference may have changed.
 	Overtaken []int
 }
 
 // Outbox holds the last store of each reference that this node's clients have made, until a
-// leader has taken it (F8). The zero value is ready.
+// leader has taken it (rule F8 in replication/PROTOCOL.md). The zero value is ready.
 //
 // StoreOffset has no answer, so a client can't repeat a store that meets an election. The node
 // must do that. But the client may have gone on through another node meanwhile, and an operator

@@ -2,7 +2,7 @@ package tracking
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Reference is the leader's view of a stored offset, for operators.
+// Reference is the leader's view of a consumer name's stored offset, for operators.
 type Reference struct {
 	Ref    string
 	Offset chunk.Offset
@@ -12,8 +12,8 @@ type Reference struct {
 	Pending bool
 }
 
-// References lists every reference that has an offset, by (epoch, version). Pending updates
-// override the state.
+// References lists every reference that has an offset, in the order of their last updates.
+// Pending updates override the state.
 func (p *Pending) References(s *State) []Reference {
 	list := make([]Reference, 0, s.offsets.len()+p.updates.len())
 	s.storedAndPending(p, func(e *entry[stored]) {

@@ -10,8 +10,8 @@ import (
 // Pacing sets the budget and the intervals. A zero field takes the default;
 // times are in milliseconds.
 type Pacing struct {
-	// RatioPPM is the share of user bytes that tracking may take, in millionths:
-	// 20,000, i.e. 2 %.
+	// RatioPPM is the share of user bytes that stored offsets may take, in millionths: 20,000,
+	// i.e. 2 %.
 	RatioPPM int64
 	// FloorBytesPerSecond is the budget earned even without messages: 1,024.
 	FloorBytesPerSecond int64
@@ -62,7 +62,8 @@ func (c Pacing) Validate() error {
 	return nil
 }
 
-// Action is what to do with the pending updates.
+// Action is what to do with the pending updates: the stored offsets that are not in the log
+// yet.
 type Action uint8
 
 const (
@@ -70,7 +71,7 @@ const (
 	Wait Action = iota
 	// Ride: put them into the trailer of the user chunk being written.
 	Ride
-	// WriteDelta: write a delta chunk.
+	// WriteDelta: write a delta chunk, which holds only them.
 	WriteDelta
 )
 

@@ -8,16 +8,17 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Outcome says how a store changed a reference's offset.
+// Outcome says how a store (an offset commit) changed the offset of a reference (a consumer
+// name).
 type Outcome uint8
 
 const (
 	// Same: the reference has this value already; only its time moves.
 	Same Outcome = iota
-	// Forward: the value waits to be written, under the budget.
+	// Forward: the value waits to be written, when the Pacer allows.
 	Forward
-	// Back: the offset decreased and must be written at once (F6). If it were lost, the consumer
-	// would skip messages.
+	// Back: the offset decreased and must be written at once (rule F6 in
+	// replication/PROTOCOL.md). If it were lost, the consumer would skip messages.
 	Back
 )
 
@@ -66,7 +67,8 @@ func (p *Pending) Dropped() uint64 { return p.dropped }
 // Version returns the newest version of the leader's epoch, for a later AppendSince.
 func (p *Pending) Version() uint64 { return p.version }
 
-// Skip gives out a version without an update.
+// Skip gives out a version without an update. That tells the followers of a store that has
+// changed no value.
 func (p *Pending) Skip() { p.version++ }
 
 // Lookup returns a reference's pending update.
@@ -296,9 +298,9 @@ func (p *Pending) cover(ref []byte, epoch chunk.Epoch, version uint64) {
 	}
 }
 
-// ForBarrier empties the set and returns the updates that a new leader writes into its barrier
-// chunk. These are the updates from epochs after the tail's, and those from the tail's epoch that s
-// lacks. If they exceed one chunk, the oldest are dropped.
+// ForBarrier empties the set and returns the updates that a new leader writes into its first chunk,
+// the barrier. These are the updates from epochs after the tail's, and those from the tail's epoch
+// that s lacks. If they exceed one chunk, the oldest are dropped.
 func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	var out []Update
 	capacity := chunk.TrailerLengthMax

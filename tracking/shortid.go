@@ -3,8 +3,9 @@ package tracking
 import "github.com/millrace/millrace/segstore/chunk"
 
 const (
-	// shortRefLengthMin is the least length of a reference that gets a short id
-	// within a segment: shorter ones would save next to nothing (F7).
+	// shortRefLengthMin is the least length of a reference (a publisher name) that gets a short
+	// id within a segment: shorter ones would save next to nothing (rule F7 in
+	// replication/PROTOCOL.md).
 	shortRefLengthMin = 12
 	// shortIDsMax bounds the ids of one segment; later references are written
 	// in full.
@@ -16,7 +17,8 @@ const (
 // start anew at each segment start, so a reader that starts there has them all.
 type shortIDs struct {
 	refs []string // by id
-	// valid is false after a gap inside of a segment: definitions may be missing.
+	// valid is false if compaction has dropped chunks of the segment, because definitions may be
+	// missing.
 	valid bool
 	// segment distinguishes the ids of different segments. It is never 0, because 0 marks a
 	// publisher without a short id.

@@ -11,7 +11,8 @@ import (
 
 const (
 	partHeaderLength = 4
-	// partsMax is what the part header can count.
+	// partsMax is the most chunks (parts) that one snapshot can span, because the part header
+	// counts no more.
 	partsMax = math.MaxUint16
 
 	// The maximum size of a snapshot item, without its reference.
@@ -33,8 +34,8 @@ type SnapshotOptions struct {
 }
 
 // EncodeSnapshot returns the payloads of a snapshot, in one or more parts. They hold the sequences
-// of exactly the applied chunks, and the stored offsets including pending ones (F1). pending may be
-// nil.
+// of exactly the applied chunks, and the stored offsets including the pending ones that no chunk
+// has yet (rule F1 in replication/PROTOCOL.md). pending may be nil.
 //
 // The caller must write the parts as consecutive chunks, with FlagSnapshotFirst on the first and
 // FlagSnapshotLast on the last. After applying them it must call Pending.Clear.

@@ -30,13 +30,14 @@ func (c Caps) orDefault() Caps {
 	return c
 }
 
-// Stored is a reference's stored offset.
+// Stored is the stored offset of a reference (a consumer name).
 type Stored struct {
 	Offset chunk.Offset
 	// Time is the timestamp of the chunk with the last update, or the time that a snapshot
 	// recorded.
 	Time chunk.Timestamp
-	// Epoch and Version order the stores (F8); a barrier's version is 0.
+	// Epoch and Version order the stores (rule F8 in replication/PROTOCOL.md); those that a new
+	// leader inherits and writes in its first chunk have version 0.
 	Epoch   chunk.Epoch
 	Version uint64
 }
@@ -69,8 +70,8 @@ type State struct {
 type stored struct {
 	offset chunk.Offset
 	time   chunk.Timestamp
-	// refreshed is when the same value was last stored again. No chunk records such a store, so it
-	// is not part of the fold. The next snapshot uses it as the reference's time.
+	// refreshed is when the same value was last stored again. No chunk records such a store, so a
+	// replay of the log does not restore it. The next snapshot uses it as the reference's time.
 	refreshed chunk.Timestamp
 	// forgotten marks a tombstone. It stays for the rest of its epoch, so that an older pending
 	// update can't bring the reference back (F5).
@@ -189,8 +190,8 @@ func (s *State) Refresh(ref []byte, now chunk.Timestamp) {
 	}
 }
 
-// Apply folds the next chunk: payload is its trailer, or a control chunk's
-// payload. An LSN that leaves a gap, and a stripped chunk, make the state
+// Apply applies the next chunk: payload is its trailer, or a control chunk's payload. An LSN
+// that leaves a gap, and a chunk whose trailer compaction has removed, make the state
 // unknown until the next complete snapshot.
 //
 // Errors: ErrOrder, ErrMalformed. An error leaves the state unchanged, except that it may discard a

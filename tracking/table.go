@@ -1,7 +1,7 @@
 package tracking
 
-// entry is one reference in a table. Its key is (major, minor, ref): (LSN, 0)
-// for a publisher, (epoch, version) for a stored offset.
+// entry is one reference (a consumer's or publisher's name) in a table. Its key is (major,
+// minor, ref): (LSN, 0) for a publisher, (epoch, version) for a stored offset.
 type entry[V any] struct {
 	ref          string
 	major, minor uint64

@@ -13,7 +13,7 @@ import (
 type Update struct {
 	Ref    string
 	Offset chunk.Offset
-	// Forget says that the reference was deleted; Offset is then 0.
+	// Forget says that the reference (the consumer name) was deleted; Offset is then 0.
 	Forget  bool
 	Time    chunk.Timestamp // when it was stored
 	Epoch   chunk.Epoch     // the epoch of the leader that accepted it
@@ -36,8 +36,9 @@ func SequenceLengthMax(n int) int { return 1 + 3 + 1 + n + binary.MaxVarintLen64
 func UpdateLengthMax(n int) int { return 1 + 1 + n + 2*binary.MaxVarintLen64 }
 
 // EncodeTrailer appends the trailer of the next user chunk. It holds one sequence for each
-// publisher with messages in that chunk (F1), then the updates. It sorts both slices. Set
-// segmentStart if the chunk opens a segment, which resets the short ids.
+// publisher with messages in that chunk (rule F1 in replication/PROTOCOL.md), then the
+// updates. It sorts both slices. Set segmentStart if the chunk opens a segment, which resets
+// the short ids that stand for long publisher names.
 func (s *State) EncodeTrailer(dst []byte, segmentStart bool, sequences []SequenceUpdate, updates []Update) []byte {
 	shorts := s.shorts
 	if segmentStart {
@@ -119,8 +120,9 @@ func EncodeDelta(dst []byte, updates []Update) []byte {
 	return dst
 }
 
-// EncodeBarrier appends the payload of a barrier: the merged updates of earlier
-// epochs, all of them as version 0 of the new one (F5). It sorts the updates.
+// EncodeBarrier appends the payload of a barrier, a new leader's first chunk: the merged
+// updates of earlier epochs, all of them as version 0 of the new one (F5). It sorts the
+// updates.
 func EncodeBarrier(dst []byte, updates []Update) []byte {
 	slices.SortFunc(updates, func(a, b Update) int { return strings.Compare(a.Ref, b.Ref) })
 	for i := range updates {
@@ -224,8 +226,8 @@ func (it *Items) Err() error {
 	return nil
 }
 
-// SequenceBytes returns the size of the publisher sequences at the front of a payload. The budget
-// does not count them (F7). The payload must be valid for State.Apply.
+// SequenceBytes returns the size of the publisher sequences at the front of a payload. The
+// Pacer's budget does not count them (F7). The payload must be valid for State.Apply.
 func SequenceBytes(h *chunk.Header, payload []byte) int64 {
 	left := len(payload)
 	if h.Type == chunk.Snapshot {
@@ -327,7 +329,7 @@ func (c *checker) risesShort(ref string) bool {
 	return ok
 }
 
-// applyUpdates folds a payload that checkUpdates has accepted.
+// applyUpdates applies a payload that checkUpdates has accepted.
 func (s *State) applyUpdates(h *chunk.Header, payload []byte) {
 	it := ItemsIn(payload)
 	for it.Next() {
@@ -359,7 +361,8 @@ func (s *State) applySequence(h *chunk.Header, i *Item) {
 			s.publishers.move(e, uint64(h.LSN), 0)
 		}
 	default:
-		// Its definition was lost in a gap, so the state can't be complete.
+		// Compaction has dropped the chunk that defined this short id, so the state can't be
+		// complete.
 		s.known = false
 		return
 	}
