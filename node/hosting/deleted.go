@@ -18,8 +18,9 @@ func (h *Host) fate(i chunk.Incarnation) (planner.Fate, *catalog.Stream) {
 	return h.roster.Fate(h.view(), i)
 }
 
-// retire closes the replica of a claimed, deleted stream and leaves its files. A follower
-// first runs on for a moment, so that the leader can commit the last stored offsets.
+// retire closes the replica of a deleted stream and leaves its files. The caller holds the
+// stream's claim, its lock in the queue. A follower first runs on for a moment, so that the
+// leader can commit the last stored offsets.
 func (h *Host) retire(i chunk.Incarnation) {
 	if replica, runs := h.local.Replicas.Replica(i); runs && replica.ElectionState().Leads == 0 {
 		h.mu.RLock()
@@ -50,14 +51,14 @@ func (h *Host) misnamed(s *catalog.Stream) bool {
 var ErrUndeleted = errors.New("the stream was undeleted")
 
 // Discard removes the files of a deleted stream without asking the metadata. The journal
-// remembers the replica, so after an undelete it registers again instead of voting with an
-// empty log (D1).
+// remembers the replica, so after an undelete it rejoins as non-voting instead of voting
+// with an empty log (rule D1 in replication/PROTOCOL.md).
 func (h *Host) Discard(d catalog.Deletion) error {
 	h.queue.claim(d.Stream)
 	defer h.queue.release(d.Stream)
 	state, _ := h.local.Store.Journal().State(d.Stream)
 	if fate, _ := h.fate(d.Stream); fate == planner.Runs || state.Promise > d.Epoch {
-		return ErrUndeleted // a fence can arrive before the view shows the undelete
+		return ErrUndeleted // an election can reach the replica before this node's catalog shows the undelete
 	}
 	h.close(d.Stream)
 	if err := context.Cause(h.ctx); err != nil {

@@ -24,15 +24,15 @@ const (
 	methodHandOver
 )
 
-// Fencer implements cluster.Fencer. It calls this node's replicas directly, and asks other
-// nodes for theirs.
+// Fencer implements cluster.Fencer. It carries the election coordinator's requests: it calls
+// this node's replicas directly, and asks other nodes for theirs.
 type Fencer struct {
 	Host *Host
 	Ask  func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
 }
 
-// Fence asks a node's replicas to promise an epoch and report. One frame carries many
-// streams.
+// Fence asks a node's replicas to refuse all epochs below a new one, and to report the ends
+// of their logs. One frame carries many streams.
 func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []planner.FenceRequest) ([]planner.FenceAnswer, error) {
 	if node == f.Host.local.Node {
 		return f.fence(ctx, requests), nil
@@ -83,8 +83,8 @@ func (f Fencer) fence(ctx context.Context, requests []planner.FenceRequest) []pl
 	return answers
 }
 
-// Install tells a node's replicas that they lead. It limits each frame's bytes too,
-// because a new leader inherits the pending updates of all replicas that reported.
+// Install tells a node's replicas that they lead. It limits each frame's bytes too, because
+// a new leader inherits the unwritten stored offsets of all replicas that reported.
 func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []planner.Installation) ([]error, error) {
 	if node == f.Host.local.Node {
 		return f.installAll(ctx, list), nil
@@ -178,8 +178,8 @@ func (f Fencer) Serve(ctx context.Context, method uint16, body []byte) ([]byte, 
 }
 
 func (f Fencer) serveFence(ctx context.Context, body []byte) ([]byte, error) {
-	// Until the catalog shows this very data directory as the node's, its replicas may have
-	// lost what they acknowledged (D1).
+	// Until the catalog shows this very data directory as the node's, its replicas may have lost
+	// what they acknowledged (rule D1 in replication/PROTOCOL.md).
 	if meta := f.Host.meta.Load(); meta == nil || !meta.Entered() {
 		return nil, errNotEntered
 	}

@@ -27,7 +27,8 @@ type Host struct {
 	// (WAL). Set it before Follow.
 	JournalLost bool
 	// LookupEvery is how often streams that are known only from fences are looked up in the
-	// catalog. Change it before Follow.
+	// catalog. A fence is an election's request to a replica. It carries its stream's state,
+	// because this node's catalog may lag. Change LookupEvery before Follow.
 	LookupEvery time.Duration
 
 	local   Local
@@ -43,7 +44,7 @@ type Host struct {
 	unsubscribe func()
 	removing    sync.Mutex // removals run one at a time, to leave the disk to the confirms
 
-	mu     sync.RWMutex // guards roster
+	mu     sync.RWMutex // guards roster, which decides what should run here
 	roster *planner.Roster
 }
 
@@ -146,7 +147,7 @@ func (h *Host) sweepFolders(c *cluster.Cluster) {
 	}
 }
 
-// dropUnlisted finds deletions that this node has missed; see roster.Unlisted.
+// dropUnlisted finds deletions that this node has missed; see planner.Roster.Unlisted.
 func (h *Host) dropUnlisted(c *cluster.Cluster) {
 	tick := time.NewTicker(h.LookupEvery)
 	defer tick.Stop()
@@ -189,8 +190,8 @@ func (h *Host) Known(i chunk.Incarnation) *catalog.Stream {
 	return s
 }
 
-// StreamView returns what the link needs to admit or refuse a peer's frame. A promise of the
-// local replica counts at once, even if the catalog does not show its epoch yet.
+// StreamView returns what the link needs to admit or refuse a peer's frame. An epoch that
+// the local replica has accepted counts at once, even if the catalog does not show it yet.
 func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.StreamView {
 	var out link.StreamView
 	if replica, ok := h.local.Replicas.Replica(stream); ok {
@@ -223,8 +224,9 @@ func (h *Host) RunEnded(i chunk.Incarnation, why error) {
 	}
 }
 
-// RunBegan reconciles a replica that has restarted. The view may have named its previous
-// run as the leader only after that run ended, and then the epoch must end now.
+// RunBegan reconciles a replica that has restarted. The catalog may have named it the leader
+// only after it had stopped. The epoch must then end now, because a leader never continues
+// its epoch after a restart.
 func (h *Host) RunBegan(i chunk.Incarnation) {
 	h.stopped.restarted(i)
 	h.queue.add(i)

@@ -29,7 +29,7 @@ import (
 //
 // A node that acts without the metadata may not know of an undelete. So an undelete first
 // has a majority of the replicas hold their copies. A node releases a hold only after its
-// view has caught up with the outcome.
+// copy of the catalog has caught up with the outcome.
 
 const (
 	// HoldFor is the least time that a hold lasts. An undelete must be proposed well within it.
@@ -57,7 +57,7 @@ type KeeperConfig struct {
 type Keeper struct {
 	c       KeeperConfig
 	started time.Time
-	filled  map[catalog.Deletion]bool // what examine has found; only Run uses it
+	filled  map[catalog.Deletion]bool // whether each copy has messages; only Run uses it
 
 	mu         sync.Mutex // guards all below
 	countdown  countdown

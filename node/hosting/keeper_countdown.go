@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// saveEvery is how often the countdown is written to the metadata. A restart of all nodes
-// prolongs it by at most this much.
+// saveEvery is how often the time that deleted streams have left is written to the metadata.
+// A restart of all nodes prolongs it by at most this much.
 const saveEvery = 10 * time.Minute
 
 // countdown holds the deadlines of deleted streams. Times count from the Keeper's start.

@@ -49,7 +49,7 @@ func (k *Keeper) examine(ctx context.Context, list []*catalog.Deleted) error {
 // hasMessages reports whether this node's copy of a deleted stream has messages. In doubt it returns true.
 func (k *Keeper) hasMessages(s *catalog.Stream) bool {
 	if k.c.Store.Waits(s.Incarnation) {
-		return true // its messages may be only in the waiting records
+		return true // its messages may be only in unreplayed records of the write-ahead log
 	}
 	if bytes, err := k.c.Store.FolderBytes(s.Incarnation); err != nil || bytes > examinedBytesMax {
 		return true

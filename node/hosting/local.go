@@ -30,7 +30,9 @@ type Local struct {
 	EndEpoch func(chunk.Incarnation, chunk.Epoch)
 }
 
-// ErrRegistering means that a replica starts once the metadata has registered it again.
+// ErrRegistering means that a replica has lost its data. It starts once the metadata has
+// given it a new registration: a higher number for its entry, under which it is non-voting
+// until it has caught up.
 var ErrRegistering = errors.New("the replica has lost its files and is being entered anew")
 
 // Open starts a replica that does not run, and reports which way it took.
@@ -76,21 +78,23 @@ func (l *Local) Configure(s *catalog.Stream) {
 	l.Replicas.BeginConfigure(s.Incarnation, s.Configuration(), ignore)
 	if replica, ok := l.Replicas.Replica(s.Incarnation); ok {
 		replica.SetSettings(l.Settings(s))
-		// A leader never continues its epoch after a restart (A5).
+		// A leader never continues its epoch after a restart (rule A5 in replication/PROTOCOL.md).
 		if s.Leader.Node == l.Node && s.Leader.Run != replica.ElectionState().Run {
 			l.EndEpoch(s.Incarnation, s.Epoch)
 		}
 	}
 }
 
-// Fence turns the coordinator's fence into the replica's.
+// Fence turns the coordinator's fence, its request to promise a new epoch, into the
+// replica's.
 func (l *Local) Fence(q planner.FenceRequest) replication.FenceRequest {
 	entry, _ := q.Stream.Replica(l.Node)
 	return replication.FenceRequest{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch, Salvage: entry.Chosen}
 }
 
-// InstallOutcome turns a replica's answer to an installation into the coordinator's. An
-// installation may arrive twice. Any other refusal ends the epoch (A5).
+// InstallOutcome turns a replica's answer to an installation (the news that it leads) into
+// the coordinator's. An installation may arrive twice. Any other refusal ends the epoch
+// (A5).
 func (l *Local) InstallOutcome(i *planner.Installation, err error) error {
 	var refused *replication.RefusedError
 	switch {
@@ -122,8 +126,8 @@ func (l *Local) Unjournaled(view *catalog.State) (streams []chunk.Incarnation) {
 	return streams
 }
 
-// MarkJournalLost records that a replica's promises are unknown. Without this record, a
-// replica that has also lost its files would pass for a new one.
+// MarkJournalLost records that the epochs that a replica has promised are unknown. Without
+// this record, a replica that has also lost its files would pass for a new one.
 func MarkJournalLost(s *journal.StreamState) { s.NonVoting = journal.NonVotingJournalLost }
 
 func (l *Local) onDisk(i chunk.Incarnation) catalog.Found {
@@ -185,10 +189,12 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 	return s
 }
 
-// localUnits is the number of units into which bucket.local_max_bytes is divided at least. An age is divided likewise.
+// localUnits is the number of retention units (runs of segments that are deleted together) into which
+// bucket.local_max_bytes is divided at least. An age is divided likewise.
 const localUnits = 4
 
-// boundLocally adds the local limits of a saved stream. Only whole units leave the disk, so the limits also shorten those.
+// boundLocally adds the local limits of a stream in tiered storage. Only whole units leave the disk,
+// so the limits also shorten those.
 func boundLocally(s *replication.Settings, b *config.Bucket) {
 	s.LocalBytes = b.LocalMaxBytes
 	s.LocalAge = b.LocalMaxAge

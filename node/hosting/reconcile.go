@@ -60,7 +60,8 @@ func (h *Host) removeUnplaced(list []chunk.Incarnation) {
 	}
 }
 
-// reconcile starts, retires or removes the replica of a claimed stream.
+// reconcile starts, closes or removes a stream's replica. The caller holds the stream's
+// claim, which keeps other goroutines from working on it.
 func (h *Host) reconcile(i chunk.Incarnation) {
 	switch fate, s := h.fate(i); fate {
 	case planner.Runs:
@@ -88,8 +89,9 @@ func (h *Host) startOrRetry(s *catalog.Stream) {
 	}
 }
 
-// startFenced starts the replica that a fence asks for. It reads the stream's state under the claim,
-// so that a replica never gets an older state after a newer one (D1).
+// startFenced starts the replica that a fence (an election's request) asks for. It reads the
+// stream's state under the claim, so that a replica never gets an older state after a newer one
+// (rule D1 in replication/PROTOCOL.md).
 func (h *Host) startFenced(carried *catalog.Stream) error {
 	h.queue.claim(carried.Incarnation)
 	defer h.queue.release(carried.Incarnation)

@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A replica that has missed a recovery may hold confirmed messages that the stream has lost (A9).
+// In a recovery, an operator continues a stream without its majority. A replica that has missed
+// one may hold confirmed messages that the stream has lost (rule A9 in replication/PROTOCOL.md).
 // It must not serve them, because their offsets are used again. Its files go to quarantine, where
 // an operator can still read them.
 

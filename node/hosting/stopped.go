@@ -12,8 +12,8 @@ import (
 )
 
 // Stopped lists the replicas that should run on this node and don't. A failed disk, damage
-// or a broken rule has ended them, or they could not start. The lock is held only briefly,
-// so health checks may take it.
+// or a violated protocol invariant has ended them, or they could not start. The lock is held
+// only briefly, so health checks may take it.
 type Stopped struct {
 	mu  sync.Mutex // guards all
 	all map[chunk.Incarnation]*stoppedReplica
@@ -35,7 +35,7 @@ func (*missingFolder) Unwrap() error { return segstore.ErrMissing }
 const steadyAfter = time.Second
 
 // record adds a replica and reports whether that is worth a log line. A disk that fails
-// every write ends run after run for the same reason.
+// every write stops the replica after each restart for the same reason.
 func (s *Stopped) record(i chunk.Incarnation, name string, why error) (news bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
