@@ -15,15 +15,17 @@ import (
 )
 
 const (
-	// roundTime bounds the searches of one round, and then its command. The next round goes on.
+	// roundTime is the timeout for one round's searches in the bucket, and again for its metadata
+	// command. The next round does what is left.
 	roundTime = 10 * time.Second
-	// roundStreamsMax streams change in one command.
+	// roundStreamsMax bounds the streams that one metadata command changes.
 	roundStreamsMax = 1000
 )
 
-// expirer applies retention and trims to the messages that only the bucket holds, for the streams that this node
-// leads. It raises Stored.First up to the local log's start, and package saving raises it from there. A stream
-// whose oldest part stays causes no request.
+// expirer applies retention and trims to the messages that only the bucket holds, for the streams
+// that this node leads. It raises Stored.First, the stream's first offset in the catalog, up to
+// the local log's start, and package saving raises it from there. A stream whose oldest part
+// (uploaded file of chunks) stays causes no request.
 type expirer struct {
 	parts  *admin.Parts
 	past   *history.Service
@@ -32,7 +34,8 @@ type expirer struct {
 	streams map[chunk.Incarnation]*expiry
 }
 
-// expiry is what the expirer remembers of a stream with a history and limits.
+// expiry is what the expirer remembers of a stream that has retention limits, and messages that
+// only the bucket holds.
 type expiry struct {
 	retryAt time.Time // zero unless the last attempt has failed
 	// void is a trim that does not apply, because younger messages have its offsets by now; see retention.Trim.
@@ -114,7 +117,7 @@ func (e *expirer) note(s *catalog.Stream, state *expiry, err error) {
 	state.retryAt = time.Now().Add(min(e.parts.Config.Bucket.Interval, roundTime))
 }
 
-// expire returns where a stream should begin, and the running totals there.
+// expire returns where a stream should begin, and the running totals of bytes and messages there.
 func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replication.Replica, past *retention.Past, state *expiry) (chunk.Offset, catalog.Totals, error) {
 	if past.First.Offset != s.Stored.First {
 		return 0, catalog.Totals{}, nil

@@ -173,7 +173,8 @@ func (s *Service) verify(r *admin.Request, q Verify) (_ any, err error) {
 	return v, explain(err)
 }
 
-// Resume asks to end a halt, and to mend the streams whose objects are missing or flawed.
+// Resume asks to end a halt (uploads stop when the bucket contradicts the cluster), and to mend
+// the streams whose objects are missing or flawed.
 type Resume struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Damaged are keys that a verification has named.
@@ -198,7 +199,8 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 	return ask[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
 }
 
-// resume runs on the metadata's leader, which has watched the claims.
+// resume runs on the metadata's leader, which has watched the claims: the objects by which a
+// cluster shows that it uses the folder.
 func (s *Service) resume(r *admin.Request, q Resume) (any, error) {
 	request := &saving.Resume{Dry: q.DryRun, Damaged: q.Damaged, Accepted: q.Accepted}
 	if err := s.awaitQuiet(r.Context(), request); err != nil {

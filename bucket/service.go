@@ -33,7 +33,8 @@ import (
 )
 
 const (
-	// uploadsPart is the share of bucket.memory that uploads may use. Readers of history get the rest.
+	// uploadsPart is the share of bucket.memory that uploads may use. Readers of the messages that
+	// only the bucket has get the rest.
 	uploadsPart = 4
 	// deletionTimeout is how long a deletion waits for its streams to be saved. Clients give up after about 10 s.
 	deletionTimeout = 3 * time.Second
@@ -106,7 +107,7 @@ func (s *Service) Run(ctx context.Context) {
 // SaveLast saves what has changed before the node stops. The stop goes on if that fails.
 func (s *Service) SaveLast(ctx context.Context) { s.saving.SaveLast(ctx) }
 
-// Claimed is saving.Service.Claimed.
+// Claimed reports whether the cluster holds a fresh claim, its lease on the folder; see saving.Service.Claimed.
 func (s *Service) Claimed() bool { return s.saving.Claimed() }
 
 func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
@@ -125,8 +126,8 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	return m, err
 }
 
-// SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails.
-// Only a final deletion is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
+// SaveFirst has the leaders save streams that are about to be deleted. The deletion goes on if that fails. Only
+// a deletion without undelete is refused, and only while saving is about to begin. Errors: catalog.ErrUnsafe.
 func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cluster.Finality) error {
 	ctx, cancel := context.WithTimeout(ctx, deletionTimeout)
 	defer cancel()
@@ -170,7 +171,7 @@ func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 			continue
 		}
 		group.Go(func() {
-			lags, _ := ask[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim says less
+			lags, _ := ask[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim keeps its older values
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, lags...)
@@ -196,7 +197,7 @@ func (s *Service) Health() *admin.BucketHealth {
 	h := &admin.BucketHealth{UnsavedStreams: len(report.Unsaved), Upkeep: admin.ErrorText(report.Upkeep), Saved: report.SavedBytes}
 	for _, u := range report.Unsaved {
 		h.UnsavedMS = max(h.UnsavedMS, u.For.Milliseconds())
-		if u.For <= report.UnsavedMax || b == nil || b.Halt != "" { // a halt has its own problem
+		if u.For <= report.UnsavedMax || b == nil || b.Halt != "" { // a halt is reported as a separate problem
 			continue
 		}
 		if stream, exists := view.Incarnation(u.Stream); exists && stream.Stored.Halt == "" {

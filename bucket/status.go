@@ -21,7 +21,7 @@ type Status struct {
 	// Configured are the nodes that have a bucket.url.
 	Configured []string       `json:"configured_nodes"`
 	Streams    []StreamStatus `json:"streams"`
-	// Deleted names the streams that can be undeleted, and that have parts.
+	// Deleted names the streams that can be undeleted, and that have messages in the bucket.
 	Deleted []string `json:"deleted_streams,omitempty"`
 	Unknown []string `json:"unknown"` // the nodes that did not answer, with the reason
 }
@@ -34,8 +34,8 @@ const (
 	Saved    State = "saved"    // the bucket has everything
 	Saving   State = "saving"   // changes wait for their turn
 	Late     State = "late"     // they have waited for too long
-	Halted   State = "halted"   // until a resume
-	Damaged  State = "damaged"  // the last sweep has found objects missing or flawed
+	Halted   State = "halted"   // a conflict or damage has stopped uploads until `bucket resume`
+	Damaged  State = "damaged"  // the last cleanup has found objects missing or unreadable
 	Excluded State = "excluded" // by bucket.streams
 	Unknown  State = "unknown"  // its leader does not answer
 )

@@ -12,10 +12,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Private buffers would be lost whenever a reader's credit ends, and a cache of whole parts would serve only a
-// few readers. So the cache holds small blocks, and each reader may have a share of half of it fetched ahead.
-// Blocks that a reader has finished are evicted first. The others stay for guardedFor at least, and loads queue
-// for their memory in order.
+// Private buffers would be lost whenever a reader's credit ends, and a cache of whole parts (the bucket's
+// files of chunks, about 8 MiB each) would serve only a few readers. So the cache holds small blocks, and
+// each reader may have a share of half of it fetched ahead. Blocks that a reader has finished are evicted
+// first. The others stay for guardedFor at least, and loads queue for their memory in order.
 
 const (
 	// blockBytes is the size of a block, unless one chunk is larger.
@@ -70,7 +70,7 @@ type block struct {
 	element *list.Element
 	in      *list.List
 	used    time.Time
-	pace    pace // of the last reader that has come
+	pace    pace // the speed of the last reader that took the block
 }
 
 // has reports whether the wanted chunk is in the block. It reads only fields that never change.
@@ -91,7 +91,8 @@ func (c *cache) stats() (bytes int64, waiting int) {
 	return c.bytes, c.waiting
 }
 
-// allot counts a reader. It returns how many bytes should lie ready before the reader, and how many to fetch at once.
+// allot counts a reader as active. It returns how many bytes should lie ready before the reader,
+// and how many to fetch at once.
 func (c *cache) allot(p *pace, now time.Time) (ahead, load int64) {
 	if census := 1 + int64(now.Sub(c.began)/censusEvery); census != c.census {
 		c.lastCensus = 0
@@ -117,7 +118,7 @@ func (c *cache) allot(p *pace, now time.Time) (ahead, load int64) {
 // find returns nil if no known block has an offset. hint may be nil.
 func (c *cache) find(l label, hint *part, w want) *block {
 	if w.since > 0 {
-		return nil // only a search tells the part
+		return nil // a reader that seeks a time needs a search to find the part
 	}
 	if hint != nil {
 		if b := hint.find(w); b != nil {

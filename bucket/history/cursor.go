@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor is one Reader's position in a history. It implements segstore.Cursor.
+// cursor is one Reader's position in a stream's history: the old messages that only the bucket
+// has. It implements segstore.Cursor.
 type cursor struct {
 	stream *Stream
 	// sought is the timestamp that the Reader seeks. All chunks before floor are older.
@@ -26,14 +27,15 @@ type cursor struct {
 	request  *request
 }
 
-// want is what a reader needs next: the first chunk that ends after from, and is not older than since.
-// The last chunk of a part counts as young enough.
+// want is what a reader needs next: the first chunk that ends after from, and is not older than
+// since. The last chunk of a part (one uploaded file) matches whatever its timestamp is.
 type want struct {
 	from  chunk.Offset
 	since chunk.Timestamp
 }
 
-// CaughtUp implements segstore.Cursor. The log follows every history.
+// CaughtUp implements segstore.Cursor. A cursor is never caught up, because the local log
+// continues where the history ends.
 func (c *cursor) CaughtUp() bool { return false }
 
 // Rest implements segstore.Cursor.
@@ -165,7 +167,7 @@ func (c *cursor) finish() {
 type pace struct {
 	since         time.Time
 	bytes, before int64 // since then, and in the second before
-	census        int64 // the last one that has counted the reader
+	census        int64 // the last period in which the cache counted this reader as active
 }
 
 // perSecond returns what the reader has taken in the last second.

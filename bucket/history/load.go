@@ -30,7 +30,8 @@ var (
 	errSilent  = errors.New("the store does not answer in time")
 )
 
-// load turns a range of a part into blocks. It begins at the last known seek point before the wanted chunk.
+// load turns a byte range of a part (a file of chunks in the bucket) into blocks for the cache. It
+// begins at the last known seek point (the position of a chunk's record) before the wanted chunk.
 // It checks and drops the chunks between them, and notes seek points for later loads.
 type load struct {
 	cache *cache
@@ -187,8 +188,8 @@ func (l *load) freeSpace(bytes int, left int64) ([]byte, error) {
 	return l.filling.data.Data[l.filled:], nil
 }
 
-// add builds a chunk in the buffer that holds its record. A part does not keep epochs and digests. It keeps
-// the LSNs and the publishers' marks, which a backup needs.
+// add builds a chunk in the buffer that holds its record. A part does not keep epochs and digests. It
+// keeps the LSNs and the publishers' marks (their last publishing ids in the chunk), which a backup needs.
 func (l *load) add(c *archive.Chunk, space []byte) {
 	if b := l.filling; l.filled == 0 {
 		b.from = l.at.offset

@@ -18,10 +18,11 @@ import (
 )
 
 const (
-	// pageKeys are listed at once. Only overlaps of very small parts need pageKeysMax.
+	// pageKeys is the number of keys in one list request. Each key names a part: an uploaded file of
+	// chunks. Only overlaps of very small parts need pageKeysMax.
 	pageKeys    = 32
 	pageKeysMax = 1000 - spareKeys
-	// spareKeys more are listed, because a late upload sorts before the longer part that outranks it.
+	// spareKeys more are listed, because a late upload sorts before the longer part that is read in its place.
 	spareKeys = 8
 	// listedMax parts may be added before those without blocks are forgotten. So the memory does not grow with a history.
 	listedMax = 1024
@@ -31,7 +32,8 @@ const (
 	quietFor = time.Second
 )
 
-// label names a stream's parts. After a resume or a new start of saving, an offset may have other ones.
+// label is the cache key of a stream's parts. It includes an epoch, because other parts may hold
+// an offset after `bucket resume`, or after saving was turned on again.
 type label struct {
 	stream chunk.Incarnation
 	since  chunk.Epoch
@@ -185,9 +187,9 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 	return nil, fmt.Errorf("offset %d: %w", o, errMissing)
 }
 
-// settled leaves out the parts of a page that an unlisted one may outrank later: those at the end of a full
-// page, and those that reach into the log. It also leaves out those that a listed one outranks, because
-// the part index may lack that one. The part to read for an offset stays.
+// settled leaves out the parts of a page that an unlisted one may outrank (replace by a higher epoch)
+// later: those at the end of a full page, and those that reach into the log. It also leaves out those that
+// a listed one outranks, because the part index may lack that one. The part to read for an offset stays.
 func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
 	holder, _ := layout.Holder(parts, o)
 	for i, p := range parts {

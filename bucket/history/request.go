@@ -33,7 +33,7 @@ var (
 	errUnknown = errors.New("this node does not know yet what the bucket holds of the stream")
 )
 
-// request gets the block for one cursor, in a goroutine of its own.
+// request gets the block of chunks that one cursor missed in the cache, in a goroutine of its own.
 type request struct {
 	stream *Stream
 	want   want
@@ -44,7 +44,8 @@ type request struct {
 	// Guarded by the cache's lock.
 	wake  func() // nil if the cursor wants something else by now
 	ended time.Time
-	// part had the block, and no chunk before floor is wanted. part is nil without err if the stream begins later by now.
+	// part is the bucket's file that had the block, and no chunk before floor is wanted. part and err
+	// are both nil if retention has deleted the offset meanwhile.
 	part  *part
 	floor chunk.Offset
 	err   error
@@ -81,7 +82,7 @@ func (r *request) persist() (*block, error) {
 	ctx, cancel := context.WithTimeoutCause(service.context, waitTimeout, errSilent)
 	defer cancel()
 	var last error
-	asked := false // the catalog can't tell more than it has
+	asked := false // set once another read of the metadata would tell nothing new
 	for attempt, pause := 1, pauseMin; ; attempt++ {
 		s := r.stream.known()
 		if !s.Saved() || r.want.from < s.Stored.First {
@@ -110,7 +111,7 @@ func (r *request) persist() (*block, error) {
 			return b, err
 		}
 		last = err
-		if denied || unknown { // the sweep may have deleted what this node still takes for the stream's start
+		if denied || unknown { // the bucket's cleanup may have deleted what this node still takes for the stream's start
 			alone := service.catchUp(ctx) != nil
 			asked = alone || denied
 		}

@@ -14,11 +14,12 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// This file searches a stream's history by the keys of its parts. A node keeps no complete index of the parts,
-// so it lists a few pages of keys.
+// This file searches a stream's history by the keys of its parts, the uploaded files of chunks. A
+// key has the part's offsets, last timestamp and running totals. A node keeps no complete index of
+// the parts, so it lists a few pages of keys.
 
-// search returns the end of the last part after from that passes, or from. It stops at the offset below.
-// next is the end of the part that does not pass, or zero.
+// search returns the end of the last part after from for which passes is true, or from. It stops
+// at the offset below. next is the end of the part that does not pass, or zero.
 func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.Incarnation, from retention.Mark, below chunk.Offset, passes retention.Passes) (last, next retention.Mark, _ error) {
 	if err := enter(ctx, c.requests); err != nil {
 		return from, next, err
@@ -60,8 +61,8 @@ func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.I
 	return last, next, nil
 }
 
-// listAll is like listParts but includes the flawed parts, because their keys still tell what they held.
-// It leaves out the spare parts, and those whose end a higher epoch has written anew.
+// listAll is like listParts but includes the unreadable parts, because their keys still tell what they
+// held. It leaves out the spareKeys extra parts, and those whose end a higher epoch has written anew.
 func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ []layout.Part, more bool, _ error) {
 	page, more, err := listParts(ctx, folder, stream, o, limit)
 	if err != nil {
@@ -82,7 +83,8 @@ func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation
 
 func endOf(p layout.Part) retention.Mark { return markOf(p.Next, p.Time, p.Totals) }
 
-// startOf returns the mark before a part. After a gap the part's size is unknown, and counts as 0.
+// startOf returns the offset, time and running totals at a part's start. After a gap the part's
+// size is unknown, and counts as 0.
 func startOf(p layout.Part, previous retention.Mark) retention.Mark {
 	if p.First > previous.Offset {
 		return markOf(p.First, previous.Time, p.Totals)

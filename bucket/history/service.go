@@ -1,7 +1,8 @@
 // Package history is the read path of tiered storage. It reads the messages that have left a node's disk from
 // the bucket's parts.
 //
-// It decides nothing about deleting, and writes nothing. Read Stream and cursor first.
+// A part is one uploaded file of a stream's chunks. The package decides nothing about deleting,
+// and writes nothing. Read Stream and cursor first.
 //
 //	segstore.Reader → cursor → block ← load ← part ← partIndex ← LIST
 //	                     └─ request ────┘      GET
@@ -10,7 +11,8 @@
 // turns a range of that into blocks of verified chunks (load.go). All readers of a node share one cache of
 // blocks (cache.go). An idle cursor holds only a position, so the cache bounds the memory.
 //
-// Invariant: only Stored.First lets a reader skip an offset. Every other reason not to have a chunk is an error.
+// Invariant: only Stored.First, the stream's first offset in the catalog, lets a reader skip an
+// offset. Every other reason not to have a chunk is an error.
 package history
 
 import (
@@ -42,7 +44,8 @@ type Config struct {
 	Bucket func() *catalog.Bucket
 	// CatchUp returns once Stream and Bucket know all that a majority knows.
 	CatchUp func(context.Context) error
-	// Claimed reports whether the cluster holds a fresh claim in Store.
+	// Claimed reports whether the cluster has recently renewed its claim, the object in Store that
+	// shows that it owns its folder.
 	Claimed func() bool
 	Warn    func(message string, args ...any)
 }
@@ -60,7 +63,7 @@ type Service struct {
 
 // failure is the last error that a stream's readers have met.
 type failure struct {
-	since  chunk.Epoch // of Stored
+	since  chunk.Epoch // the stream's Stored.Since at that time
 	from   chunk.Offset
 	err    error
 	at     time.Time
@@ -201,15 +204,17 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 // firm reports whether nothing in the catalog casts doubt on a stream's parts.
 func firm(s *catalog.Stream, b *catalog.Bucket) bool {
 	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
-	// The findings of streams come first. If they fill the list, it may lack this stream's.
+	// The catalog has a bounded list of faults found in the bucket, with those of streams first. If
+	// they fill the list, it may lack this stream's.
 	unlisted := len(b.Findings) == catalog.FindingsMax && b.Findings[catalog.FindingsMax-1].Stream != 0
-	// After a recovery the log may have other messages than the parts, until a restore point or a resume has compared them.
+	// After a recovery the log may have other messages than the parts, until the upload of a restore
+	// point or `bucket resume` has compared them.
 	compared := max(s.Stored.RestorePoint.Epoch, s.Stored.Since) >= s.Recovered
 	return b.Halt == "" && s.Stored.Halt == "" && compared && !flawed && !unlisted
 }
 
-// Empty reports whether the bucket has no part of a saved stream. A log that starts later is then older than
-// its saving. In a halt that is not known, because the catalog may have lost changes.
+// Empty reports whether the bucket has no part of a saved stream. A log that starts later is then older
+// than its saving. While saving is halted that is not known, because the catalog may have lost changes.
 func Empty(s *catalog.Stream, b *catalog.Bucket) bool {
 	return s.Stored.First == s.Stored.Next && s.Stored.Halt == "" && b != nil && b.Halt == ""
 }

@@ -7,11 +7,13 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// JudgeClaims returns why a cluster must not use its folder, or "". b must have been current when
+// JudgeClaims returns why a cluster must not use its folder, or "". A claim is a numbered object
+// that a cluster keeps replacing to show that it owns the folder. b must have been current when
 // the list began. The result holds only if b has not changed since.
 //
-// A claim below the held one is a leftover. It may be a late upload of our own. If a rival wrote it,
-// that rival finds our higher claim, and halts.
+// A claim with a lower number than the one that we hold is a leftover. It may be a late upload of
+// our own. If another cluster wrote it, such as one on a copy of our data directories, that
+// cluster finds our higher claim, and stops saving.
 func JudgeClaims(b *catalog.Bucket, listed []catalog.Claim) string {
 	for _, c := range listed {
 		if c.Serial >= b.Held.Serial && c != b.Held && !slices.Contains(b.Pending, c) {

@@ -13,16 +13,17 @@ import (
 type Inventory struct {
 	Claims    []catalog.Claim
 	Manifests []Manifest
-	// Flawed are manifests, and Foreign the keys that we don't write.
+	// Flawed lists the manifests that can't be read, and Foreign the keys that Millrace does not write.
 	Flawed  []Flaw
 	Foreign []string
-	// Aside counts the objects below AsidePrefix.
+	// Aside counts the objects below AsidePrefix, where `bucket resume` moves what it gives up.
 	Aside int
 
 	streams map[chunk.Incarnation]*Objects
 }
 
-// Objects are those of one stream. Parts and RestorePoints lack the flawed ones.
+// Objects are those of one stream. Parts are files of chunks, and RestorePoints are snapshots of
+// the stream's state. Both lists leave out the objects that can't be read.
 type Objects struct {
 	Stream        chunk.Incarnation
 	Parts         []Part
@@ -130,7 +131,8 @@ func (o *Objects) LastRestorePoint() (_ RestorePoint, ok bool) {
 	return o.RestorePoints[len(o.RestorePoints)-1], true
 }
 
-// newestClock returns the highest clock of a restore point, or 0.
+// newestClock returns the highest clock of a restore point, or 0. The clock counts the
+// milliseconds for which the cluster has held its folder, and never goes back.
 func (o *Objects) newestClock() (newest int64) {
 	for _, c := range o.RestorePoints {
 		newest = max(newest, c.ClockMillis)
@@ -219,8 +221,8 @@ func (o *Objects) Faults(before, after *catalog.Stream, view *catalog.State) (fa
 	return append(faults, o.restorePointFaults(after.Stored.First, view)...)
 }
 
-// restorePointFaults describes the gaps below an offset that restore points need. It leaves out the restore
-// points that a sweep may be deleting.
+// restorePointFaults describes the gaps below an offset that restore points need. It leaves out
+// the restore points that the sweep (the periodic cleanup) may be deleting.
 func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (faults []string) {
 	kept := o.keptRestorePoints(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
 	for _, gap := range gapsOf(o.Parts, 0, below) {
@@ -237,7 +239,8 @@ func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (f
 	return faults
 }
 
-// keptRestorePoints returns the restore points from the last old one on.
+// keptRestorePoints returns the restore points that the sweep keeps: the last one for which old is
+// true, and all later ones.
 func (o *Objects) keptRestorePoints(old func(clockMillis int64) bool) []RestorePoint {
 	kept := o.RestorePoints
 	for len(kept) > 1 && old(kept[1].ClockMillis) {

@@ -1,8 +1,8 @@
 // Package layout names the objects in a bucket, and decides from their keys alone.
 //
-// It is pure: it makes no request and reads no clock. JudgeClaims says whether a cluster may use its
-// folder, Sweep what may be deleted, and PlanResume how a stream continues after a halt. Package
-// saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
+// It is pure: it makes no request and reads no clock. JudgeClaims says whether a cluster may use its folder,
+// Sweep what may be deleted, and PlanResume how a stream continues after a conflict or damage has halted its
+// uploads. Package saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
 //
 // All keys here are relative to a cluster's folder.
 package layout
@@ -110,7 +110,8 @@ type Manifest struct {
 	Seal
 }
 
-// ReasonRestoring tells a stream that a manifest leaves out as incomplete from one that is not saved.
+// ReasonRestoring marks a stream that a manifest leaves out because its restore has not finished,
+// as opposed to one that is not saved at all.
 const ReasonRestoring = "its restore had not finished"
 
 // Key returns the manifest's key.
@@ -118,7 +119,7 @@ func (m Manifest) Key() string {
 	return fmt.Sprintf("%s%015d-%015d-%s", ManifestsPrefix, m.ClockMillis, m.Time, m.text())
 }
 
-// ClaimKey returns the key of a claim.
+// ClaimKey returns the key of a claim: the object that a cluster keeps replacing to show that it owns its folder.
 func ClaimKey(c catalog.Claim) string {
 	return fmt.Sprintf("%s%020d-%016x", ClaimsPrefix, c.Serial, c.Random)
 }

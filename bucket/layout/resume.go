@@ -12,7 +12,8 @@ import (
 // Log is what a leader's log says about itself.
 type Log struct {
 	First, Next chunk.Offset
-	// Digests has the running digest at each of the Probes at which a chunk begins or ends.
+	// Digests has the running digest (a hash of all chunks so far) at each of the Probes at which a
+	// chunk begins or ends.
 	Digests map[chunk.Offset]chunk.Digest
 }
 
@@ -57,9 +58,9 @@ func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	return ""
 }
 
-// Resumption says how a stream continues.
+// Resumption says how a stream continues after `bucket resume`, which ends a halt of its uploads.
 type Resumption struct {
-	// Aside are the keys that move to AsidePrefix, in this order.
+	// Aside are the keys that move to AsidePrefix, in this order. A resume keeps there what it gives up.
 	Aside []string
 	// GivesUp are offsets for which the stream will lack the messages that were saved.
 	GivesUp []Range
@@ -128,7 +129,7 @@ func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
 	return r
 }
 
-// storedFrom describes the parts that follow an offset without a gap.
+// storedFrom describes the parts (uploaded files of chunks) that follow an offset without a gap.
 func storedFrom(s *catalog.Stream, parts []Part, first chunk.Offset) catalog.Stored {
 	stored := catalog.Stored{Since: s.Epoch + 1, First: first, Next: first, Dropped: s.Stored.Dropped, Totals: s.Stored.Dropped}
 	if len(parts) == 0 {

@@ -9,13 +9,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Survey is what a sweep knows.
+// Survey is what a sweep knows. A sweep is the periodic deletion of the objects that nothing needs any more.
 type Survey struct {
 	// Inventory is a complete list of the cluster's folder.
 	Inventory *Inventory
 	// Before and After were read from a majority, before the list began and after it had ended.
 	Before, After *catalog.State
-	// Named holds the streams that any listed manifest names. It is nil unless all were read.
+	// Named holds the streams that any listed manifest (snapshot of the definitions) names. It is nil
+	// unless all were read.
 	Named map[chunk.Incarnation]bool
 }
 
@@ -68,7 +69,7 @@ func (s *Survey) sound() bool {
 }
 
 // old reports whether an object was written at least bucket.keep_deleted before the list began. Its
-// writer may have read the clock from a claim that was almost stale.
+// writer may have read the clock just before its lease on the folder ran out, so old adds a margin.
 func (s *Survey) old(clockMillis int64) bool { return isOld(clockMillis, s.Before, s.After) }
 
 func isOld(clockMillis int64, before, after *catalog.State) bool {
@@ -124,7 +125,7 @@ func (s *Survey) Orphans() []chunk.Incarnation {
 	})
 }
 
-// strays also names the flawed objects of deleted streams.
+// strays describes the keys that nothing deletes, including the unreadable objects of deleted streams.
 func (s *Survey) strays() []string {
 	texts := s.Inventory.Strays()
 	for _, i := range s.Inventory.Streams() {

@@ -13,10 +13,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file finds out up to which time a folder is complete. A halted cluster writes nothing, so its
-// folder looks like that of a dead one. In both cases the last claim says what the folder had.
+// This file finds out up to which time a folder is complete. A cluster that has halted its uploads writes
+// nothing, so its folder looks like that of a dead one. In both cases the last claim says what the folder
+// had. A claim is the object that a cluster rewrites in every interval to show that it owns the folder.
 
-// claimAttempts outlast a cluster that replaces its claim between a list and a read.
+// claimAttempts bounds the retries when a running cluster replaces its claim between our list and our read.
 const claimAttempts = 3
 
 // readClaim returns the newest claim's statement. Call it before any other list, which then has all that
@@ -92,9 +93,9 @@ func (p *Plan) judge(claim *saving.Statement) {
 	}
 }
 
-// findGivenUp looks for a restore point that a resume has moved aside, and that may have had changes up to the
-// wanted time. Such a restore point lies between the two restore points of the main folder that enclose that
-// time.
+// findGivenUp looks for a restore point that `bucket resume` has given up and moved to aside/, and
+// that may have had changes up to the wanted time. Such a restore point lies between the two
+// restore points of the main folder that enclose that time.
 func (p *Plan) findGivenUp(aside *layout.Objects) {
 	at := lastIndex(p.restorePoints, func(c piece) bool { return c.time <= p.bounds.Until })
 	if at < 0 && p.Basis == LaterRestorePoint || at >= 0 && p.restorePoints[at].time == p.bounds.Until {

@@ -11,12 +11,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Listing holds the keys of a Source. Unlike a layout.Inventory it keeps flawed objects in order among the sound
-// ones, so that a restore never silently falls back on an earlier object.
+// Listing holds the keys of a Source. Unlike a layout.Inventory it keeps unreadable objects in
+// order among the sound ones, so that a restore never silently falls back on an earlier object.
 type Listing struct {
 	aside bool
 	own   layout.Inventory
-	// shared lists the main folder if own lists aside/. Restore points in aside/ still need the main folder's parts.
+	// shared lists the main folder if own lists aside/, where `bucket resume` moves the objects that
+	// it gives up. Restore points in aside/ still need the main folder's parts.
 	shared layout.Inventory
 	// givenUp lists aside/ if own lists the main folder.
 	givenUp  layout.Inventory
@@ -70,7 +71,8 @@ func (l *Listing) manifests() []layout.Manifest {
 	return withFlawed(l.own.Manifests, l.own.Flawed, layout.ParseManifest)
 }
 
-// A piece is a part or a restore point. If it has neither, it stands for an offset gap.
+// A piece is a part (a file of chunks) or a restore point (a snapshot of the stream's state, with
+// its newest chunks). If it has neither, it stands for an offset gap.
 type piece struct {
 	// Range holds the offsets of the object. In a plan it holds those that are taken from it.
 	layout.Range
@@ -158,8 +160,8 @@ func lastIndex[T any](list []T, is func(T) bool) int {
 	return -1
 }
 
-// manifestLagMillis is how long manifests may have failed while restore points were written. Otherwise the
-// next claim brings a manifest that names a new stream.
+// manifestLagMillis is how long manifests may have failed while restore points were written.
+// Otherwise a manifest names a new stream after the next bucket.interval.
 const manifestLagMillis = 10 * 60 * 1000
 
 // unnamed sorts the streams that existed by a time, and that a manifest does not name. Those that

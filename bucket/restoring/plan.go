@@ -21,17 +21,19 @@ type Bounds struct {
 	From, Before chunk.Offset
 }
 
-// Basis says where a stream's stored offsets and sequences come from.
+// Basis says where a stream's stored offsets and sequences (the publishers' last publishing ids) come from.
 type Basis int
 
 const (
-	// EarlierRestorePoint is the last restore point within the bounds. The marks of later chunks raise its sequences.
+	// EarlierRestorePoint is the last restore point within the bounds. The publishing ids in later
+	// chunks raise its sequences.
 	EarlierRestorePoint Basis = iota
 	// NewStream had no restore point yet. Its consumers begin at its first message.
 	NewStream
-	// LaterRestorePoint is the oldest restore point, because the earlier ones are swept. Its state is moved back.
+	// LaterRestorePoint is the oldest restore point, because the earlier ones have expired and were
+	// deleted. Its state is moved back.
 	LaterRestorePoint
-	// NoRestorePoint leaves only the marks in the parts.
+	// NoRestorePoint leaves only the publishing ids in the parts, the uploaded files of chunks.
 	NoRestorePoint
 )
 
@@ -43,7 +45,7 @@ type Plan struct {
 	Inexact bool
 	// Saved is the time of the restore point, or with NoRestorePoint that of the last part.
 	Saved chunk.Timestamp
-	// Halt is Stream.Halt.
+	// Halt says why the cluster had stopped saving the stream, or is empty.
 	Halt string
 	// Complete is the time up to which the bucket is known to have all changes of the stream.
 	Complete chunk.Timestamp
@@ -105,8 +107,9 @@ func (p *Plan) RestorePointChecksum() uint32 {
 	return p.restorePoints[p.chosen].restorePoint.Checksum
 }
 
-// plan chooses a stream's objects. isNew means that the stream's first restore point can't have been swept.
-// begun is nil unless a restore is continued. The result is nil if the restore point of that restore is gone.
+// plan chooses a stream's objects. isNew means that the stream's first restore point can't have
+// been deleted as expired. begun is nil unless a restore is continued. The result is nil if the
+// restore point of that restore is gone.
 func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
 	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd, offsetsUntil: archive.Forever}
 	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
@@ -198,7 +201,7 @@ func (p *Plan) fromLaterRestorePoint(parts []piece, isNew bool) (end chunk.Offse
 
 // candidates returns the objects that may be read.
 //
-// A resume moves aside the messages that the cluster has lost, and the cluster gives their offsets to
+// `bucket resume` moves to aside/ the messages that the cluster has lost, and the cluster gives their offsets to
 // new ones. So a restore point from there takes no part of the main folder that is newer or longer than itself.
 func (p *Plan) candidates(l *Listing, parts []piece) []piece {
 	all := slices.Concat(parts, p.restorePoints)

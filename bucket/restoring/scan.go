@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// pass is one run over a plan's pieces.
+// pass is one run over a plan's pieces: the parts (files of chunks) and restore points that make up a stream.
 type pass struct {
 	*Plan
 	visit func(*archive.Chunk) error
@@ -80,7 +80,7 @@ func (s *pass) take(o *piece, c content) (more bool, _ error) {
 	for _, one := range c.chunks {
 		switch {
 		case one.Next() <= o.First && s.last == nil:
-			s.marks.Follow(one) // it may define aliases
+			s.marks.Follow(one) // it may define short aliases for publisher names
 		case one.Next() <= o.First:
 		case one.BaseOffset >= s.stop || s.isLate(one):
 			s.dropped = one
@@ -104,7 +104,7 @@ func (s *pass) add(o *piece, c *archive.Chunk) error {
 	if s.digester == nil {
 		s.digester = archive.NewDigester(min(s.first, c.BaseOffset))
 	}
-	c.Hole = c.BaseOffset - min(c.BaseOffset, s.digester.Next()) // a plan may begin inside a hole, or cross one that no chunk shows
+	c.Hole = c.BaseOffset - min(c.BaseOffset, s.digester.Next()) // a plan may begin inside an offset gap, or cross one that no chunk shows
 	if err := s.digester.Add(c); err != nil {
 		return o.damage("does not continue the earlier messages: " + err.Error())
 	}
@@ -133,8 +133,8 @@ func (s *pass) contents() *archive.Contents {
 	return c
 }
 
-// sequences gives each publisher its last mark. One without a mark keeps the restore point's sequence, unless
-// that may belong to a message that is left out.
+// sequences gives each publisher its last mark: the last publishing id that the chunks record for it. One
+// without a mark keeps the restore point's sequence, unless that may belong to a message that is left out.
 func (s *pass) sequences() (list []archive.Sequence) {
 	all := map[string]uint64{}
 	if s.Basis != EarlierRestorePoint || s.last != nil && s.last.BaseOffset >= s.sure {

@@ -2,7 +2,8 @@
 //
 // Find returns the clusters' folders. Source.State says which streams a folder had at a time, and
 // gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
-// plan.go decide from the keys alone, and complete.go from the last claim. ../FORMAT.md describes the keys.
+// plan.go decide from the keys alone, and complete.go from the last claim, in which the cluster
+// states what it had uploaded. ../FORMAT.md describes the keys.
 //
 // Invariants:
 //   - Nothing is written to the bucket.
@@ -30,7 +31,8 @@ import (
 
 const (
 	retryPause = 200 * time.Millisecond
-	// readAhead objects of a stream are fetched at once. A part has about 8 MiB.
+	// readAhead objects of a stream are fetched at once. A part, which is a file of a stream's chunks,
+	// has about 8 MiB.
 	readAhead = 4
 )
 
@@ -108,7 +110,7 @@ func clustersIn(ctx context.Context, store objects.Store) (names []string, _ err
 	return names, nil
 }
 
-// glance finds what tells one folder from another.
+// glance reads just enough of a folder to tell it from those of other clusters.
 func (s *Source) glance(ctx context.Context) (err error) {
 	first := func(prefix string) (key string, err error) {
 		err = s.retry(ctx, func() error {

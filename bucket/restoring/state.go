@@ -47,7 +47,7 @@ type State struct {
 	Inexact bool
 	// Complete is the time up to which the bucket is known to have all changes of the definitions.
 	Complete chunk.Timestamp
-	// Unclaimed is set if no claim says what the folder should have.
+	// Unclaimed is set if the folder has no claim, the object in which a cluster states what it has uploaded.
 	Unclaimed error
 	// Definitions has a queue for each of Streams. Other queues were not saved.
 	Definitions *definitions.File
@@ -59,7 +59,7 @@ type State struct {
 	Damaged []*Damage
 	// Foreign are keys that Millrace does not write.
 	Foreign []string
-	// HasAside means that a resume has given objects up.
+	// HasAside means that `bucket resume` has given objects up, and moved them to aside/.
 	HasAside bool
 
 	source  *Source
@@ -224,8 +224,9 @@ func (st *State) take(key layout.Manifest, m *archive.Manifest) (err error) {
 	return nil
 }
 
-// loadOldest finds the streams whose first restore points may be swept. The sweep deletes a manifest
-// before the restore points of its time, so a stream that the oldest manifest lacks has all its restore points.
+// loadOldest finds the streams whose first restore points may have been deleted as expired. The
+// cleanup deletes a manifest before the restore points of its time, so a stream that the oldest
+// manifest lacks has all its restore points.
 func (st *State) loadOldest(ctx context.Context) error {
 	all := st.listing.manifests()
 	if st.query.Until == archive.Forever || len(all) == 0 || st.source.Aside {

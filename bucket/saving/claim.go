@@ -14,9 +14,10 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// claimer renews the cluster's claim while this node leads the metadata. It lists the claims,
-// records a new one in the catalog, writes it, lists them again, and deletes the older ones. Of two
-// clusters that do so at once, at least one sees the other's claim.
+// claimer renews the cluster's claim while this node leads the metadata. A claim is an object that acts
+// as a lease on the cluster's folder, so that a cluster on a copy of the data directories does not write
+// there too. The claimer lists the claims, records a new one in the catalog, writes it, lists them again,
+// and deletes the older ones. Of two clusters that do so at once, at least one sees the other's claim.
 type claimer struct {
 	config  *Config
 	lease   *lease
@@ -89,7 +90,8 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	if why := layout.JudgeClaims(b, listed); why != "" {
 		return 0, c.halt(ctx, b, why)
 	}
-	// This process may run on a copy whose claim is still the newest. The original renews that meanwhile.
+	// This process may run on a copy of a data directory, whose claim is still the newest. So it waits
+	// long enough for a running original to renew that claim.
 	_, renewed := c.lease.look()
 	if wait := millis(b.IntervalMillis)*3/2 - time.Since(c.started); wait > 0 && renewed.IsZero() && b.Held.Random != 0 {
 		return wait + c.config.tick()/2, nil
@@ -134,7 +136,8 @@ func (c *claimer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog
 
 // claim writes and holds a new claim. It returns the claims that the bucket then has.
 func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalog.Claim, err error) {
-	// A pending claim of another process is never used, because a copy of the cluster may have it too.
+	// A pending claim (recorded, but not yet held) of another process is never used, because a copy of
+	// the cluster may have it too.
 	if len(b.Pending) == 0 || b.Newest() != c.drawn {
 		c.drawn = catalog.Claim{Serial: b.Newest().Serial + 1, Random: random()}
 		if err := c.config.do(ctx, &catalog.RecordClaim{Ref: b.Ref(), Claim: c.drawn}); err != nil {

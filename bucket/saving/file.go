@@ -14,11 +14,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// file is a stream file in memory that becomes a part or a restore point.
+// file is a stream file in memory that becomes a part (a run of chunks in the bucket) or a restore point.
 type file struct {
 	buffer bytes.Buffer
 	writer *archive.Writer
-	// part describes the chunks so far. It lacks the seal.
+	// part describes the chunks so far. It lacks the seal, the file's size and checksum.
 	part   layout.Part
 	oldest chunk.Timestamp
 	data   uint64 // as Progress.Bytes counts
@@ -109,7 +109,7 @@ func hash(b []byte) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// compareWith asks a log for its digests at the offsets that matter for some objects.
+// compareWith asks a log for its running hashes at the offsets that matter for some objects.
 func compareWith(log Log, point *RestorePoint, probes []chunk.Offset) (*layout.Log, error) {
 	l := &layout.Log{First: point.First, Next: point.Next, Digests: map[chunk.Offset]chunk.Digest{point.Next: point.Digest}}
 	for _, o := range probes {

@@ -13,8 +13,9 @@ import (
 
 // lease decides whether this node may write to the bucket. It needs two things.
 //
-// The catalog's claim must have changed lately, while this process watched. A copy of a data
-// directory has a claim too, but one that its cluster did not just write.
+// The claim is an object that the cluster replaces in every interval, to show that it owns its
+// folder. The catalog's record of it must have changed lately, while this process watched. A copy
+// of a data directory has a claim too, but one that its cluster did not just write.
 //
 // The node must also have found that claim through its own settings. The same URL may lead two
 // nodes to different places, such as a folder that one of them has not mounted.

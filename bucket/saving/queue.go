@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// roundsMax streams are saved at once.
+	// roundsMax streams are saved at once. A round is one upload pass over one stream.
 	roundsMax = 8
 	// SaveTimeout is how long a trim or a lower limit waits for the messages that it deletes to be saved.
 	SaveTimeout = 10 * time.Second
-	// expiriesMax streams change in one command.
+	// expiriesMax bounds the streams whose first offset one metadata command raises.
 	expiriesMax = 1000
 )
 
@@ -34,7 +34,7 @@ type queue struct {
 
 	group    sync.WaitGroup
 	jobs     map[chunk.Incarnation]*job
-	due      []*job // in the order of their turns
+	due      []*job // in the order in which their rounds start
 	running  int
 	ended    chan ended
 	expiring atomic.Bool // a command is on its way
@@ -55,11 +55,11 @@ type job struct {
 	unsaved        time.Time // since when mark differs from it, or zero
 	whole          time.Time // when the bucket last lacked nothing, or zero if that was before this job
 	restorePointAt time.Time
-	parted         int64     // the value of Progress.Bytes up to which the data is in parts
+	parted         int64     // the value of Progress.Bytes up to which the data is in parts (uploaded files of chunks)
 	backlog        bool      // the last round has left full parts
-	paid           bool      // a full part was uploaded since the last restore point
+	paid           bool      // a full part was uploaded since the last restore point, which exempts the next from the budget
 	doomed         time.Time // since when a new limit waits for a round
-	warned         uint64    // the terms under which a loss was logged since the last restore point, or 0
+	warned         uint64    // termsOf the limits whose loss was logged since the last restore point, or 0
 	waiters        []chan<- error
 	running        bool
 	failures       int
@@ -96,8 +96,8 @@ func newQueue(c *Config, l *lease) *queue {
 	}
 }
 
-// Flush saves some streams now, as far as this node leads them. It fails at once after a halt, or without a fresh claim.
-// Errors: ErrStarting, and others.
+// Flush saves some streams now, as far as this node leads them. It fails at once if saving is halted, or if
+// the cluster has not recently renewed its claim (its lease on the folder). Errors: ErrStarting, and others.
 func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err error) {
 	done := make(chan error, len(streams))
 	for _, i := range streams {
@@ -188,7 +188,8 @@ func (q *queue) scan(ctx context.Context) {
 	}
 }
 
-// expiry is a start in the log to which a stream's limits want to raise Stored.First.
+// expiry is a start in the log to which a stream's limits want to raise Stored.First, its first
+// offset in the catalog.
 type expiry struct {
 	stream *catalog.Stream
 	log    Log

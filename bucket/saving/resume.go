@@ -17,8 +17,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A resume has three steps. The metadata's leader runs BeginResume, every node ResumeStreams, and
-// the leader FinishResume. A run that was interrupted can be repeated.
+// Uploads halt when the bucket contradicts the cluster or has damaged objects. A resume ends the
+// halt in three steps. The metadata's leader runs BeginResume, every node ResumeStreams, and the
+// leader FinishResume. A run that was interrupted can be repeated.
 
 // Resume is the request that the steps share.
 type Resume struct {
@@ -28,7 +29,8 @@ type Resume struct {
 	// Accepted, unless nil, is the dry run that the operator has confirmed. No stream gives up more.
 	Accepted []Change `json:"accepted,omitzero"`
 
-	// Ref, URL and Claims are what the metadata's leader has seen. Claims count only in a halt.
+	// Ref, URL and Claims are what the metadata's leader has seen. Claims are the objects by which a
+	// cluster shows that it uses the folder. They matter only while the cluster is halted.
 	Ref    catalog.BucketRef `json:"ref"`
 	URL    string            `json:"url"`
 	Halted bool              `json:"halted"`
@@ -48,7 +50,7 @@ type Change struct {
 	Aside int          `json:"objects_aside"`
 }
 
-// BusyError means that the claims have not been quiet for long enough.
+// BusyError means that the claims have not stayed unchanged for long enough to rule out another writer.
 type BusyError struct {
 	Wait time.Duration
 	// Rival means that another cluster has changed them since the halt.
@@ -174,7 +176,7 @@ func condemn(ctx context.Context, folder objects.Store, o *layout.Objects, suspe
 }
 
 // resumeStream returns nil if the stream needs nothing. It halts the stream before it changes
-// anything, so neither uploads nor the sweep get in between.
+// anything, so neither uploads nor the deletion of expired objects can interfere.
 func (s *Service) resumeStream(ctx context.Context, r *Resume, stream *catalog.Stream, o *layout.Objects) (*Change, error) {
 	stream, plan, err := s.planResume(ctx, stream.Incarnation, o, objects.Within(s.config.Store, r.Ref.Cluster), true)
 	if err != nil || !plan.Needed {
@@ -242,7 +244,7 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation, acce
 }
 
 // planResume takes its restore point after the list, so the log has all that its own uploads have.
-// Unless dry is set, it may add a part.
+// Unless dry is set, it may upload a part (a file of chunks); see shorten.
 func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects, folder objects.Store, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
 	log := s.config.Log(i)
 	if log == nil {
@@ -313,7 +315,7 @@ func moveAside(ctx context.Context, folder objects.Store, keys []string) error {
 	return nil
 }
 
-// FinishResume moves aside what belongs to no stream of the cluster, and ends the halt.
+// FinishResume moves to aside/ what belongs to no stream of the cluster, and ends the halt.
 func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change, _ error) {
 	folder := objects.Within(s.config.Store, r.Ref.Cluster)
 	inventory, err := List(ctx, folder)

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// roundPartsMax bounds a round, so that other streams get their turn and progress is recorded.
+	// roundPartsMax bounds the parts (files of chunks) that one round uploads, so that other streams
+	// get their turn and progress is recorded.
 	roundPartsMax = 16
 	// Messages that don't fill a part are uploaded again with every restore point. They get their own part at
 	// 1/remainderShare of a full one, or after a day.
@@ -102,7 +103,8 @@ func (r *round) record(ctx context.Context, step catalog.StoreStep) error {
 	return r.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}})
 }
 
-// halt stops the stream's uploads. The catalog refuses that if another leader has caused the difference.
+// halt stops the stream's uploads. The catalog refuses that if another leader has caused the
+// difference between the log and the bucket.
 func (r *round) halt(ctx context.Context, why string) error {
 	if err := r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Halt: why}); err != nil {
 		return err
@@ -111,7 +113,8 @@ func (r *round) halt(ctx context.Context, why string) error {
 	return errors.New(why)
 }
 
-// begin takes a restore point, and checks that the log continues the parts.
+// begin takes a restore point (a consistent snapshot of the log's state), and checks that the log
+// continues the parts.
 func (r *round) begin(ctx context.Context) error {
 	view, stream, point, err := takeRestorePoint(ctx, r.config, r.incarnation, r.log)
 	if err != nil {

@@ -1,9 +1,10 @@
 // Package saving saves a cluster's streams to a bucket, and deletes what has expired there. It is the write path
 // of continuous backup and tiered storage.
 //
-// Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
-// round.go does it). On the metadata's leader it also renews the claim (claim.go, statement.go), writes manifests
-// and sweeps (upkeep.go). resume.go ends a halt. Package layout makes the decisions.
+// Every node runs one Service. It uploads the streams that the node leads (queue.go decides when, round.go does
+// it). On the metadata's leader it also renews the claim, which is the cluster's lease on its folder (claim.go,
+// statement.go), writes manifests of the definitions, and sweeps expired objects away (upkeep.go). resume.go
+// ends a halt, which stops uploads when the bucket contradicts the cluster. Package layout makes the decisions.
 //
 // The package reaches the metadata, the logs and the store through interfaces, so a simulation runs
 // it unchanged.
@@ -92,7 +93,7 @@ type Logger interface {
 	Warn(message string, args ...any)
 }
 
-// Config holds the settings and the parts of a Service.
+// Config holds the settings and the dependencies of a Service.
 type Config struct {
 	// Store is the root of URL. It is nil on a node without bucket.url, which then only applies its streams' limits.
 	Store objects.Store
@@ -102,7 +103,7 @@ type Config struct {
 	Interval         time.Duration
 	KeepDeleted      time.Duration
 	UploadsPerSecond float64
-	// Buffers is the number of parts that may be in memory, from 1 to BuffersMax.
+	// Buffers is the number of parts (files of chunks to upload) that may be in memory, from 1 to BuffersMax.
 	Buffers int
 	// PartBytes is the size of a full part; 0 means the constant of that name.
 	PartBytes int

@@ -16,8 +16,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Statement is the content of a claim. It says what the folder had at that moment. Keys can't show
-// that: an idle stream looks like one whose saving has stopped, or whose newest restore point has vanished.
+// Statement is the content of a claim, the object that a cluster rewrites in every interval to show
+// that it owns its folder. It says what the folder had at that moment. Keys can't show that: an
+// idle stream looks like one whose saving has stopped, or whose newest restore point has vanished.
 type Statement struct {
 	Node string          `json:"node"`
 	Time chunk.Timestamp `json:"time"`
@@ -112,7 +113,7 @@ func (s *Service) Lags() (lags []Lag) {
 
 // statement prepares the next claim. It keeps the held claim's entries that no leader reports.
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
-	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a copy take over
+	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
 	defer cancel()
 	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}
 	lags := c.config.Lags(asking)

@@ -18,8 +18,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// upkeep does what follows a claim: it selects streams, writes manifests and sweeps. It has its own
-// goroutines, so that none of this delays the next claim.
+// upkeep runs after each renewal of the claim, the cluster's lease on its folder. It selects the
+// streams to save, writes manifests of the definitions, and sweeps (deletes expired objects). It
+// has its own goroutines, so that none of this delays the next claim.
 type upkeep struct {
 	config                        *Config
 	lease                         *lease
@@ -40,7 +41,8 @@ type written struct {
 }
 
 const (
-	// selectedMax streams begin their new epoch together, and selectPause lets them elect their leaders.
+	// selectedMax bounds the streams that begin to be saved together, because each starts a new epoch.
+	// selectPause lets them elect their leaders.
 	selectedMax = 64
 	selectPause = 100 * time.Millisecond
 	// sweepsPerKeep is the number of sweeps in bucket.keep_deleted.

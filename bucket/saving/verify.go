@@ -34,10 +34,11 @@ type Finding struct {
 	Text    string `json:"text"`
 }
 
-// DamageHalt begins the halt of a stream that has a part with damaged bytes. Its resume must read the objects.
+// DamageHalt is the prefix of the reason with which a stream's uploads halt if one of its parts
+// (files of chunks) is corrupt. `bucket resume` must then read the objects.
 const DamageHalt = "bucket verify has found a damaged part"
 
-// damagedKeyMark precedes the part's key at the end of such a halt. So no resume overlooks the part.
+// damagedKeyMark precedes the part's key at the end of such a reason. So no resume overlooks the part.
 const damagedKeyMark = ", at the key "
 
 // pageTime is how long one page reads, so that no proxy ends the call.
@@ -55,8 +56,9 @@ func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
 	return view, nil
 }
 
-// VerifyKeys finds what a sweep would find, in one stream or with 0 in all. It reads no object.
-// It records the faults of streams as a sweep does, so that their logs keep what the bucket lacks. Errors: ErrNotHere.
+// VerifyKeys finds the faults that the periodic cleanup (the sweep) would find, in one stream or
+// with 0 in all. It reads no object. It records the faults of streams as a sweep does, so that
+// their logs keep what the bucket lacks. Errors: ErrNotHere.
 func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Verification) error {
 	before, err := s.readable(ctx)
 	if err != nil {
@@ -154,8 +156,8 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 	return nil
 }
 
-// haltFor keeps a local limit from deleting the last good copy of a damaged part. A finding would not
-// last, because the next sweep reads no bytes.
+// haltFor halts a stream, which keeps local retention from deleting the last good copy of a
+// damaged part. A finding would not last, because the next sweep reads no bytes.
 func (s *Service) haltFor(ctx context.Context, key string) error {
 	part, isPart := layout.ParsePart(key)
 	if !isPart {
