@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// audit compares the definitions of both sides before a promotion. It does no I/O. audit_stream.go
-// compares what only a stream's leader knows.
+// audit compares the definitions of the source and of this cluster before a promotion makes the
+// mirrors writable. It does no I/O. audit_stream.go compares what only a stream's leader knows.
 type audit struct {
 	here  *catalog.State
 	feed  *catalog.Feed
@@ -27,7 +27,7 @@ type audit struct {
 	named bool
 	// vhost is set if the operator has chosen one virtual host of a whole cluster.
 	vhost string
-	// switching means that the source must take no messages.
+	// switching means that the promotion is part of a planned switchover, so the source must take no messages.
 	switching bool
 	caller    string
 	now       time.Time
@@ -77,7 +77,7 @@ func (a *audit) run() findingList {
 	return a.findingList.bounded()
 }
 
-// ends reports whether the promotion ends the feed.
+// ends reports whether the promotion ends the feed, the link that creates the mirrors of one source.
 func (a *audit) ends() bool {
 	return !a.named && a.vhost == "" || len(a.promoted) == len(a.here.MirrorsOf(a.feed))
 }

@@ -30,7 +30,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			if p.User != a.feed.Source.User {
 				a.permission(vhost, p, resources[p.VHost])
 			} else if !uncopied {
-				a.permission(vhost, p, nil) // it is seldom an application's, so it never refuses
+				a.permission(vhost, p, nil) // it is seldom an application's, so it never blocks a promotion
 			}
 		}
 	}
@@ -61,7 +61,8 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 	}
 }
 
-// administrators names RabbitMQ's administrators that few operators mean to keep: guest, and the feed's own user.
+// administrators names RabbitMQ's administrators that few operators mean to keep: guest, and the
+// user with which the mirrors log in.
 func (a *audit) administrators(uncopied bool) {
 	if _, exists := a.here.User(a.feed.Source.User); uncopied && !exists {
 		a.add(Noted, KindRights, qualifiedName{}, "the feed's user %q may only read on the source, so it is not copied", a.feed.Source.User)
@@ -105,7 +106,7 @@ func limitsIn(text json.RawMessage) (limits map[string]int64) {
 	return limits
 }
 
-// permission refuses if the user may do less with one of the resources than on the source.
+// permission blocks the promotion if the user may do less here with one of the resources than on the source.
 func (a *audit) permission(vhost string, there admin.Permission, resources []string) {
 	at := qualifiedName{vhost: vhost}
 	here, exists := a.here.Permission(vhost, there.User)
@@ -152,8 +153,8 @@ func lost(pattern string, names []string, allowed func(string) bool) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !matcher.MatchString(name) || allowed(name) })
 }
 
-// topics compares a user's limits on keys. Nobody knows which keys are in use, so every other limit
-// may lock the user out.
+// topics compares a user's limits on routing keys. Nobody knows which keys are in use, so any
+// limit that differs from the source's may lock the user out.
 func (a *audit) topics(sourceVHost string, p *catalog.Permission) {
 	at, there := qualifiedName{vhost: p.VHost}, map[string]catalog.KeyPatterns{}
 	for _, t := range a.there.all.Definitions.TopicPermissions {

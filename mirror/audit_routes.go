@@ -54,8 +54,8 @@ func upstream(section *definitions.File, streams map[string]bool) map[string]boo
 	return found
 }
 
-// routes compares the ways to the promoted streams of one virtual host. It returns the names that
-// their applications need rights for.
+// routes compares the exchanges and bindings that lead to the promoted streams of one virtual
+// host. It returns the names that their applications need rights for.
 func (a *audit) routes(vhost string, section *definitions.File, promoted []*catalog.Stream) (resources []string) {
 	streams := map[string]bool{}
 	for _, s := range promoted {
@@ -104,8 +104,8 @@ func routeOf(b *definitions.Binding) [4]string {
 	return [4]string{b.Source, cmp.Or(b.DestinationType, definitions.ToQueue), b.Destination, b.RoutingKey}
 }
 
-// policies compares what governs later streams, and the exchanges. The limits of the promoted streams
-// are compared one by one.
+// policies compares the policies, because they govern future streams and the exchanges. The limits
+// of the promoted streams are compared one by one.
 func (a *audit) policies(vhost string, section *definitions.File) {
 	var routing, limiting, plugins definitions.File
 	there := map[catalog.PolicyName]bool{}

@@ -22,7 +22,8 @@ type streamAudit struct {
 	fromRabbit  bool
 	// asked means that the source has answered. Otherwise its side has only the offsets that were copied last.
 	asked bool
-	// going is what retention deletes after the promotion, and goingLifted what it does without max-age.
+	// going is what retention deletes after the promotion makes the mirror an ordinary stream, and
+	// goingLifted what it does without max-age.
 	going, goingLifted going
 	liftMaxAge         bool         // the operator allows that
 	trimmed            chunk.Offset // see inspection
@@ -30,7 +31,7 @@ type streamAudit struct {
 	findingList
 }
 
-// logState is one side of a stream.
+// logState is the state of a stream on the source or on the mirror.
 type logState struct {
 	first, next chunk.Offset
 	offsets     storedOffsets
@@ -74,7 +75,8 @@ func (a *streamAudit) ends() {
 	default:
 		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
 	}
-	// RabbitMQ also ends later if tracking chunks follow its last message.
+	// RabbitMQ also ends later if tracking chunks (stored offsets) follow its last message, because
+	// they use up offsets there.
 	gap := a.stream.Mirror.Gap == catalog.Given(int64(a.here.next)) || a.there.first > a.here.next && !a.fromRabbit
 	read := slices.ContainsFunc(slices.Collect(maps.Values(a.there.offsets)), func(o chunk.Offset) bool { return o != tracking.AtStart && o > a.here.next })
 	switch {

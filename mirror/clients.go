@@ -17,7 +17,7 @@ type clients struct {
 	connections []connection
 	// unknown says why the lists may lack somebody.
 	unknown []string
-	// closed has the demoted streams that have a leader. Their old leaders can confirm nothing any more.
+	// closed has the demoted (read-only) streams that have a leader. Their old leaders can confirm nothing any more.
 	closed map[qualifiedName]bool
 }
 
@@ -93,9 +93,9 @@ func (c *clients) askMillrace(ctx context.Context, from *source) error {
 	return nil
 }
 
-// askDemoted reads whether streams are demoted, and whether they have a leader, from one state of the source's
-// catalog. A demotion takes the leader away, and the next one is recorded only after a majority has fenced the
-// old one.
+// askDemoted reads whether streams are demoted, and whether they have a leader, from one state of
+// the source's catalog. A demotion takes the leader away, and the next one is recorded only after
+// a majority has stopped accepting the old one's writes.
 func (c *clients) askDemoted(ctx context.Context, from *source, localVHost func(string) (string, bool)) error {
 	var streams []admin.Stream
 	if err := from.getList(ctx, "/api/v1/streams", &streams); err != nil {

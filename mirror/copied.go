@@ -20,9 +20,9 @@ const (
 	recordTimeout = 2 * time.Second
 )
 
-// copiedReferences are the consumer names that a mirror has from its source. They are deleted when the source forgets
-// them, and those of the mirror's own consumers stay. The log does not tell the two apart, so the catalog
-// keeps digests for the next leader.
+// copiedReferences are the consumer names that a mirror has from its source. They are deleted when
+// the source forgets them, and those of the mirror's own consumers stay. The log does not tell the
+// two apart, so the catalog keeps hashes of the names for the next leader.
 type copiedReferences struct {
 	names    map[string]bool
 	recorded string // as in the catalog

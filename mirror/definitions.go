@@ -19,7 +19,8 @@ const deletionsAtOnce = 5
 // vhostLimits is the component of the parameter that holds the limits of a virtual host.
 const vhostLimits = "vhost-limits"
 
-// Definition names a definition that a feed of a whole cluster has not copied, or not deleted.
+// Definition names a definition that a feed of a whole cluster has not copied, or not deleted. A
+// feed is the link to a source. This kind copies users, policies and exchanges as well as streams.
 type Definition struct {
 	Kind   string `json:"kind"`
 	VHost  string `json:"vhost,omitempty"`
@@ -46,7 +47,7 @@ type changes struct {
 	mark, unmark []catalog.Item
 	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
 	deletions []catalog.Item
-	suspicion string // why the source may have lost what it lacks
+	suspicion string // a sign that the source has lost its metadata
 	// leftOut has the source's queues that are no streams, and the streams that a failback leaves behind.
 	leftOut []Definition
 }
@@ -57,7 +58,7 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	live := liveOf(view, f)
 	foreign := func(i catalog.Item) bool { return here[i] && (!view.Copied(i) || live.needs(i)) }
 	foreignUser := func(name string) bool { return foreign(catalog.Item{Kind: catalog.UserItem, Name: name}) }
-	// Such a user gets permissions only where it has none.
+	// A user that the feed does not manage gets permissions only where it has none.
 	settled := func(vhost, user string) bool {
 		return foreignUser(user) && foreign(catalog.Item{Kind: catalog.PermissionItem, VHost: vhost, Name: user})
 	}
@@ -115,8 +116,9 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	return c
 }
 
-// loginOnlyReads reports whether the feed's user on RabbitMQ may neither write nor configure. Such an administrator
-// was made for the move, and is not copied. A Millrace cluster's is copied, because the way back needs it.
+// loginOnlyReads reports whether the feed's user on RabbitMQ may neither write nor configure. Such
+// an administrator was made for the move, and is not copied. A Millrace cluster's is copied,
+// because a failback needs it.
 func loginOnlyReads(f *catalog.Feed, source *definitions.File) bool {
 	return f.All && len(f.Source.Rabbit) > 0 && !slices.ContainsFunc(source.Permissions, func(p admin.Permission) bool {
 		return p.User == f.Source.User && (grants(p.Write) || grants(p.Configure))
@@ -140,8 +142,8 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 	return list
 }
 
-// live names the virtual hosts with promoted streams, and their users. Applications run there, and an
-// operator may now take their rights away on the source.
+// live names the virtual hosts with promoted streams (former mirrors that now take publishers), and
+// their users. Applications run there, and an operator may now take their rights away on the source.
 type live struct{ vhosts, users map[string]bool }
 
 func liveOf(view *catalog.State, f *catalog.Feed) live {

@@ -1,9 +1,10 @@
 // Package mirror copies streams of RabbitMQ or of another Millrace cluster into read-only streams,
 // and promotes those for a failover or a migration.
 //
-// The catalog holds the feeds, and marks the streams that are mirrors. The metadata's leader reads
-// each source's definitions and creates the mirrors (feed.go). The leader of each mirror runs its
-// worker, so an election moves the worker and fences the old one.
+// The catalog holds the feeds, each of which names a source and what to mirror from it. It also
+// marks the streams that are mirrors. The metadata's leader reads each source's definitions and
+// creates the mirrors (feed.go). The leader of each mirror runs its worker, so an election moves
+// the worker and makes the replica refuse the old one's writes.
 //
 //	RabbitMQ ── subscription ─▶ rabbit.go ───┐
 //	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
@@ -14,8 +15,9 @@
 // A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
 // promotion asks the source for them (inspect.go). Read tail.go first, then worker.go.
 //
-// A promotion is an audit. examine.go collects both sides' states, audit.go and audit_stream.go turn them
-// into findings, and promote.go acts if none refuses. switch.go demotes the source first.
+// A promotion makes mirrors writable, and begins with an audit. examine.go collects both sides'
+// states, audit.go and audit_stream.go turn them into findings, and promote.go acts if none
+// refuses. switch.go first demotes the source, which makes it read-only.
 //
 // Invariants:
 //

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// stillFor is how long a source must not change before its mirror is promoted.
+	// stillFor is how long a source must not change before its mirror is promoted (made writable).
 	stillFor = 2 * time.Second
 	// forcedTimeout bounds each of the two waits of a forced promotion for its source: for the
 	// definitions, and for the streams.
@@ -27,8 +27,8 @@ type purpose int
 
 const (
 	toPromote  purpose = iota
-	toRehearse         // before a switch, while the source is in use
-	toSwitch           // after its demotion
+	toRehearse         // before a planned switchover, while the source is in use
+	toSwitch           // after the source was demoted (made read-only)
 )
 
 // promotion collects both sides' states for the audit, on the node that has got the request.
@@ -37,7 +37,7 @@ type promotion struct {
 	r       *admin.Request
 	q       Request
 	purpose purpose
-	feed    *catalog.Feed // nil for mirrors without one
+	feed    *catalog.Feed // the link to the source; nil for detached mirrors
 
 	streams      []*catalog.Stream
 	mirrorStates []mirrorState
@@ -110,8 +110,8 @@ func (p *promotion) askLeaders(path string) {
 	askLeaders(p.r.Context(), p.r.User, p.peers, path, p.streams, p.mirrorStates)
 }
 
-// awaitStillness records an error for each mirror that is not level with its source in two comparisons, with no
-// change in between.
+// awaitStillness records an error for each mirror that has not caught up with its source in two
+// comparisons, with no change in between.
 func (p *promotion) awaitStillness() error {
 	if p.q.Force {
 		return nil
@@ -204,7 +204,8 @@ type auditAnswer struct {
 	Trims    map[chunk.Incarnation]chunk.Offset `json:",omitempty"`
 }
 
-// compareDefinitions asks the metadata's leader, which has the last reading if the source is gone.
+// compareDefinitions asks the metadata's leader, which has the definitions that it read last if
+// the source is gone.
 func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 	if p.feed == nil {
 		return false, nil

@@ -38,7 +38,8 @@ func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) 
 	return change
 }
 
-// takeOver makes the catalog follow an offer. Every step is idempotent, and none deletes a stream.
+// takeOver makes the catalog follow an offer: the streams and definitions that a feed (the link to
+// one source) has just read there. Every step is idempotent, and none deletes a stream.
 func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *offer, accepted []catalog.Item) (findings, error) {
 	adopt := func(ctx context.Context) []Mirror {
 		rows := make([]Mirror, len(o.streams))
@@ -114,7 +115,7 @@ var (
 	errLimitsKept = errors.New("it keeps its limits until it is level with its source")
 )
 
-// run returns a row without a state if the stream has its mirror.
+// run returns a row for the status report, without a state if the stream has its mirror.
 func (a adoption) run(ctx context.Context) Mirror {
 	row := Mirror{Feed: a.feed.Name, VHost: a.stream.VHost, Stream: a.stream.Name}
 	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
@@ -272,8 +273,9 @@ func (a adoption) setAside(ctx context.Context, view *catalog.State, s *catalog.
 	return err
 }
 
-// follow gives the mirror its source's limits, and attaches it to the feed. An existing mirror may hold
-// the only copy of a stream that the source has replaced. So it gets shorter limits only after it was level.
+// follow gives the mirror its source's limits, and attaches it to the feed. An existing mirror may
+// hold the only copy of a stream that the source has replaced. So it gets shorter limits only
+// after it has caught up with that source.
 func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bool) (*catalog.Stream, error) {
 	if mirror.Mirror.Halted() && mirror.Mirror.Feed == a.feed.Name {
 		return mirror, nil
@@ -308,7 +310,8 @@ func (a adoption) attach(ctx context.Context, mirror *catalog.Stream) error {
 	return propose(ctx, a.parts, &catalog.ChangeMirror{Stream: mirror.Incarnation, Step: catalog.MirrorAttach, Feed: a.feed.Name})
 }
 
-// noteHome lets the cluster at the beginning of a chain of mirrors recognize its own stream.
+// noteHome records which cluster has the original stream. So the cluster at the beginning of a
+// chain of mirrors can recognize its own stream.
 func (a adoption) noteHome(ctx context.Context, mirror *catalog.Stream) error {
 	if mirror.Mirror.Home == a.stream.home || a.parts.Cluster.View().Agreed() < catalog.Release04 {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Promotion is the report of a promotion or a switch.
+// Promotion is the report of a promotion, which makes mirrors writable, or of a switch, which
+// first makes their source read-only.
 type Promotion struct {
 	// Streams is empty if the promotion is refused.
 	Streams  []Outcome `json:"streams"`
@@ -57,7 +58,7 @@ var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPu
 // Severity says what a Finding does to a promotion. Its JSON key is "verdict".
 type Severity string
 
-// The severities. A finding refuses if messages would be lost or applications locked out.
+// The severities. A finding refuses the promotion if messages would be lost or applications locked out.
 const (
 	Refuses  Severity = "refuses"
 	Accepted Severity = "accepted" // it would refuse, but a flag has accepted it

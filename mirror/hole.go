@@ -9,12 +9,13 @@ import (
 )
 
 // A lost source has given out offsets that its mirror lacks. Running consumers come back at those
-// offsets, and would skip new messages that got them again. So a forced promotion leaves a hole (an offset gap).
+// offsets, and would skip new messages that got them again. So a forced promotion, which makes a
+// mirror writable without waiting for its source, leaves a hole (an offset gap).
 
 // holeRequest describes the promotion of one mirror.
 type holeRequest struct {
 	Force, NoHole bool
-	// Undo means that a switch takes its own demotion back.
+	// Undo means that an aborted switchover reopens the stream that it had demoted (made read-only).
 	Undo bool
 	// Next is the end of the mirror, and Shown the highest end that its source has shown.
 	Next, Shown chunk.Offset
@@ -61,7 +62,8 @@ func undoesDemotion(s *catalog.Stream, bySwitch bool) bool {
 // replacing never points to a nil list, which JSON would turn into a nil pointer.
 func replacing(holes chunk.Holes) *chunk.Holes { return new(append(chunk.Holes{}, holes...)) }
 
-// holes returns the mirror's holes as the catalog has them now. They don't restart a worker.
+// holes returns the mirror's holes as the catalog has them now. The worker's own copy may be old,
+// because a change of holes does not restart it.
 func (w *worker) holes() chunk.Holes {
 	if s, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
 		return s.Holes

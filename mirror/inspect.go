@@ -15,7 +15,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// inspection is the step of a promotion in which a mirror's leader collects the states for a streamAudit.
+// inspection is the step of a promotion (making a mirror writable) in which a mirror's leader
+// collects the states for a streamAudit.
 type inspection struct {
 	Ask        bool // the source is worth asking
 	LiftMaxAge bool
@@ -161,7 +162,8 @@ func await[T any](ctx context.Context, begin func(func(*T, error))) (*T, error) 
 	return answer, nil
 }
 
-// readSource asks for the source's side. RabbitMQ answers only for references that the mirror knows.
+// readSource asks for the source's side. RabbitMQ answers only for the consumer and publisher
+// names that the mirror knows.
 func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState, err error) {
 	name := w.stream.Name
 	if !a.fromRabbit {

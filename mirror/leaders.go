@@ -27,7 +27,8 @@ const (
 	missedFor = time.Minute
 )
 
-// errMaybeReplica keeps a promotion from trusting a comparison. The feed goes on.
+// errMaybeReplica means that the connection may lead to a lagging replica. Copying goes on, but a
+// promotion must not trust the end that it shows.
 var errMaybeReplica = errors.New("the feed may be reading from a replica that lags, because the advertised addresses don't tell RabbitMQ's nodes apart")
 
 // leader returns a connection for a short look at a stream. The caller must release it.

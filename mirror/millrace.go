@@ -17,7 +17,8 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A worker takes a restore point every pollMin while the source changes. That grows to pollMax while it doesn't.
+// A worker asks the source for a restore point (a snapshot of its end, stored offsets and
+// sequences) every pollMin while the source changes. That grows to pollMax while it doesn't.
 const (
 	pollMin = 250 * time.Millisecond
 	pollMax = 5 * time.Second
@@ -159,8 +160,9 @@ func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetche
 	return f.source.chunks(ctx, f.remote.incarnation, from, point.Description.Next, use)
 }
 
-// sequencesOf returns the sequences that a chunk carries. Its marks may be lost, or use an alias that
-// was defined before the worker began. So the restore point adds those whose last message is in this chunk.
+// sequencesOf returns the sequences that a chunk carries. Its marks (each publisher's last
+// publishing id) may be lost to compaction, or use an alias that was defined before the worker
+// began. So the restore point adds those whose last message is in this chunk.
 func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (list []tracking.SequenceUpdate) {
 	if c.MarksLost || c.Start() > f.tail.next {
 		clear(f.aliases) // marks that were not seen may have redefined them

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// offer is what a source has for a feed.
+// offer is the result of reading a source's definitions: what a feed, the link to that source, can mirror.
 type offer struct {
 	// all holds the source's definitions, with its own names of the virtual hosts.
 	all     *backup.Catalog
@@ -79,7 +79,8 @@ func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millrace
 		return nil, err
 	}
 	o.at = began
-	// The source's mirrors of our own streams are not its own. Two mirrors of each other would look level for ever.
+	// The source's mirrors of our own streams are not its own. Two mirrors of each other would look
+	// caught up for ever.
 	o.streams = slices.DeleteFunc(o.streams, func(stream offered) bool { return stream.mirrored && stream.home != "" && stream.home == s.site() })
 	return o, nil
 }

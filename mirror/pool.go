@@ -40,8 +40,8 @@ const (
 
 var errNoRead = errors.New("the feed's user may not read there; give it the read permission")
 
-// pool shares connections to one virtual host of RabbitMQ among the streams of a feed. It looks for a
-// stream's leader, because a replica may lag without knowing it (leaders.go).
+// pool shares connections to one virtual host of RabbitMQ among the streams of a feed (the link to one
+// source). It looks for a stream's leader, because a replica may lag without knowing it (leaders.go).
 type pool struct {
 	config client.Config
 	addrs  []string
@@ -74,8 +74,8 @@ type pooled struct {
 	idleSince time.Time
 }
 
-// A lane separates streams that could break each other's connections. RabbitMQ closes the whole
-// connection if it can't read one stream.
+// A lane is a class of connections. Lanes separate streams that could break each other's
+// connections. RabbitMQ closes the whole connection if it can't read one stream.
 type lane int
 
 const (
@@ -249,8 +249,8 @@ func (p *pool) release(conn *client.Conn) {
 	}
 }
 
-// watch ends a connection that is idle, or whose node is frozen. A stream that is alone gets the
-// whole timeout, because its own requests may be what keeps RabbitMQ silent.
+// watch ends a connection that is idle, or whose node is frozen. A stream that has a connection to
+// itself gets the whole timeout, because its own requests may be what keeps RabbitMQ silent.
 func (p *pool) watch(conn *client.Conn) {
 	var silent time.Duration
 	for received, tick := conn.Received(), time.Tick(time.Second); ; {

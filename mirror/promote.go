@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// mirrorState is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
-// returns the new one.
+// mirrorState is the state of a mirror at one moment. Its leader gets it with each step of a
+// promotion (which makes it writable), and returns the new one.
 type mirrorState struct {
 	Stream      chunk.Incarnation
 	Force       bool
@@ -107,8 +107,8 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 	return append(outcomes, late...), err
 }
 
-// endFeed ends a feed that had no mirror to promote. It returns a failure for each mirror that the feed
-// has created since the audit.
+// endFeed ends a feed (the link to a source) that had no mirror to promote. It returns a failure
+// for each mirror that the feed has created since the audit.
 func (p *promotion) endFeed() (late []Outcome, _ error) {
 	view, err := p.currentView(p.r.Context())
 	if err != nil {
@@ -211,7 +211,7 @@ func poll(ctx context.Context, timeout time.Duration, done func() bool) error {
 	return nil
 }
 
-// settle writes the pending offsets, and returns the committed end.
+// settle writes the pending stored offsets, and returns the committed end.
 func (w *worker) settle(ctx context.Context, m mirrorState) (mirrorState, error) {
 	replica, err := w.replica()
 	if err != nil {

@@ -45,9 +45,10 @@ type fromRabbit struct {
 	heardAt time.Time
 	// stored collects the source's offsets until they may be written.
 	stored map[string]replication.TrackingChange
-	// goals are the oldest and the newest comparison that the mirror has not reached.
+	// goals are the oldest and the newest observed end of the source that the mirror has not reached.
 	goals []goal
-	// compared tells whether the connection has had a comparison, and doubted whether the last one had a doubt.
+	// compared tells whether the connection has had a comparison, and doubted whether the last one may
+	// have asked a replica in place of the leader.
 	compared, doubted bool
 }
 
@@ -62,7 +63,8 @@ type goal struct {
 var errReconnect = errors.New("another connection is needed")
 
 func (f *fromRabbit) follow(ctx context.Context) error {
-	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
+	// The position is where reading had come when the stored offsets were last written. After a crash
+	// it may lag behind the messages.
 	f.readTo = min(f.tail.position, f.tail.anchor())
 	f.stored = map[string]replication.TrackingChange{}
 	for {
@@ -73,7 +75,7 @@ func (f *fromRabbit) follow(ctx context.Context) error {
 }
 
 // followOnce copies over one connection. A stream that loses that without any progress may be what
-// breaks it. Such a stream gets a connection of its own until it is level.
+// breaks it. Such a stream gets a connection of its own until it has caught up.
 func (f *fromRabbit) followOnce(ctx context.Context) (err error) {
 	pool, began := f.source.rabbit, time.Now()
 	if f.conn, err = pool.leaderIn(ctx, f.stream.Name, f.lane); err != nil {
@@ -220,7 +222,7 @@ func (f *fromRabbit) writeDue() bool {
 
 func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.readTo >= end }
 
-// add passes one chunk to the tail.
+// add passes one chunk to the tail, which checks that it continues the mirror.
 func (f *fromRabbit) add(ctx context.Context, c received) error {
 	t := f.tail
 	if !f.started {
@@ -262,7 +264,8 @@ func (f *fromRabbit) add(ctx context.Context, c received) error {
 	return nil
 }
 
-// addTracking writes the sequences of a snapshot, unless the mirror has later messages.
+// addTracking writes the publishers' sequences from a tracking snapshot of RabbitMQ, unless the
+// mirror has later messages.
 func (f *fromRabbit) addTracking(ctx context.Context, offset chunk.Offset, sequences []osiris.Item) error {
 	t := f.tail
 	outdated := offset < t.next && t.hadMessages()
@@ -280,9 +283,9 @@ func updatesOf(items []osiris.Item) (list []tracking.SequenceUpdate) {
 	return list
 }
 
-// compare looks for the source's end, and makes it a goal. A subscription at "last" begins with the
-// last chunk of messages. If many tracking chunks follow that, or it has none, a second look begins
-// where the worker is.
+// compare looks for the source's end, and makes it a goal. A subscription at "last" begins with
+// the last chunk of messages. If many tracking chunks (stored offsets) follow that, or it has
+// none, a second look begins where the worker is.
 func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	began := time.Now()
 	end, exact, shared, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
@@ -298,7 +301,8 @@ func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	if shared {
 		doubt = f.source.rabbit.doubt(ctx, f.conn, f.stream.Name)
 	}
-	// Looking for the leader can pause the copying, so a lasting doubt leads to it only for a promotion.
+	// Looking for the leader can pause the copying, so if one search has not removed the doubt, only a
+	// promotion starts another.
 	looks := doubt != nil && f.compared && (hurried || !f.doubted)
 	f.compared = true
 	f.doubted = doubt != nil

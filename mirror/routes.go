@@ -34,7 +34,8 @@ const (
 	promotePath    = ownPath + "/promote"
 )
 
-// NewFeed is the request to create a feed.
+// NewFeed is the request to create a feed: a link to one source, which creates a mirror for each
+// of its selected streams.
 type NewFeed struct {
 	Name      string   `json:"name"`
 	VHost     string   `json:"vhost,omitempty"`
@@ -52,17 +53,17 @@ type NewFeed struct {
 	DryRun    bool     `json:"dry_run,omitempty"`
 }
 
-// Request selects mirrors: those of a feed, or without Feed the detached ones of a virtual host.
+// Request selects mirrors: those of a feed, or without Feed those of a virtual host that have no feed.
 type Request struct {
 	Feed  string `json:"feed,omitempty"`
 	VHost string `json:"vhost,omitempty"`
 	// Streams narrows the selection. The name of a super stream stands for its partitions.
 	Streams   []string `json:"streams,omitempty"`
 	Force     bool     `json:"force,omitempty"`      // promote whatever the audit finds
-	NoHole    bool     `json:"no_hole,omitempty"`    // continue at the end of the copy
+	NoHole    bool     `json:"no_hole,omitempty"`    // continue at the end of the copy, without an offset gap
 	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion or a switch
 	AcceptGap bool     `json:"accept_gap,omitempty"` // resume at the source's first message
-	Undo      bool     `json:"undo,omitempty"`       // give up an unfinished switch
+	Undo      bool     `json:"undo,omitempty"`       // give up an unfinished switchover
 	// LiftMaxAge takes max-age from the promoted streams in which it would delete messages at once.
 	LiftMaxAge bool `json:"lift_max_age,omitempty"`
 	// ShortenRetention accepts the findings of KindRetention, and Accept those of other kinds.
@@ -77,7 +78,7 @@ type Outcome struct {
 	// Next is where a promoted stream ended. Its first own message gets the offset ContinuesAt.
 	Next        uint64 `json:"next_offset"`
 	ContinuesAt uint64 `json:"continues_at,omitempty"`
-	Warning     string `json:"warning,omitempty"` // why a forced promotion leaves no hole
+	Warning     string `json:"warning,omitempty"` // why a forced promotion leaves no offset gap
 	Error       string `json:"error,omitempty"`   // why the stream is unchanged, or may be
 	// Rewound names the consumers that a forced promotion has set back to the mirror's checkpoint. Those in Ahead
 	// may still have passed messages whose results another stream has lost.
@@ -115,8 +116,8 @@ func (s *Service) extend(server *admin.Server) {
 	)
 }
 
-// asCluster returns the context for reading a feed. The user who hurries a feed is not the actor
-// of the changes that it copies.
+// asCluster returns the context for reading a feed. The user whose request triggers the reading is
+// not the actor of the changes that it copies.
 func asCluster(r *admin.Request) context.Context { return actor.With(r.Context(), catalog.Actor{}) }
 
 // withBody passes a handler the decoded body and a current view, once all members know mirrors.
@@ -300,8 +301,8 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 	return outcomesOf(streams), nil
 }
 
-// resume lets the halted ones among the selected mirrors try again. For a whole feed it also
-// accepts the deletions that wait.
+// resume lets the halted ones among the selected mirrors try again. A mirror halts when its source can't
+// continue it. For a whole feed resume also accepts the deletions of definitions that wait for an operator.
 func (s *Service) resume(r *admin.Request, q Request) (any, error) {
 	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && q.VHost == "" && !q.AcceptGap && !q.DryRun {
 		if err := s.acceptDeletions(r, f.Name); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// The metadata's leader reads a source's definitions every readEvery.
-// A feed of one virtual host reads those of the others only every readAllEvery, for its promotion.
+// The metadata's leader reads a source's definitions every readEvery. A feed is the link to one source. One
+// that mirrors a single virtual host reads those of the others only every readAllEvery, for its promotion.
 const (
 	readEvery    = 30 * time.Second
 	readAllEvery = 5 * time.Minute
@@ -46,7 +46,7 @@ func idOf(f *catalog.Feed) feedID { return feedID{f.Name, f.Created} }
 type feedState struct {
 	source  *source
 	err     error         // why source is nil
-	reading chan struct{} // held while the definitions are taken over
+	reading chan struct{} // held while the definitions are read and applied here
 	// reading also guards when the whole source was last asked for.
 	readAllAt time.Time
 	// lasts ends with the feed, so that no reading changes a cluster that was promoted.
@@ -131,8 +131,8 @@ func taskOf(m catalog.Mirror) catalog.Mirror {
 	return m
 }
 
-// reconcile replaces a worker whenever its epoch, feed or halt has changed. The replica refuses the
-// batches of an old worker that is still running.
+// reconcile replaces a worker whenever its epoch, feed or halt (the recorded reason to stop
+// copying) has changed. The replica refuses the batches of an old worker that is still running.
 func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 	var led []*catalog.Stream
 	for stream := range view.Streams() {
@@ -256,7 +256,8 @@ func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState, acc
 	return s.takeOver(ctx, f, state.source, o, accepted)
 }
 
-// offerFor reads as much of the source as is due. A feed of one virtual host goes on if the whole is too much.
+// offerFor reads as much of the source as is due. A feed of one virtual host goes on if it can't
+// read the definitions of the whole source.
 func (s *Service) offerFor(ctx context.Context, f *catalog.Feed, state *feedState) (*offer, error) {
 	due := f.All || time.Since(state.readAllAt) >= readAllEvery
 	if due {

@@ -167,7 +167,7 @@ func (s *source) getJSON(ctx context.Context, path string, into any) error {
 	return decodeAnswer(body, err, into)
 }
 
-// getList is getJSON for an answer that costs the source much, and so must not be asked for in haste.
+// getList is getJSON for an answer that costs the source much, and so waits longer before it asks a second node.
 func (s *source) getList(ctx context.Context, path string, into any) error {
 	body, err := s.readAll(ctx, request{method: http.MethodGet, path: path, hedgeAfter: listTimeout})
 	return decodeAnswer(body, err, into)

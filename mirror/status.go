@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// State says how a stream of a feed is doing.
+// State says how a stream of a feed is doing. A feed is the link to one source, and creates a
+// mirror for each selected stream.
 type State string
 
 // The states.
@@ -98,7 +99,7 @@ type Feed struct {
 	FromUser  string    `json:"from_user"`
 	Replace   bool      `json:"replace,omitempty"`
 	Created   time.Time `json:"created"`
-	// Failure says why the source's definitions could not be taken over the last time.
+	// Failure says why the source's definitions could not be read and applied the last time.
 	Failure string `json:"failure,omitempty"`
 	// LeftOut is what a feed of a whole cluster can't copy. Deletions wait until an operator accepts them.
 	LeftOut   []Definition `json:"left_out,omitempty"`
@@ -121,7 +122,7 @@ type Report struct {
 // part is what one node contributes to a Report.
 type part struct {
 	Mirrors  []Mirror
-	Notes    []Mirror // of readings; see takeOver
+	Notes    []Mirror // from reading a source's definitions; see takeOver
 	Failures []failure
 	Lists    []lists `json:",omitempty"`
 }

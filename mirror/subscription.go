@@ -29,7 +29,8 @@ type memory struct {
 	uncommitted atomic.Int64 // batches that replicas have not answered
 }
 
-// allChunks makes RabbitMQ send trailers and tracking chunks too.
+// allChunks makes RabbitMQ send trailers and tracking chunks too, which hold the publishers'
+// sequences and the stored offsets.
 var allChunks = map[string]string{"chunk_selector": "all"}
 
 var errOverflow = errors.New("the node holds too many chunks")
@@ -196,8 +197,8 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 	return seen, nil
 }
 
-// firstOffset returns the offset of a stream's first message. It tries again alone if the connection
-// breaks, because another stream may have caused that.
+// firstOffset returns the offset of a stream's first message. It tries again on a connection of
+// its own if the connection breaks, because another stream may have caused that.
 func (p *pool) firstOffset(ctx context.Context, stream string) (first chunk.Offset, err error) {
 	for _, lane := range []lane{looking, alone} {
 		var conn *client.Conn

@@ -15,18 +15,19 @@ import (
 )
 
 const (
-	// switchTimeout bounds how long a switch waits for demoted streams to become level and still, and an
-	// undo for their leaders. Publishers are refused on both sides meanwhile.
+	// switchTimeout bounds how long a switch waits until the mirrors have caught up with their demoted
+	// (read-only) sources and nothing changes. It also bounds an undo's wait for the leaders.
+	// Publishers are refused on both sides meanwhile.
 	switchTimeout = time.Minute
 	// namesMax bounds the streams of one request, which the source must answer within sourceTimeout.
 	namesMax = 512
 )
 
-// switcher moves the publishers' side from a Millrace source to this cluster.
+// switcher carries out a planned switchover: it moves the writable side from a Millrace source to this cluster.
 //
-// Both sides never take messages for one stream. The mirrors are promoted only after the audit has seen
-// every source demoted, and after the catalog has gone from SwitchDemoting to SwitchPromoting. The sources
-// are opened again only after it has gone to SwitchUndoing instead. Every step is idempotent.
+// The two sides never both take messages for one stream. The mirrors are promoted only after the audit
+// has seen every source demoted, and after the catalog has gone from SwitchDemoting to SwitchPromoting.
+// The sources are opened again only after it has gone to SwitchUndoing instead. Every step is idempotent.
 type switcher struct {
 	*Service
 	r      *admin.Request
@@ -73,7 +74,8 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 	return report, nil
 }
 
-// refuseDuringSwitch keeps other commands from ending a feed whose source a switch may have demoted.
+// refuseDuringSwitch keeps other commands from ending a feed (the link to a source) whose source a
+// switch may have demoted.
 func refuseDuringSwitch(view *catalog.State, feed string) error {
 	if f, ok := view.Feed(feed); ok && f.Switch.Step != catalog.SwitchNone {
 		return fmt.Errorf("%w: a switch of feed %q is unfinished; run millrace mirror switch again, or mirror promote --force if the source is gone", catalog.ErrUnsafe, feed)
@@ -122,7 +124,8 @@ func (w *switcher) rehearse() (*Promotion, error) {
 	return report, err
 }
 
-// checkOrigin refuses a source that follows a feed itself, because no demotion stops the site behind it.
+// checkOrigin refuses a source that mirrors a third cluster, because demoting the source would not
+// stop the publishers there.
 func (w *switcher) checkOrigin(streams []*catalog.Stream) error {
 	var theirs Report
 	if err := w.source.getList(w.r.Context(), Path, &theirs); err != nil {

@@ -20,7 +20,7 @@ type tail struct {
 	newest   chunk.Timestamp // of that message
 	position chunk.Offset    // the source has no message from next up to here
 	last     *fingerprint    // of the last written chunk; nil if the mirror holds none
-	// gapAt is the end at which the source may begin later than the mirror ends.
+	// gapAt permits one offset gap: while the mirror ends at this offset, the source may begin later.
 	gapAt catalog.Number
 
 	batch      replication.MirrorBatch
@@ -115,7 +115,7 @@ func (t *tail) add(c replication.MirrorChunk) error {
 		}
 		return nil
 	}
-	if c.Start() < t.next && t.hadMessages() { // its hole covers the mirror's last message
+	if c.Start() < t.next && t.hadMessages() { // the offset gap before it covers the mirror's last message
 		return t.differs(t.next - 1)
 	}
 	if c.Hole = c.BaseOffset - t.next; c.Timestamp < t.newest {

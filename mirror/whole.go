@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// marksAtOnce keeps a command far below the largest entry of the metadata's log.
+	// marksAtOnce bounds the definitions that one command marks as copied. It keeps the command far
+	// below the largest entry of the metadata's log.
 	marksAtOnce = 500
 	// listedMax bounds each list of definitions in a report.
 	listedMax = 1000
@@ -26,7 +27,8 @@ type findings struct {
 	whyWait string
 }
 
-// wholeReading makes this cluster follow a whole source once. Every step is idempotent.
+// wholeReading is one pass of a feed (the link to a source) that copies a whole cluster's
+// definitions. Every step is idempotent.
 type wholeReading struct {
 	parts *admin.Parts
 	feed  *catalog.Feed
@@ -77,7 +79,8 @@ func (w *wholeReading) run(ctx context.Context) error {
 	return nil
 }
 
-// plan compares the definitions, and marks those that the feed is going to make.
+// plan compares the definitions, and marks those that the feed is going to make. The mark lets the
+// feed delete them when the source does.
 func (w *wholeReading) plan(ctx context.Context) (*changes, error) {
 	c := planChanges(w.parts.Cluster.View(), w.feed, w.offer.all)
 	for items := range slices.Chunk(c.mark, marksAtOnce) {
@@ -205,7 +208,8 @@ func withRest(list []Definition, more int) []Definition {
 	return list
 }
 
-// handedOver reports whether a switch has left this cluster: it has only mirrors, and has demoted some itself.
+// handedOver reports whether a switchover has moved the publishers away from this cluster: it has
+// only mirrors, and some of them were its own writable streams.
 func handedOver(view *catalog.State) (demoted bool) {
 	for s := range view.Streams() {
 		if !s.Mirrored() {

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// levelFor is how long a comparison counts. Workers compare at least twice as often.
+	// levelFor is how long a mirror counts as level (caught up) after a comparison with its source's
+	// end. Workers compare at least twice as often.
 	levelFor = 20 * time.Second
 	// stuckAfter is how long a mirror may make no progress before that is a problem.
 	stuckAfter = time.Minute
@@ -35,10 +36,11 @@ const (
 type worker struct {
 	parts  *admin.Parts
 	stream *catalog.Stream
-	source *source // nil without a feed
+	source *source // nil if the mirror is detached from its source
 	cancel context.CancelFunc
 	hurry  chan struct{} // asks for a comparison now
-	// writing is held while the mirror changes. A promotion holds it to keep the mirror as it is.
+	// writing is held while the mirror changes. A promotion, which makes the mirror writable, holds it
+	// to keep the mirror as it is.
 	writing chan struct{}
 	// writing also guards checkpoint, which is nil until it is read from the log.
 	checkpoint *checkpoint
@@ -67,7 +69,7 @@ type progress struct {
 	next     chunk.Offset
 	readTo   chunk.Offset // how far the source was read
 	end      chunk.Offset // of the source at the last comparison
-	holes    chunk.Holes  // of the source at the last comparison
+	holes    chunk.Holes  // the source's offset gaps at the last comparison
 	changes  uint64       // counts copied chunks and offsets
 	raised   int
 }
@@ -93,8 +95,8 @@ func (w *worker) seen() (p progress) {
 	return p
 }
 
-// run makes attempts until ctx ends. It halts the mirror only if two attempts in a row ask for
-// that, because a source can answer wrongly while it changes its leader.
+// run makes attempts until ctx ends. It halts the mirror (stops it until an operator acts) only if two
+// attempts in a row ask for that, because a source can answer wrongly while it changes its leader.
 func (w *worker) run(ctx context.Context) {
 	log := w.parts.Log.With("stream", w.stream.Name, "vhost", w.stream.VHost, "feed", w.stream.Mirror.Feed)
 	var suspected bool
@@ -176,7 +178,7 @@ func (w *worker) attempt(ctx context.Context) error {
 	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
 	w.copied.recognize(end)
 	if w.source.rabbit != nil {
-		if err := w.adoptHoles(ctx, w.holes().Before(t.next), t.next); err != nil { // a demoted stream may end before one
+		if err := w.adoptHoles(ctx, w.holes().Before(t.next), t.next); err != nil { // a stream that was made a mirror may end just before a gap
 			return err
 		}
 		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
@@ -204,8 +206,8 @@ func (w *worker) freeze(ctx context.Context) (release func(), _ error) {
 
 var errDiskAlarm = errors.New("the disk of the mirror's leader is low")
 
-// submit starts to write what the tail has collected. It waits for earlier batches only if the node is
-// far ahead of their commits. So some batches are appended while others are synced.
+// submit starts to write the chunks that t has collected. It waits for earlier batches only if the
+// node is far ahead of their commits. So some batches are appended while others are synced.
 func (w *worker) submit(ctx context.Context, t *tail) error {
 	release, err := w.freeze(ctx)
 	if err != nil {
@@ -294,7 +296,7 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 // level records that the mirror has all that the source had at a time.
 func (w *worker) level(at time.Time) { w.levelWith(at, nil) }
 
-// levelWith is level for a source that may be a replica.
+// levelWith is level for a source that may be a lagging replica.
 func (w *worker) levelWith(at time.Time, doubt error) {
 	w.note(func(p *progress) {
 		p.levelAt = at
