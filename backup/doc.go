@@ -7,7 +7,7 @@
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
 //	mirror   fetch ─▶ chunks … ─▶ fetch …
 //
-// The calls "cut" and "room" return a restore point and the nodes' free space.
+// The calls "cut" and "room" return a restore point (a stream's state at one moment) and the nodes' free space.
 //
 // A node keeps no state between calls, and every call may be repeated on any node. A command
 // can therefore continue after any crash. Calls name a stream by its incarnation, so they

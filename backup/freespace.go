@@ -23,8 +23,8 @@ type FreeSpace struct {
 	Node string `json:"node"`
 	// Known is false for a node that does not answer, or runs release 0.2. The numbers are then 0.
 	Known bool `json:"known"`
-	// Bytes is the free space above the low mark. Below that mark the node gives up its deleted
-	// streams, and the disk alarm is near.
+	// Bytes is the free space above the low-disk threshold. Below that the node purges the deleted
+	// streams that it keeps for an undelete, and the disk alarm is near.
 	Bytes uint64 `json:"bytes"`
 	// StoredOffsets and Sequences are the node's limits for each stream.
 	StoredOffsets int `json:"stored_offsets"`

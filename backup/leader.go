@@ -281,7 +281,7 @@ func (l local) finish(r *admin.Request) (any, error) {
 		return nil, fmt.Errorf("%w: it does not list the stream's holes", admin.ErrBadBody)
 	}
 	command := &catalog.FinishRestore{Stream: l.stream.Incarnation}
-	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all holes
+	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all offset gaps
 		command.Holes = body.Skips
 	}
 	result, err := l.Cluster.Propose(r.Context(), command)

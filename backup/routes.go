@@ -32,7 +32,8 @@ const (
 	ownFreeSpacePath = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
-	// forwardedRestorePointBytesMax bounds a restore point that crosses a link. It must fit one answer to be consistent.
+	// forwardedRestorePointBytesMax bounds a restore point (a stream's stored offsets and sequences at
+	// one moment) that one node fetches from another. It must fit one answer to be consistent.
 	forwardedRestorePointBytesMax = 16 << 20
 	// callTimeout bounds the wait for a majority. The command then tries again.
 	callTimeout = 15 * time.Second
@@ -45,14 +46,14 @@ type Stream struct {
 	VHost       string            `json:"vhost"`
 	Name        string            `json:"name"`
 	Incarnation chunk.Incarnation `json:"incarnation"`
-	Origin      string            `json:"origin"` // catalog.Origin.ID
+	Origin      string            `json:"origin"` // identifies the backup that it was restored from
 	Restoring   bool              `json:"restoring"`
 	Mirror      bool              `json:"mirror,omitempty"`
-	Home        string            `json:"home,omitempty"` // catalog.Mirror.Home
+	Home        string            `json:"home,omitempty"` // the cluster that has a mirror's original
 	// Readable is always true. Release 0.2 also asks administrators for the read permission.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
-	// SavedNext is where the stream's parts end in the cluster's bucket.
+	// SavedNext is the offset at which the stream's uploaded files of chunks end in the cluster's bucket.
 	SavedNext chunk.Offset `json:"saved_next,omitempty"`
 	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
@@ -66,7 +67,8 @@ type Stream struct {
 type Catalog struct {
 	Streams     []Stream          `json:"streams"`
 	Definitions *definitions.File `json:"definitions"`
-	// Site names the cluster for feeds. Follows is the Site that it follows as a whole, if any.
+	// Site is the name by which clusters that mirror this one know it. Follows is the Site that it
+	// mirrors as a whole, if any.
 	Site    string `json:"site,omitempty"`
 	Follows string `json:"follows,omitempty"`
 	// BucketFolder is the cluster's folder in its bucket, if it has one.

@@ -28,14 +28,15 @@ type Source struct {
 	Stranded bool `json:"stranded,omitempty"`
 	// Away lists the voters that don't answer.
 	Away []string `json:"away,omitempty"`
-	// Best is the copy to read. Its Node is empty if no replica that answers holds any data.
+	// Best is the copy to read: the one whose log ends latest, by epoch and then LSN, or among equals
+	// one without damage. Its Node is empty if no replica that answers holds any data.
 	Best Copy `json:"best,omitzero"`
 }
 
 // Copy is what one replica holds.
 type Copy struct {
 	Node string `json:"node"`
-	// Epoch and LSN are the tail.
+	// Epoch and LSN are the tail: they identify the last chunk of its log.
 	Epoch      chunk.Epoch `json:"epoch"`
 	LSN        chunk.LSN   `json:"lsn"`
 	NonVoting  bool        `json:"aside,omitempty"` // "aside" is its name on the wire

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Chunk is a chunk of messages, with the sequences that its publishers had reached.
+// Chunk is a chunk of messages, with the sequences (last publishing ids) that its publishers had reached.
 type Chunk struct {
 	chunk.Content
 	LSN   chunk.LSN // in the source's log, or 0 if the chunk is from an earlier log
@@ -23,8 +23,8 @@ type Chunk struct {
 	MarksLost bool
 }
 
-// Mark is the last publishing id of one publisher in a chunk. A mark with both a reference and
-// an alias defines that alias, and later marks may have only the alias.
+// Mark is the last publishing id of one publisher in a chunk. A mark with both a reference (the publisher's
+// name) and an alias (a short id for it) defines that alias, and later marks may have only the alias.
 type Mark struct {
 	Reference string
 	Alias     uint32 // 0 for none
@@ -68,7 +68,8 @@ type Description struct {
 	LogFirst chunk.Offset `json:"log_first,omitempty"`
 	// MayLack is set if the stream was not read from its leader. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
-	// Skips are the holes that the stream leaves on purpose. They may also lie before First, or from Next on.
+	// Skips are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
+	// They may also lie before First, or from Next on.
 	Skips chunk.Holes `json:"skips,omitempty"`
 	Extent
 }
@@ -95,7 +96,8 @@ func (c *Contents) Version() Version {
 	return c.Description.Version()
 }
 
-// A Batch is a run of records. The leader's restore point is a Batch without chunks.
+// A Batch is a run of records. The leader's restore point, a snapshot of a stream's description,
+// stored offsets and sequences, is a Batch without chunks.
 type Batch struct {
 	Chunks      []Chunk
 	Offsets     []Offset
@@ -214,8 +216,8 @@ func (c *Chunk) Size() int {
 	return size
 }
 
-// Unshared yields the chunk in parts that release 0.2 can store, apart from a hole. The last part
-// has the marks.
+// Unshared yields the chunk in parts, with each sub-batch in a part of its own. Release 0.2 can
+// store these, unless there is a hole. The last part has the marks.
 func (c *Chunk) Unshared(yield func(Chunk) bool) {
 	for part, rest := c.CutUnshared(); ; part, rest = rest.CutUnshared() {
 		if rest.Entries == 0 {

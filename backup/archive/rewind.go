@@ -9,8 +9,9 @@ import (
 
 // rewinder works out the state of a stream at an earlier time.
 //
-// A sequence that is too high would make the stream drop new messages as duplicates. So where
-// the marks are incomplete, a publisher gets a lower sequence or none.
+// A sequence is a publisher's last publishing id, and each chunk records those of its publishers
+// as marks. A sequence that is too high would make the stream drop new messages as duplicates. So
+// where the marks are incomplete, a publisher gets a lower sequence or none.
 type rewinder struct {
 	until   chunk.Timestamp
 	kept    *Digester
@@ -22,7 +23,8 @@ type rewinder struct {
 
 // Marks follows the marks of consecutive chunks. Its zero value knows none.
 type Marks struct {
-	// Sequences holds each publisher's last mark, and under "" one whose alias is unknown.
+	// Sequences holds each publisher's last mark, and under "" one whose alias (a short id for the
+	// publisher's name) is unknown.
 	Sequences map[string]uint64
 	aliases   map[uint32]string
 }
