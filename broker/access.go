@@ -15,7 +15,7 @@ type access struct {
 	directory Directory
 	login     logins.Session
 	vhost     string
-	quota     *admission.QuotaUse // nil before Open
+	quota     *admission.QuotaUse // nil until the client has opened a virtual host
 }
 
 func (a *access) user() string { return a.login.Identity().Name }

@@ -42,7 +42,7 @@ type Broker struct {
 	warnings       pace.Limiter
 	losses         pace.Limiter  // see Client.Lost
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
-	sharedBytes    atomic.Int64  // see sharedPart
+	sharedBytes    atomic.Int64  // memory kept for chunks that clients get in pieces; see sharedPart
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	obstacles      atomic.Pointer[Obstacles]
@@ -166,7 +166,8 @@ func temporary(err error) bool {
 	return errors.As(err, &netErr) && netErr.Temporary()
 }
 
-// accept starts a session, or closes the socket. It blocks until a login slot is free.
+// accept starts a session, or closes the socket. It blocks until the limit on unfinished logins
+// admits the connection.
 func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) {
 	var c *Client
 	ready := make(chan struct{})
@@ -277,8 +278,8 @@ func (b *Broker) ServeRead(node string, body []byte, reply func(Status, *segstor
 	b.server.Read(node, body, reply)
 }
 
-// PeerGone ends the forwarded publishers and the watches of both directions after the link to a node broke.
-// Call it before the first request of the next link.
+// PeerGone ends the forwarded publishers and both nodes' subscriptions to each other's commits
+// after the link to a node broke. Call it before the first request of the next link.
 func (b *Broker) PeerGone(node string) {
 	b.server.PeerGone(node)
 	b.router.PeerGone(node)

@@ -76,7 +76,8 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 }
 
-// relayFailed lets the consumers of a stream find that its Relay has given up.
+// relayFailed lets the consumers of a stream find that its route.Relay, through which they read,
+// has found no usable replica.
 func (b *Broker) relayFailed(stream chunk.Incarnation) {
 	if now, exists := b.directory.View().Incarnation(stream); exists { // a deletion comes as a change
 		for _, uses := range b.users.of(stream) {

@@ -134,7 +134,8 @@ func (c *Client) NewWriter(wake chan struct{}) socket.Writer {
 // Account returns the connection's share of the node's memory.
 func (c *Client) Account() *admission.Account { return c.account }
 
-// Ticket returns the connection's admission ticket, which holds its login slot.
+// Ticket returns the connection's admission ticket, which holds its place among the connections
+// that may be logging in at once.
 func (c *Client) Ticket() *admission.Ticket { return c.ticket }
 
 // Waiter returns the Waiter that interrupts Run's goroutine when the connection ends.

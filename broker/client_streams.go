@@ -95,7 +95,8 @@ func (c *Client) Messages(stream string) (uint64, error) {
 // Readers counts this node's AMQP consumers of a stream, and its stream connections that consume it.
 func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.Listeners(stream) }
 
-// OpenRelay returns the Relay through which this node reads a stream. The caller must release it.
+// OpenRelay returns the Relay through which this node reads a stream, from its own replica or
+// another node's. The caller must release it.
 func (c *Client) OpenRelay(stream string) (*route.Relay, error) { return c.streams.openRelay(stream) }
 
 // FindStart is route.Router.FindStart, and waits a moment for a leader.
@@ -140,7 +141,7 @@ func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
 // Follower is a consumer of a stream. Any goroutine calls its functions, which must not block.
 type Follower struct {
 	Advanced func() // messages were committed
-	Changed  func() // the catalog has changed or deleted the stream, or its Relay has given up
+	Changed  func() // the catalog has changed or deleted the stream, or its Relay has found no usable replica
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
@@ -160,7 +161,7 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 	}
 }
 
-// Deliveries counts the work of one turn of a consumer.
+// Deliveries counts what one consumer has sent before the writer moved on to the next.
 type Deliveries struct {
 	Messages, Chunks          uint64
 	FilterSent, FilterSkipped uint64 // chunks
@@ -186,8 +187,8 @@ func (c *Client) MessageBytesMax() int {
 	return int(min(int64(cmp.Or(c.config.FrameMax, wire.FrameMaxCeiling)), max(c.config.Memory.Max()/framePart, wire.FrameMaxDefault)))
 }
 
-// Declare opens a publisher without a reference with a stream's leader, and returns the leader's
-// epoch. It does not wait for an election. Any goroutine may call it, and use the publisher.
+// Declare opens a publisher without a deduplication name with a stream's leader, and returns the
+// leader's epoch. It does not wait for an election. Any goroutine may call it, and use the publisher.
 func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch, error) {
 	now, exists := c.broker.directory.View().Incarnation(stream)
 	if !exists {
@@ -209,9 +210,9 @@ func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch
 	return publisher, leader.Stream.Epoch, err
 }
 
-// AddBatch counts a batch as unconfirmed until FinishBatch. It first waits while the connection or
-// the node has too many unconfirmed bytes, or an alarm stops the stream's publishers. It passes the
-// reason of such an alarm to blocked, perhaps several times. It counts the batch even if it fails.
+// AddBatch counts a batch as unconfirmed until FinishBatch. It first waits while the connection or the
+// node has too many unconfirmed bytes, or a memory or disk alarm stops the stream's publishers. It passes
+// the reason of such an alarm to blocked, perhaps several times. It counts the batch even if it fails.
 func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reason string)) error {
 	b.Received = uptime()
 	err := c.flow.await(func() bool {

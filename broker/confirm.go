@@ -30,8 +30,8 @@ func (c *confirmer) idle() {
 	}
 }
 
-// wantsOutcomes reports whether the client expects confirms and errors for a publisher. It does
-// so even after the publisher was displaced, until it uses the id for another one.
+// wantsOutcomes reports whether the client expects confirms and errors for a publisher. It does so even after
+// a newer publisher has taken over the deduplication name, until the client uses the id for another one.
 func (c *confirmer) wantsOutcomes(p *publisher) bool {
 	return !p.closed.Load() || p.displaced.Load() && c.uses.publisher(p.id) == nil
 }
@@ -52,7 +52,7 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 			c.failed(p, b, outcomes[i].err)
 			continue
 		}
-		wanted := c.wantsOutcomes(p) // before told, which lets a stopping session close its publishers
+		wanted := c.wantsOutcomes(p) // before flow.told, which lets a stopping session close its publishers
 		ids := append(c.ids[:0], b.IDs...)
 		times.observe(now-b.Received, len(b.IDs))
 		p.flow.told(b)

@@ -21,8 +21,8 @@ const (
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
 	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
 	readersKept = 8
-	// Readers may keep 1/sharedPart of the node's connection memory for clients that
-	// get chunks in parts. Beyond it a reader fetches its chunk again for each turn.
+	// Readers may keep 1/sharedPart of the node's connection memory for clients that get chunks in parts, because
+	// they need each sub-batch in a chunk of its own. Beyond it a reader fetches its chunk again for each turn.
 	sharedPart = 4
 	// overtakenEvery limits how often the log reports that retention deleted a subscription's unread messages.
 	overtakenEvery = time.Minute
@@ -43,8 +43,8 @@ type deliverer struct {
 }
 
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
-// writer's round. more is true if the round filled up before they were done. All wait while one
-// waits for memory.
+// writer's round, the output of its next write. more is true if the round filled up before they
+// were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
 	for taken, most := 0, d.socket.RoundBytes(d.roundBytes); taken < most && !d.socket.Full(); {
 		sub, credit, seen := d.out.next()
@@ -138,8 +138,8 @@ func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.Vi
 	return reader.Next(commit)
 }
 
-// prepare readies a subscription's reader for its turn. It opens the real one once a lagging replica
-// has reached the start.
+// prepare readies a subscription's reader for its turn. The reader is a placeholder while the
+// replica lags behind the start position, and prepare replaces it once the replica is there.
 func (d *deliverer) prepare(sub *subscription) error {
 	wake := sub.reader.Wake
 	if wake == nil {
@@ -217,7 +217,7 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 			return err
 		}
 		return d.socket.Flush()
-	// A reference would keep the whole block or chunk that the data is a part of.
+	// Without a copy, the whole block or chunk that contains the data would stay in memory.
 	case len(data) <= copiedBytesMax, d.handshake.unshared.Load(), d.socket.Tight():
 		d.socket.Buf = append(d.socket.Buf, data...)
 		view.Release()

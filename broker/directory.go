@@ -24,11 +24,11 @@ type Directory interface {
 	DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error
 	// Change applies a command that creates or deletes no stream, such as one for an exchange.
 	Change(ctx context.Context, command catalog.Body) error
-	// ChangeGroups reports that members on this node join, leave or have stopped. It does not block,
-	// and changes take effect in the order of the calls. It calls answered for each change once View
-	// shows it, from any goroutine and with no lock held. The error is the catalog's refusal, or says
-	// that the outcome of a join is unknown. Every change except a join is retried until the metadata
-	// answers or the node stops.
+	// ChangeGroups reports that single active consumers on this node join their group, leave it or
+	// have stopped reading. It does not block, and changes take effect in the order of the calls. It
+	// calls answered for each change once View shows it, from any goroutine and with no lock held. The
+	// error is the catalog's refusal, or says that the outcome of a join is unknown. Every change
+	// except a join is retried until the metadata answers or the node stops.
 	ChangeGroups(changes []catalog.GroupChange, answered func(change int, err error))
 	// Current waits until View shows everything that was decided before the call.
 	Current(ctx context.Context) error

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// displacedCheckEvery is how often a connection asks whether its displaced publishers may come back.
+	// displacedCheckEvery is how often a connection asks whether its displaced publishers may come
+	// back. A publisher is displaced when a newer one declares the same reference (deduplication name).
 	displacedCheckEvery = time.Second
 	// displacedFreeChecks is how many checks in a row must find a reference free. The delay lets the
 	// newer publisher reconnect, so that the two don't keep displacing each other.

@@ -84,8 +84,8 @@ func (f *flow) release(b *replication.Batch) {
 	f.told(b)
 }
 
-// answered stops counting a batch against the node, because the leader has answered it. It returns the
-// batch's bytes. They wait for the client from now on, and must not stop other connections.
+// answered stops counting a batch against the node, because the leader has answered it. It returns the batch's
+// bytes. They wait for the client to read the confirm from now on, and must not stop other connections.
 func (f *flow) answered(b *replication.Batch) int64 {
 	size := batchBytes(b)
 	f.freeOnNode(size)
@@ -108,7 +108,8 @@ func (f *flow) dropData(b *replication.Batch) int64 {
 	return size
 }
 
-// told stops counting an answered batch against the connection, and frees it.
+// told stops counting an answered batch against the connection, and frees it. Call it when the
+// client is told the outcome.
 func (f *flow) told(b *replication.Batch) {
 	size := batchBytes(b)
 	route.FreeBatch(b)

@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// groups keeps this node's single active consumers in step with the catalog.
+// groups keeps this node's single active consumers in step with the catalog. Each is a member of a
+// group, in which the catalog lets one member read at a time.
 type groups struct {
 	directory  Directory
 	node       string
@@ -172,8 +173,8 @@ func (g *groups) watch(ctx context.Context) {
 func (g *groups) ticked() { g.lastTick.Store(int64(time.Since(g.created))) }
 
 // isStale reports whether the other nodes may have replaced this node's active members. They do so
-// after GroupPatience without contact, so this node stops delivering to members after half of it.
-// It stays stale until catchUp succeeds.
+// after the failover timeout, GroupPatience, without contact, so this node stops delivering to
+// members after half of it. It stays stale until catchUp succeeds.
 //
 // A suspended process is stale too, although the first thing that it reads may be a heartbeat of the
 // metadata's leader. The missed ticks of watch reveal that case.

@@ -28,7 +28,7 @@ type handshake struct {
 	frameMax         uint32 // bounds the node's answers from Open on
 	heartbeatSeconds uint32
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
-	unshared         atomic.Bool // the client needs each sub-batch in a chunk of its own
+	unshared         atomic.Bool // the client needs each sub-batch (packed entry) in a chunk of its own
 }
 
 func (s *session) peerProperties(q *wire.PeerProperties) error {

@@ -43,15 +43,16 @@ func (l *locator) storer(stream string) (route.Target, error) {
 	return l.router.Storer(l.waiter, l.access.vhost, stream)
 }
 
-// openRelay returns the Relay of a stream, which the caller must release.
+// openRelay returns the Relay through which this node reads a stream, from a local or a remote
+// replica. The caller must release it.
 func (l *locator) openRelay(stream string) (*route.Relay, error) {
 	return awaitStream(l, func() (*route.Relay, error) {
 		return l.router.OpenRelay(l.waiter, l.access.vhost, stream, l.config.MetadataWait)
 	})
 }
 
-// openReader opens a reader at the position that the client asks for. If the Relay's
-// source has not reached it, the reader is a placeholder until deliverer.prepare replaces it.
+// openReader opens a reader at the position that the client asks for. If the replica that the
+// Relay reads has not reached it, the reader is a placeholder until deliverer.prepare replaces it.
 func (l *locator) openReader(relay *route.Relay, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
 	var start route.Start
 	reader, err := awaitLeader(l, func() (_ *segstore.Reader, err error) {
@@ -153,8 +154,8 @@ func (l *locator) ledHere(name string) bool {
 const storesWait = 3 * time.Second
 
 // awaitStores waits for the offsets that this node holds for the streams of single active
-// consumers. Call it before they give up their turn: the successor may ask another node where to
-// go on. Only the connection's reader goroutine may call it.
+// consumers. Call it before they stop being active: the successor may ask another node where to go
+// on. Only the connection's reader goroutine may call it.
 func (l *locator) awaitStores(subs ...*subscription) {
 	until := time.Now().Add(storesWait)
 	for _, sub := range subs {

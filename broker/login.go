@@ -59,9 +59,9 @@ func (c *Client) origin(port logins.Port) logins.Client {
 // Login returns the holder of the connection's identity.
 func (c *Client) Login() *logins.Session { return &c.access.login }
 
-// DelayRefusal holds the answer to a failed login back until FailedLoginDelay after its arrival.
-// That slows down guessing, and hides how long the check took. It keeps reading, so that a client
-// that disconnects frees its slot at once. It reports whether the client is still there.
+// DelayRefusal holds the answer to a failed login back until FailedLoginDelay after its arrival. That slows
+// down guessing, and hides how long the check took. It keeps reading, so that a client that disconnects
+// frees its place among the unfinished logins at once. It reports whether the client is still there.
 func (c *Client) DelayRefusal(arrived time.Time) bool {
 	c.broker.admission.Refuse(c.ticket)
 	return socket.TimedOut(c.frames.Discard(arrived.Add(c.config.FailedLoginDelay)))

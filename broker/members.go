@@ -11,7 +11,8 @@ import (
 )
 
 // member is a single active consumer: a subscription that belongs to a group. The catalog decides
-// which member is active. Whenever the group changes, reconcile moves the member towards its role:
+// which member is active. A turn is one period as the active member. Whenever the group changes,
+// reconcile moves the member towards its role:
 //
 //	          role active: ConsumerUpdate(1)        answer: attach a reader
 //	waiting ──────────────────────────→ activating ────────────────────→ active
@@ -82,7 +83,8 @@ func (m *member) isActive() bool {
 	return m.stage == active
 }
 
-// entry returns the member's catalog entry. A member that is presumed down counts as Waiting.
+// entry returns the member's catalog entry. A member that is presumed down, because its node was
+// out of contact for too long, counts as Waiting.
 func (m *member) entry() (entry catalog.Member, present bool) {
 	if g, ok := m.directory.View().Group(m.group.VHost, m.group.Stream, m.group.Name); ok {
 		entry, present = g.Member(m.id)

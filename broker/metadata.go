@@ -88,8 +88,8 @@ func (c *Client) awaitElections(names iter.Seq[string]) {
 	}
 }
 
-// expectsLeader reports whether a stream is about to get a leader. Either it has none, or the
-// leader's node is down and a majority of the voters is up. A node that is cut off would not hear of it.
+// expectsLeader reports whether a stream is about to get a leader. Either it has none, or the leader's node
+// is down and a majority of the voters is up. A node that is cut off from the majority would not hear of it.
 func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
 	if b.service(stream).CutOff {
 		return false
@@ -101,7 +101,7 @@ func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
 type brokerList struct {
 	broker  *Broker
 	secure  bool              // the client uses TLS
-	locator bool              // see handshake.isLocator
+	locator bool              // the client uses this connection only to find streams
 	numbers map[string]uint16 // by endpoint
 	brokers []wire.Broker
 }
@@ -134,7 +134,8 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 	}
 }
 
-// pointElsewhere answers a locator on a node that is cut off.
+// pointElsewhere answers a locator (a library's connection for metadata queries) on a node that is
+// cut off from the majority.
 //
 // A locator would ask here for ever if it got no leader. Closing it does not help, because the official
 // Go client always returns to its first address. That client also reads no stream without a leader.

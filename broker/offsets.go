@@ -11,9 +11,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// emptyReference is the name under which the offset of the reference "" is stored. The protocol
-// allows that reference, but the formats on disk and between nodes do not. An ordinary name can be
-// read by nodes of every version. It is stored in streams, so it must never change.
+// emptyReference is the name under which the offset of the empty reference (consumer name) is stored.
+// The protocol allows that reference, but the formats on disk and between nodes do not. An ordinary
+// name can be read by nodes of every version. It is stored in streams, so it must never change.
 const emptyReference = "(empty reference)"
 
 // offsetStore handles StoreOffset. Consumers store often and in the same stream, so it caches the

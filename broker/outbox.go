@@ -20,7 +20,7 @@ type outbox struct {
 	untold   int  // the bytes of the batches in outcomes
 	holding  bool // notices go to held; see holdNotices
 	held     []byte
-	// ready lists the subscriptions whose phase is queued, each once, in order of arrival.
+	// ready lists the subscriptions that wait for their turn to deliver, each once, in order of arrival.
 	ready     []*subscription
 	starting  []*subscription    // new subscriptions whose answers are queued or taken
 	heartbeat time.Duration      // between two checks whether a heartbeat is due; 0 for never
@@ -94,7 +94,7 @@ func (o *outbox) holdNotices() (release func()) {
 	}
 }
 
-// addOutcome queues a finished batch. Only the first of a round wakes the writer.
+// addOutcome queues a finished batch. Only the first since the last take wakes the writer.
 func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 	o.mu.Lock()
 	if o.dead {
@@ -105,7 +105,7 @@ func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 	o.outcomes = append(o.outcomes, outcome{p, b, err})
 	short := err == nil && len(b.Data) > admission.TightBytes && o.account.Tight()
 	untold := p.flow.answered(b)
-	if short { // others take this memory at once, and a confirm needs only the ids
+	if short { // memory is short, and a confirm needs only the ids
 		untold -= p.flow.dropData(b)
 	}
 	o.untold += int(untold)

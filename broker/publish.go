@@ -48,7 +48,7 @@ func (s *session) publish(payload []byte) error {
 	if frame.Accepted < frame.Count {
 		p.errored.Add(uint64(frame.Count - frame.Accepted))
 		s.refuseEntries(&frame, frame.Accepted, wire.CodePreconditionFailed)
-		if p.reference != "" { // see route.LeavesGap
+		if p.reference != "" { // a named publisher must end here; see route.LeavesGap
 			p.hasGap.Store(true)
 			s.uses.drop(p.use.stream.Incarnation, allPublishers)
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// ErrAlarm is what PublishOne returns where a connection would wait.
+// ErrAlarm is what PublishOne returns where backpressure, such as a memory or disk alarm, would
+// make a connection wait.
 var ErrAlarm = errors.New("a memory or disk alarm stops publishers")
 
 // PublishOne stores a message that came without a connection, such as over HTTP, in a stream that

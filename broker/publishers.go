@@ -29,7 +29,7 @@ type publisher struct {
 
 	closed                        atomic.Bool   // the id no longer means this publisher
 	displaced                     atomic.Bool   // a newer publisher has taken the reference over
-	hasGap                        atomic.Bool   // a batch was refused; see route.LeavesGap
+	hasGap                        atomic.Bool   // a batch was refused, so no later one may be stored; see route.LeavesGap
 	orphaned                      atomic.Bool   // the outcome of a batch is unknown; see streamUses.dropSoon
 	published, confirmed, errored atomic.Uint64 // entries, for operators
 }

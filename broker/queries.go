@@ -12,8 +12,8 @@ import (
 // The commands in this file ask a replica, which route.Target reaches on this node or another.
 // They run under query (dispatch.go), which retries them and turns errors into response codes.
 
-// queryPublisherSequence answers the last publishing id of a reference, or 0. The leader checks
-// with a quorum first, and the connection's other commands wait meanwhile.
+// queryPublisherSequence answers the last publishing id of a reference (a publisher's deduplication
+// name), or 0. The leader checks with a quorum first, and the connection's other commands wait meanwhile.
 func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.Command, error) {
 	leader, err := s.streams.leaderToRead(q.Stream)
 	if err != nil {

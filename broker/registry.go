@@ -38,7 +38,7 @@ type Connection struct {
 	Consumers  []Consumer        // by subscription id
 }
 
-// Publisher is one of a connection's publishers. The counts are of entries.
+// Publisher is one of a connection's publishers. The counts are of entries, so a sub-batch counts as one.
 type Publisher struct {
 	ID                            int
 	Stream                        string

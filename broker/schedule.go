@@ -192,8 +192,8 @@ func (o *outbox) favour(sub *subscription) {
 	}
 }
 
-// activate starts deliveries to a member of a group. It returns false if the subscription is
-// closed, or if the writer is still in a turn with the previous reader.
+// activate starts deliveries to a single active consumer (a member of a group). It returns false
+// if the subscription is closed, or if the writer is still in a turn with the previous reader.
 func (o *outbox) activate(sub *subscription, reader *segstore.Reader, start route.Start) bool {
 	o.mu.Lock()
 	if sub.closed || o.dead || sub.phase == running {
@@ -207,8 +207,8 @@ func (o *outbox) activate(sub *subscription, reader *segstore.Reader, start rout
 	return true
 }
 
-// deactivate ends deliveries to a member, and queues the notice after the last of them. It returns
-// the reader for the caller to close, unless the writer is using it.
+// deactivate ends deliveries to a member, and queues the notice, a ConsumerUpdate, after the last
+// of them. It returns the reader for the caller to close, unless the writer is using it.
 func (o *outbox) deactivate(sub *subscription, notice wire.Command) (unused *segstore.Reader) {
 	o.mu.Lock()
 	if !o.detachLocked(sub) {

@@ -14,8 +14,8 @@ import (
 // This file tells clients that the node can't serve their stream. service.go has the rule.
 
 const (
-	// returnedStay is how long a node that is cut off keeps a new consumer. The consumer may have
-	// found the other nodes dead. But it may have come by chance, so it is sent away again in the end.
+	// returnedStay is how long a node that is cut off from the majority keeps a new consumer. The consumer may
+	// have found the other nodes dead. But it may have come by chance, so it is sent away again in the end.
 	returnedStay = time.Minute
 	// sentAwayFor covers the pause of a library before it reconnects a consumer, up to 11 s in the
 	// official Go client.
@@ -84,7 +84,7 @@ func (s *session) RecheckService() {
 		if service.CutOff || stuck {
 			waiting := s.out.waiting(use)
 			which.subscription = func(sub *subscription) bool {
-				// A node that is cut off delivers nothing to members of groups.
+				// A node that is cut off delivers nothing to single active consumers.
 				leaves := !time.Now().Before(sub.staysUntil) && (slices.Contains(waiting, sub) || service.CutOff && sub.member != nil)
 				if leaves {
 					s.broker.sentAway.add(stream, !sub.staysUntil.IsZero())
@@ -136,8 +136,8 @@ func (us *streamUses) dropSoon(p *publisher) {
 // sentAway knows the streams whose consumers this node has sent away within sentAwayFor.
 //
 // On the last living node, consumers come back and leave in turns without end. If each of them
-// prolonged that time, no locator would ever be pointed here. So they begin a new one only after a
-// pause of the same length.
+// prolonged that time, Metadata answers would never name this node. So they begin a new one only
+// after a pause of the same length.
 type sentAway struct {
 	mu sync.Mutex // guards at
 	at map[chunk.Incarnation]time.Time

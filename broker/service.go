@@ -17,7 +17,8 @@ type Obstacles struct {
 	Behind    replication.Behind
 	// Slow lists the streams whose commits take long, sorted. Their clients stay, and status names them.
 	Slow []chunk.Incarnation
-	// Held has each node's result of Broker.Held. These clients stay too, and status names the streams.
+	// Held has each node's result of Broker.Held: the streams whose publishers backpressure has
+	// blocked for some time. These clients stay too, and status names the streams.
 	Held map[string][]chunk.Incarnation
 }
 
@@ -82,9 +83,9 @@ func isMajority(s *catalog.Stream, counts func(node string) bool) bool {
 	return 2*counted > voters
 }
 
-// Drained reports whether all replicas of a stream are on drained nodes, and stay there. Metadata then
-// names no leader, like RabbitMQ in maintenance mode. If another node can take over, Metadata names
-// the old leader until it has, so that a drain does not interrupt clients.
+// Drained reports whether all replicas of a stream are on drained nodes (which hand over their leaders for
+// maintenance), and stay there. Metadata then names no leader, like RabbitMQ in maintenance mode. If another
+// node can take over, Metadata names the old leader until it has, so that a drain does not interrupt clients.
 func Drained(view *catalog.State, stream *catalog.Stream) bool {
 	for _, replica := range stream.Replicas {
 		if node, ok := view.Node(replica.Node); ok && (!node.Draining || node.Leaving) {

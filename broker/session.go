@@ -31,7 +31,7 @@ type session struct {
 	out       outbox              // what waits to be written
 	uses      streamUses          // the publishers and subscriptions
 	updates   consumerUpdates     // what single active consumers have not answered
-	displaced displacedPublishers // publishers that wait for their reference
+	displaced displacedPublishers // publishers whose name a newer publisher has taken
 	offsets   offsetStore
 
 	writerDone chan struct{}

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// This file handles the commands of single active consumers. members.go has their states.
+// This file handles the commands of single active consumers. Those with the same stream and name
+// are the members of a group, of which one reads at a time. members.go has their states.
 
 var (
 	errGroupUnknown = errors.New("the metadata did not say in time whether the consumer is in its group")

@@ -78,7 +78,7 @@ type Stats struct {
 	FilterSkipped uint64 // chunks that did not
 
 	OffsetsHeld    int    // now: stored offsets that wait for a leader
-	OffsetsDropped uint64 // stored offsets that were overtaken, or found no leader
+	OffsetsDropped uint64 // stored offsets that a newer store superseded, or found no leader
 
 	Relayed route.RelayStats // chunks from other nodes' replicas
 

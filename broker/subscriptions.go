@@ -41,10 +41,10 @@ type subscription struct {
 	caughtUp   bool
 	held       bool         // it is within startHold of the answer to Subscribe
 	attached   bool         // it gets deliveries; a member does only while it is active
-	stopNotice wire.Command // to be sent after the running turn, which is the reader's last
+	stopNotice wire.Command // to be sent after the writer's current turn of deliveries, the reader's last
 
 	// Owned by the writer while the phase is running, and otherwise guarded by outbox.mu.
-	reader   *segstore.Reader // nil for an inactive member; an unused placeholder while start.Ahead
+	reader   *segstore.Reader // nil for an inactive member; an unused placeholder while the replica lags behind start
 	start    route.Start
 	firstEnd chunk.Offset // the stream's committed end at the reader's first turn
 	jumps    uint64       // how many of the reader's skips over deleted messages are already counted
@@ -90,7 +90,7 @@ func (s *session) subscribe(q *wire.Subscribe) error {
 
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
 	if err := sub.relay.Err(); err != nil {
-		s.uses.fail(sub, err) // it gave up before the subscription was registered
+		s.uses.fail(sub, err) // the Relay ran out of replicas before the subscription was registered
 	}
 	s.recheckUnless(s.access.may(catalog.Read, q.Stream))
 	return nil

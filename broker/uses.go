@@ -23,7 +23,7 @@ type streamUse struct {
 	subscriptions int
 	offsetsEpoch  chunk.Epoch // in which an offset was last stored or queried; 0 if never
 	reserved      int         // calls of reserve that await their attach or cancel
-	unwatch       func()      // ends the watch on the stream's Relay
+	unwatch       func()      // ends the wake-ups for the stream's commits
 
 	last route.LastChunk // owned by the writer
 
@@ -79,7 +79,8 @@ func (us *streamUses) publisher(id uint8) *publisher {
 	return us.publishers[id]
 }
 
-// publishersLike counts all publishers, and reports whether one has the id, or the reference on the stream.
+// publishersLike counts all publishers, and reports whether one has the id, or the deduplication
+// name on the stream.
 func (us *streamUses) publishersLike(id uint8, reference, stream string) (count int, idInUse, referenceInUse bool) {
 	us.mu.Lock()
 	defer us.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 type selection struct {
 	publisher     func(*publisher) bool
 	subscription  func(*subscription) bool
-	offsetsBefore chunk.Epoch // selects a use of offsets in an earlier epoch
+	offsetsBefore chunk.Epoch // selects a connection that stored or queried offsets in an earlier epoch
 	reservations  bool
 }
 
@@ -102,7 +102,7 @@ func (us *streamUses) takeSubscriptionsLocked(use *streamUse, selected func(*sub
 	return taken
 }
 
-// close ends publishers and subscriptions whose ids are free already. Members leave their groups.
+// close ends publishers and subscriptions whose ids are free already. Single active consumers leave their groups.
 func (us *streamUses) close(pubs []*publisher, subs []*subscription) {
 	for _, p := range pubs {
 		p.close()
@@ -177,7 +177,7 @@ func (us *streamUses) dropForbidden(a *access) {
 // streamChanged follows a stream's change in the catalog. Publishers and the use of offsets belong
 // to one epoch. They are dropped only once the next leader is known, so that the client finds it.
 // The change may arrive late, and then spares what already belongs to the new epoch. Subscriptions
-// survive elections and moves, and end only if their Relay has given up.
+// survive elections and moves, and end only if the node finds no replica to read from.
 func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 	// A snapshot can skip a deletion, and show the stream undeleted under another name.
 	if after == nil || before != nil && before.Name != after.Name {

@@ -10,10 +10,10 @@ import (
 
 // This file bounds how much of a node's memory client connections may hold.
 //
-// A connection holds memory while the node waits for its client: incomplete requests and unread
-// responses. A Budget bounds the total. When it is exceeded, the Budget closes connections of the tenant
-// that holds most, first those that have held the most for the longest. Prompt clients hold little,
-// briefly, and so are spared. Large amounts are reserved first, and counted apart; see pool.go.
+// A connection holds memory while the node waits for its client: incomplete requests and unread responses.
+// A Budget bounds the total. When it is exceeded, the Budget closes connections of the tenant (a user in a
+// virtual host) that holds most, first those that have held the most for the longest. Prompt clients hold
+// little, briefly, and so are spared. Large amounts are reserved first, and counted apart; see pool.go.
 //
 // SendTimeout is the write timeout for a client that stops reading.
 //
@@ -69,7 +69,7 @@ func (b *Budget) Held() int64 {
 	return b.held.Load() + b.requests.used.Load() + b.answers.used.Load() + b.lists.used.Load()
 }
 
-// Waiting counts the claims that wait for memory.
+// Waiting counts the reservations that wait for memory.
 func (b *Budget) Waiting() int64 {
 	return b.requests.waiters.Load() + b.answers.waiters.Load() + b.lists.waiters.Load()
 }
@@ -107,7 +107,7 @@ func (b *Budget) relieve() {
 	}
 }
 
-// close closes the connections that are not marked yet.
+// close closes the connections that are not being closed already.
 func (b *Budget) close(accounts []*Account) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,8 +120,8 @@ func (b *Budget) close(accounts []*Account) {
 	}
 }
 
-// choose marks the accounts to close. Each is the one with the highest weight of the tenant that then
-// holds most. Accounts marked earlier count as freed, although closing takes a moment.
+// choose marks the accounts to close. Each is the one with the highest weight (bytes × time without progress)
+// of the tenant that then holds most. Accounts marked earlier count as freed, although closing takes a moment.
 func (b *Budget) choose(now int64) []*Account {
 	type load struct {
 		account *Account

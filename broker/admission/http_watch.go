@@ -37,8 +37,8 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 }
 
 // ReserveForList waits for the memory of a large answer to a user's request. It fails when the
-// request's context ends. The caller reports progress, and releases the claim. The claim is nil without
-// an HTTPGuard.
+// request's context ends. The caller reports progress, and releases the claim, which is the
+// reservation. The claim is nil without an HTTPGuard.
 //
 // Each answer takes at least a quarter of the memory pool, because a handler knows only a part of its
 // needs at first.

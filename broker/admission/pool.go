@@ -10,15 +10,15 @@ import (
 
 // This file lets connections reserve large amounts of memory before they use them.
 //
-// Closing connections afterwards is too late for those: 400 consumers can each copy a message of 10 MB
-// before the first one is closed. So a connection makes a Claim on a memory pool, and waits if the pool
-// is full. Requests, deliveries and the lists of the HTTP ports have a pool each. So neither publishers
-// that an alarm holds nor a busy dashboard can stop consumers.
+// Closing connections afterwards is too late for those: 400 consumers can each copy a message of
+// 10 MB before the first one is closed. So a connection makes a Claim on a memory pool, and waits
+// if the pool is full. Requests, deliveries and the lists of the HTTP ports have a pool each. So
+// neither publishers that a memory or disk alarm blocks nor a busy dashboard can stop consumers.
 //
-// The tenant with the least memory goes first, and a quarter of the pool is kept for tenants that hold
-// little. If a claim waits all the same, the pool closes connections of a tenant that has more, or ones
-// that have stalled. A tenant's small, medium and large claims wait in lanes of their own, and each
-// lane may use the kept quarter.
+// A tenant is a user in a virtual host. The tenant with the least memory goes first, and a quarter
+// of the pool is kept for tenants that hold little. If a claim waits all the same, the pool closes
+// connections of a tenant that has more, or ones that have stalled. A tenant's small, medium and
+// large claims wait in separate queues (lanes), and each lane may use the kept quarter.
 
 const (
 	// Each memory pool has 1/poolPart of the budget's size.
@@ -70,7 +70,8 @@ func (p *memoryPool) laneOf(a *Account, bytes int64) lane {
 	return l
 }
 
-// share is memory that several claims use. It counts once, for the lane of the first.
+// share is memory that several claims use, such as one chunk that many consumers send. It counts
+// once, for the lane of the first.
 type share struct {
 	bytes   int64
 	lane    lane

@@ -54,11 +54,11 @@ type consumer struct {
 	// Guarded by outbox.mu; see schedule.go.
 	phase    phase
 	live     bool // it has started, and not ended
-	advanced bool // the commit has advanced since its last turn began
+	advanced bool // the commit has advanced since the writer last began to serve it
 	caughtUp bool // it has read all that is committed, so only an advance queues it
 	window   window
 	consumed uint64
-	activeAt time.Time // of its start, or its last delivery or settlement
+	activeAt time.Time // of its start, or its last delivery or ack, nack or reject
 
 	resumeAt chunk.Offset // the offset after the one that it has stored last; see offsetStore
 
@@ -316,8 +316,8 @@ func (s *session) endConsumers(consumers ...*consumer) {
 }
 
 // recheck cancels a consumer whose stream is deleted or forbidden. Nothing else cancels one, because
-// libraries take basic.cancel as final, and recover only from a lost connection. Elections and moves
-// don't affect a consumer, because its Relay finds another source. Any goroutine may call recheck.
+// libraries take basic.cancel as final, and recover only from a lost connection. Elections and moves don't
+// affect a consumer, because its route.Relay switches to another replica. Any goroutine may call recheck.
 func (s *session) recheck(c *consumer) (goesOn bool) {
 	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
 	switch {

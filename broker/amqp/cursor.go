@@ -17,8 +17,9 @@ import (
 
 // cursor reads the messages of a stream one by one.
 //
-// Credit counts messages, so a turn often ends within a chunk. The cursor then keeps the chunk, as
-// far as readerMemory allows. Otherwise it drops the chunk, and reads it again for the next turn.
+// The consumers of a connection take turns to deliver. Credit counts messages, so a turn often
+// ends within a chunk. The cursor then keeps the chunk, as far as readerMemory allows. Otherwise
+// it drops the chunk, and reads it again for the next turn.
 //
 // During a turn, the memory for a large chunk is reserved. If the cursor then finds that it needs more, and
 // the node has none, it drops the chunk and waits for the whole amount. So it never waits while it holds any.

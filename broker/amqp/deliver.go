@@ -14,7 +14,8 @@ import (
 const (
 	// turnBytes is how much one consumer may send before the next has its turn. One message always fits.
 	turnBytes = 64 << 10
-	// keepFor is how long a cursor keeps its chunk without a turn, at least. It drops it within twice that.
+	// keepFor is the least time for which an idle consumer's cursor keeps its partly delivered chunk
+	// in memory. The cursor drops the chunk within twice that.
 	keepFor = time.Second
 )
 
@@ -46,8 +47,8 @@ type keeping struct {
 	used  bool // it has had a turn since the last sweep
 }
 
-// deliver lets the ready consumers take turns to add to the writer's round. more is true if the round
-// filled up before they were done. All wait while one waits for memory.
+// deliver lets the ready consumers take turns to add to the writer's round, the output of its next
+// write. more is true if the round filled up before they were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
 	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; work += d.turn.bytes {
 		c, credit := d.out.next()

@@ -24,7 +24,7 @@ type channel struct {
 	// Guarded by outbox.mu.
 	closed    bool
 	confirms  confirms
-	consumers []*consumer // those that are live, or have unsettled deliveries
+	consumers []*consumer // those that are live, or have unacknowledged deliveries
 
 	delivered uint64 // the last delivery tag; owned by the writer
 }

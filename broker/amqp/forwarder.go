@@ -23,8 +23,9 @@ const (
 	// answersWait is how long a forwarder waits for the answers of a former leader. One that is alive
 	// has usually answered before its successor is known.
 	answersWait = time.Second
-	// probeEvery is how often a forwarder checks a leader that answers nothing for an alarm. Two such
-	// periods are shorter than the time for which the leader's node keeps a batch during an alarm.
+	// probeEvery is how often a forwarder checks whether a silent leader has an alarm (too little
+	// memory or disk space), which blocks publishers. Two such periods are shorter than the time for
+	// which the leader's node keeps a batch during an alarm.
 	probeEvery = 20 * time.Second
 	// holdBytes is the stack of the goroutine that holds batches. It counts as unconfirmed, which bounds
 	// the number of these goroutines.
@@ -53,14 +54,14 @@ type forwarder struct {
 	made     time.Time
 
 	// Owned by the reader.
-	open []span // its messages in the connection's stage
+	open []span // its messages among those that await the connection's next flush
 	name string // of the stream
 	sent uint64 // numbers the batches
 
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
 	mu      sync.Mutex      // guards the fields below, and those of its leases
-	lease   *lease          // the latest one; nil before the first
+	lease   *lease          // the latest publisher declared with a leader; nil before the first
 	held    []*pendingBatch // by number
 	holding bool            // hold runs; the reader passes nothing on meanwhile
 	closed  bool

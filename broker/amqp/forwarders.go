@@ -25,15 +25,15 @@ const forwarderBytes = 1 << 10
 // pruneEvery is how often a connection looks for forwarders of deleted streams.
 const pruneEvery = time.Second
 
-// forwarders holds one forwarder for each stream that a connection has published to. Only the reader
-// changes them.
+// forwarders holds one forwarder for each stream that a connection has published to. A forwarder
+// takes messages to that stream's leader. Only the reader goroutine changes them.
 type forwarders struct {
 	client *broker.Client
 	out    *outbox
 
 	stage    stage
-	filling  []*forwarder // those with messages in the stage
-	spans    int          // the total number of their spans
+	filling  []*forwarder // those with messages that await the next flush
+	spans    int          // the total number of their runs of consecutive messages
 	made     int          // numbers the forwarders
 	prunedIn *catalog.State
 	prunedAt time.Time
@@ -95,8 +95,8 @@ func (set *forwarders) add(streams []*catalog.Stream, to receipt, m *incoming, b
 // full reports whether a flush is due.
 func (set *forwarders) full() bool { return set.stage.bytes()+set.spans*spanBytes >= openBytesMax }
 
-// flush sends a batch to each stream that has new messages. It blocks under backpressure, and can tell the
-// client of an alarm. After an error all batches have failed or are sent.
+// flush sends a batch to each stream that has new messages. It blocks under backpressure, and can
+// tell the client of a memory or disk alarm. After an error all batches have failed or are sent.
 func (set *forwarders) flush(tellBlocked bool) (failure error) {
 	// A larger message has reserved memory.
 	set.charge(min(set.stage.bytes(), openBytesMax) + set.spans*spanBytes)

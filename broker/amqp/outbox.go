@@ -30,9 +30,9 @@ type outbox struct {
 
 	consumers map[*consumer]struct{} // of all channels
 	starting  []*consumer            // their consume-ok is among the answers
-	ready     ring.Queue[*consumer]  // those whose phase is queued
+	ready     ring.Queue[*consumer]  // those that wait for their turn to deliver
 	made      int                    // numbers the consumers
-	unsettled int                    // deliveries of all consumers
+	unsettled int                    // unacknowledged deliveries of all consumers
 	held      int                    // the bytes of the channels and consumers
 	stopped   bool                   // no consumer gets another turn
 }

@@ -27,7 +27,7 @@ type incoming struct {
 	size          uint64             // of the whole body
 	body          []byte             // stays empty if the body is one frame
 	charged       int                // its part of Reader.Assembled
-	claim         *admission.Claim   // covers the body or new forwarders; may be nil
+	claim         *admission.Claim   // the memory reservation for the body or new forwarders; may be nil
 }
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
@@ -142,7 +142,7 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 	return s.forwarders.flush(s.agreed.wantsBlocked)
 }
 
-// accept checks and routes a whole message, and adds it to the stage.
+// accept checks and routes a whole message, and adds it to the stage, where messages wait for the next flush.
 func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	id, filter := s.client.Login().Identity(), convert.FilterValue(m.properties.Headers)
 	copies, errCopies := convert.CopyKeys(m.properties.Headers)
@@ -163,7 +163,8 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if body, err = s.reserveForwarders(m, body, streams); err != nil {
 		return err
 	}
-	// A node that is cut off or behind can't tell whether a binding exists by now.
+	// A node that is partitioned from the metadata's leader, or lags behind it, can't tell whether a
+	// binding exists by now.
 	doubtful := len(streams) == 0 && (s.routes.behind || !s.client.InContact())
 	if doubtful && !ch.confirming && !m.mandatory {
 		s.forwarders.atRisk.Add(1)

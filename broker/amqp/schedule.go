@@ -28,7 +28,8 @@ const (
 	running
 )
 
-// unsettledMax bounds the unsettled deliveries of a connection, whatever its prefetch counts are.
+// unsettledMax bounds a connection's unsettled deliveries (those without an ack, nack or reject),
+// whatever its prefetch counts are.
 const unsettledMax = 1 << 18
 
 // start registers a consumer, and queues its consume-ok.

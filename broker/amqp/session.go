@@ -182,9 +182,9 @@ func (s *session) RecheckAccess() {
 	}
 }
 
-// RecheckService implements broker.Session. AMQP can't move one publisher or consumer, so the whole
-// connection closes. Each first gets RequestTimeout, in which the node may recover, and in which the
-// connection's other streams go on.
+// RecheckService implements broker.Session. It sends the client away if this node can't serve one of its
+// streams. AMQP can't move one publisher or consumer, so the whole connection closes. Each first gets
+// RequestTimeout, in which the node may recover, and in which the connection's other streams go on.
 func (s *session) RecheckService() {
 	timeout := s.client.Config().RequestTimeout
 	for _, c := range s.out.consumersOf(nil) {

@@ -66,8 +66,8 @@ func ExchangeOf(x *catalog.Exchange) Exchange {
 	return Exchange{x.Name, t.Kind(), !t.Transient, t.AutoDelete, t.Internal, arguments}
 }
 
-// Command returns the command that creates the exchange, or nil if it exists. While a member is too
-// old for exchanges, a direct one is created as a super stream, without its arguments.
+// Command returns the command that creates the exchange, or nil if it exists. While a node's release
+// is too old for exchanges, a direct one is created as a super stream, without its arguments.
 func (x Exchange) Command(view *catalog.State, vhost string) (catalog.Body, error) {
 	c := &catalog.DeclareExchange{VHost: vhost, Name: x.Name, Traits: x.Traits()}
 	if old, ok := view.Exchange(vhost, x.Name); ok {

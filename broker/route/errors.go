@@ -57,9 +57,9 @@ func OutcomeUnknown(err error) bool {
 		errors.Is(err, replication.ErrClosed) || errors.Is(err, ErrPublisherUnknown)
 }
 
-// LeavesGap reports whether a named publisher must end after a batch failed with err. If a later
-// batch were stored, the failed one would count as a duplicate when the client resends it. It
-// would then be confirmed without being stored.
+// LeavesGap reports whether a publisher with a deduplication name must end after a batch failed
+// with err. If a later batch were stored, the failed one would count as a duplicate when the
+// client resends it. It would then be confirmed without being stored.
 func LeavesGap(err error) bool {
 	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrDisplaced)
 }

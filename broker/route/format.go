@@ -16,8 +16,8 @@ import (
 type Method byte
 
 const (
-	// methodDeclare: stream u64, epoch u64, publisher u64, reference text. The sender chooses the
-	// publisher's number, and never uses it twice on a link.
+	// methodDeclare: stream u64, epoch u64, publisher u64, reference text. A reference is a publisher's
+	// or consumer's name. The sender chooses the publisher's number, and never uses it twice on a link.
 	methodDeclare Method = 1 + iota
 	// methodPublish: publisher u64, number of accepted entries u32, a Publish frame. It may join
 	// several of the client's frames. The answer comes when the entries are committed.
@@ -41,15 +41,16 @@ const (
 	// methodInUse has the layout of methodSequence. known says whether a publisher holds the
 	// reference, and the value is 0. A node without this method answers statusMalformed.
 	methodInUse
-	// methodStoreLate: stream u64, epoch u64, and for each offset: since u64, age u64, cleared epoch
-	// u64, value u64, reference text. Answer: outcome u8, clock u64, and the index of each overtaken
-	// offset, u32 and ascending. See tracking.Batch and tracking.Receipt.
+	// methodStoreLate carries stored offsets that a node has had to delay, as during an election:
+	// stream u64, epoch u64, and for each offset: since u64, age u64, cleared epoch u64, value u64,
+	// reference text. Answer: outcome u8, clock u64, and the index of each offset that a newer store
+	// has superseded, u32 and ascending. See tracking.Batch and tracking.Receipt.
 	methodStoreLate
 	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
 	// empty, and comes when the reference has a committed value.
 	methodStoreFirst
 	// MethodRead: stream u64, offset u64, bytes u32, part u8 (0 or 1), position u32. Server.Read answers it
-	// with at most that many bytes: next u64, too large u32, and whole committed user chunks as they are
+	// with at most that many bytes: next u64, too large u32, and whole committed chunks of messages as they are
 	// stored. They begin with the one that holds the offset or follows it, and end at next. If the first does
 	// not fit, its length is in "too large". With part, the answer is that chunk's bytes from the position on.
 	// A pipelined read adds: id u64, after u64. Unless after is 0, it begins where the read with that id ends.
@@ -151,7 +152,7 @@ func decodeClosed(body []byte) (publishers []uint64, err error) {
 type stored struct {
 	stream    chunk.Incarnation
 	epoch     chunk.Epoch
-	since     uint64 // see replication.Origin
+	since     uint64 // lets the leader detect a newer store; see replication.Origin
 	offset    chunk.Offset
 	reference string
 }
@@ -168,8 +169,8 @@ func decodeStored(body []byte) (list []stored, err error) {
 	return list, endOf(&r)
 }
 
-// storeReceipt is one stream in the answer to methodStore. position is that of the request's last
-// store. It dates the stores that are resent before all nodes run release 0.3.
+// storeReceipt is one stream in the answer to methodStore. position is that of the request's last store. Until
+// all nodes run release 0.3, a resent store carries it, so that the leader can tell whether a newer one exists.
 type storeReceipt struct {
 	stream   chunk.Incarnation
 	epoch    chunk.Epoch

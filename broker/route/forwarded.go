@@ -50,9 +50,9 @@ func (f *forwardedBatch) refuse() {
 	f.finish(f.batch, ErrPublisherUnknown)
 }
 
-// alarmQueue holds forwarded batches while an alarm blocks publishers. The link's credit bounds
-// it. The sender regains credit when a request times out or the link breaks, so the queue must
-// drop those batches too.
+// alarmQueue holds forwarded batches while a memory or disk alarm blocks publishers. The
+// flow-control credit of the link between the nodes bounds it. The sender regains credit when a
+// request times out or the link breaks, so the queue must drop those batches too.
 type alarmQueue struct {
 	mu      sync.Mutex       // guards batches; held while they are published, which keeps them in order
 	batches []forwardedBatch // oldest first

@@ -20,9 +20,11 @@ type Replica interface {
 	Declare(reference string) (*replication.Publisher, error)
 	// Publish takes a batch and returns it through its Sink, perhaps at once.
 	Publish(*replication.Batch)
-	// Sequence finds the last publishing id of a reference. It calls answer once, from any goroutine.
+	// Sequence finds the last publishing id of a reference (a publisher's deduplication name). It
+	// calls answer once, from any goroutine.
 	Sequence(reference string, answer func(sequence uint64, known bool, err error))
-	// StoreOffset records how far a reference has read. It must not keep the reference's memory.
+	// StoreOffset records how far the consumer with that name (reference) has read. It must not keep
+	// the reference's memory.
 	StoreOffset(reference string, offset chunk.Offset) error
 	// StoreOffsetFrom does the same for another node, and returns the store's position.
 	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
@@ -44,7 +46,8 @@ type localPublisher struct {
 	publisher *replication.Publisher
 	holders   *holders
 	key       referenceKey
-	// hasGap is set once a forwarded batch was refused. Later batches are then refused too.
+	// hasGap is set once a forwarded batch was refused. Later batches are then refused too, or the
+	// resent batch would count as a duplicate.
 	hasGap atomic.Bool
 }
 

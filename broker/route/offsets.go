@@ -130,7 +130,7 @@ func (sender *offsetSender) next() (due []tracking.Batch, more bool) {
 	return due, sender.running
 }
 
-// send sends batches. The fresh ones for one node share requests.
+// send sends batches. Those that were not delayed share requests if they go to the same node.
 func (sender *offsetSender) send(batches []tracking.Batch) {
 	type request struct {
 		body    []byte

@@ -49,7 +49,8 @@ func (r *Router) peer(node string) *peer {
 	return p
 }
 
-// PeerGone marks the publishers on a node as lost, and moves the Relays away, because the link to it broke.
+// PeerGone marks the publishers on a node as lost, and makes consumers read from other replicas,
+// because the link to it broke.
 func (r *Router) PeerGone(node string) {
 	p := r.peer(node)
 	p.publishers.loseAll()

@@ -37,7 +37,7 @@ func boundsOf(replica Replica) (Bounds, error) {
 		return Bounds{}, err
 	}
 	defer end.Close()
-	if commit == 0 || end.LSN() > commit+1 { // a stream begins with its leader's barrier
+	if commit == 0 || end.LSN() > commit+1 { // a stream begins with a chunk without messages from its leader
 		return Bounds{}, ErrUnavailable
 	}
 	return Bounds{-1, -1, int64(next)}, nil
@@ -80,7 +80,7 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 // Start is where a subscription starts.
 type Start struct {
 	Spec  segstore.Spec
-	Ahead bool // the Relay's source has not reached Spec yet
+	Ahead bool // the source (the replica that consumers read) has not reached Spec yet
 
 	// State that Start.Attach keeps between calls.
 	search diskSearch[*segstore.Reader]

@@ -26,7 +26,8 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodStoreFirst: (*Server).storeFirst,
 }
 
-// Sequence asks the leader for the last publishing id of a reference. It is 0 if there is none.
+// Sequence asks the leader for the last publishing id of a reference (a publisher's deduplication
+// name). It is 0 if there is none.
 func (t *Target) Sequence(reference string) (uint64, error) {
 	if t.peer != nil {
 		sequence, _, err := t.askLeader(methodSequence, reference)
@@ -64,8 +65,9 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 	s.asLeader(body, reply, func(replica Replica, q question) { replica.Sequence(q.reference, reply.known) })
 }
 
-// QueryOffset asks the leader for the offset that is stored under a reference. It first waits for
-// the reference's store that this node holds. The value may be tracking.AtStart.
+// QueryOffset asks the leader for the offset that is stored under a consumer's name. If this node
+// has yet to forward a store for that name, it waits for that first. The value may be
+// tracking.AtStart, for a consumer that begins at offset 0.
 func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
 	config := &t.router.config
 	if !t.router.offsets.await(t.Stream.Incarnation, reference, false, config.RequestTimeout, t.waiter.Closed) {

@@ -35,8 +35,8 @@ type Relay struct {
 	stream chunk.Incarnation
 
 	source atomic.Pointer[source] // nil while there is none
-	// next is the highest committed offset that any source but the present local one has shown.
-	// last is the base offset of the chunk before it. Only a recovery lowers them.
+	// next is the highest committed offset that any source but the present local one has shown. last is the base
+	// offset of the chunk before it. Only `stream recover`, which may give up committed messages, lowers them.
 	next, last atomic.Uint64
 	resets     atomic.Uint64 // counts the recoveries that have ended its Readers
 	watchers   atomic.Pointer[[]*func()]
@@ -163,7 +163,7 @@ func (r *Relay) Watch(wake func()) (cancel func()) {
 	}
 }
 
-// notify takes no lock, because the local replica's turns call it.
+// notify takes no lock, because the local replica's event loop calls it.
 func (r *Relay) notify() {
 	for _, wake := range *r.watchers.Load() {
 		(*wake)()

@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file has the chunks that a Relay has fetched, or is fetching. Its methods need the lock.
+// This file has the chunks that a Relay has fetched, or is fetching, from other nodes' replicas
+// for this node's consumers. Its methods need relays.mu.
 
 // block is the answer to one read: the chunks from an offset on. All Readers of the Relay share it.
 type block struct {
@@ -72,8 +73,8 @@ func (b *block) readBytes(wanted int) int {
 	return segstore.BlockBytes(min(bytes, readBytesMax))
 }
 
-// crowdMin is the number of waiting Readers from which the Relay's watchers wake them. They do that at a
-// pace that spares publishers.
+// crowdMin is the number of waiting Readers from which the callbacks of Relay.Watch wake them.
+// They do that at a pace that spares publishers.
 const crowdMin = 32
 
 func (b *block) await(c *cursor, q *segstore.Demand) {
@@ -108,7 +109,7 @@ func (b *block) wake(all bool) {
 	}
 }
 
-// drop forgets a block. Views keep their part of it, which their connections count.
+// drop forgets a block. Chunks that Readers have given out stay valid, and are charged to their connections.
 func (b *block) drop() {
 	b.relay.blocks.remove(b)
 	switch b.state {

@@ -10,9 +10,11 @@ import (
 	"github.com/millrace/millrace/replication"
 )
 
-// This file decides which replica a Relay reads. relay_source.go acts on it.
+// This file decides which replica a Relay reads for this node's consumers. relay_source.go acts on it.
 
-// rank orders the replicas of a stream as sources. A Relay changes a working source only for a lower rank.
+// rank orders the replicas of a stream as sources. A sound replica counts towards the quorum and
+// does not lag. It ranks before the others, and a near one before a far one. A Relay changes a
+// working source only for a lower rank.
 type rank uint8
 
 const (
@@ -35,7 +37,7 @@ type candidate struct {
 	order  uint64 // breaks ties within a rank
 }
 
-// candidatesOf returns the usable replicas of a stream, the best first. Within a rank the leader comes
+// candidatesOf returns the usable replicas of a stream, the lowest rank first. Within a rank the leader comes
 // last, so that chunks don't delay forwarded publishes on its link. A hash spreads the nodes over the others.
 func candidatesOf(view *catalog.State, stream *catalog.Stream, self string, behind replication.Behind, usable func(node string) bool) []candidate {
 	list := make([]candidate, 0, len(stream.Replicas))

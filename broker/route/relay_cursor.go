@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor is one Reader's position in a Relay. It implements segstore.Cursor.
+// cursor is one Reader's position in a Relay, which reads a stream from one replica at a time (its
+// source): the local one, or another node's in fetched blocks of chunks. It implements segstore.Cursor.
 type cursor struct {
 	relay  *Relay
 	resets uint64 // Relay.resets when the cursor was opened
@@ -24,7 +25,7 @@ type cursor struct {
 	last   chunk.Header                 // of the chunk that reader has just given out, or zero
 	detour time.Time                    // until then it reads other nodes, to get past a corrupt chunk; or zero
 
-	// For other nodes. The cursor does not keep its block in memory while it rests.
+	// For other nodes. The cursor does not keep its block in memory while its Reader is idle.
 	block    *block    // the block that it reads or waits for
 	entered  time.Time // when it first took that block
 	position int       // in the block's chunks
@@ -142,7 +143,8 @@ func (c *cursor) readsLocally() bool {
 	return c.source.isLocal() && c.detour.IsZero() && c.resets == c.relay.resets.Load()
 }
 
-// fromReplica uses the replica's own commit. Another node's could cover chunks that this log must still replace.
+// fromReplica uses the replica's own commit. Another node's could cover chunks that this log must
+// still truncate and fetch again.
 func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err error) {
 	if c.reader == nil {
 		replica := c.source.replica

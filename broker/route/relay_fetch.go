@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file sends the Relays' requests to other nodes. Unless they say otherwise, its methods need the lock.
+// This file sends the Relays' requests to other nodes. A Relay fetches a stream in blocks of
+// chunks for this node's consumers. Unless they say otherwise, the methods here need relays.mu.
 
 // upstream holds what all Relays have under way to one other node.
 type upstream struct {
@@ -53,7 +54,7 @@ func (rs *relays) upstream(node string) *upstream {
 	return s
 }
 
-// watch begins or ends the node's announcements of a stream.
+// watch begins or ends the node's announcements of a stream's commits.
 func (u *upstream) watch(stream chunk.Incarnation, on bool) {
 	u.watches[stream] = on
 	u.sendWatches()
@@ -88,7 +89,8 @@ func (u *upstream) sendWatches() {
 	}
 }
 
-// assign queues a block for the source, or else for the best node that has not failed it.
+// assign queues a block for the node that the Relay reads (its source), or else for the first node
+// in the order of candidatesOf that has not failed it.
 func (b *block) assign() {
 	r := b.relay
 	b.state = queued

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file has the bodies of the relay's methods. format.go describes them.
+// This file has the bodies of the requests by which a node reads another node's replica. format.go describes them.
 
 // readRequest is the body of MethodRead.
 type readRequest struct {
@@ -84,8 +84,8 @@ func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (c
 	return chunks, found, err
 }
 
-// verifyChunks checks that b is whole user chunks of the stream without a gap, of which the first
-// ends after an offset.
+// verifyChunks checks that b is whole message chunks of the stream without a gap, of which the
+// first ends after an offset.
 func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found contents, err error) {
 	found.next = from
 	for len(b) > 0 {

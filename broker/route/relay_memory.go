@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// blockMemory bounds the blocks of all Relays of a node. It needs their lock.
+// blockMemory bounds the blocks of chunks that a node's Relays have fetched from other nodes. It needs relays.mu.
 //
 // No Reader pins a block, so stalled consumers can't stop the others. If the least recently used block
 // simply went, a crowd of Readers would evict each other's blocks before any was read. So a block
@@ -19,7 +19,7 @@ type blockMemory struct {
 }
 
 const (
-	// holdFor gives a woken Reader time for its turn.
+	// holdFor gives a woken Reader time to read its block before that can be evicted.
 	holdFor = 250 * time.Millisecond
 	// keepFor is how long an unused block stays while no other block needs its memory.
 	keepFor = 5 * time.Second

@@ -52,13 +52,14 @@ func (s *diskSearch[T]) begun() bool { return s.job != nil }
 // abandon forgets the search. A Reader that it finds holds nothing, and needs no Close.
 func (s *diskSearch[T]) abandon() { s.job = nil }
 
-// sourceEnd is how far a Relay's source has come.
+// sourceEnd is how far the replica that a Relay reads has come.
 type sourceEnd struct {
 	source *source
 	next   chunk.Offset
 }
 
-// Attach opens the Reader of a start that is Ahead. It returns nil until the Relay has reached the start.
+// Attach opens the Reader of a start that is Ahead: beyond what that replica had when the consumer
+// subscribed. It returns nil until the Relay has reached the start.
 //
 // Errors: segstore.ErrNotReady, after which any goroutine calls wake, or those of Relay.Attach.
 func (s *Start) Attach(relay *Relay, wake func()) (*segstore.Reader, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file answers the reads of other nodes' Relays.
+// This file answers the reads of other nodes' Relays, which fetch chunks for the consumers connected there.
 
 // Read carries out MethodRead without blocking. It calls answer once, from any goroutine. The body is
 // the block's Data. answer must retain the block if it needs that afterwards.
@@ -146,8 +146,8 @@ func readPartOf(reader *sourceReader, commit chunk.LSN, position int, answer []b
 	return v.CopyTo(answer, position)
 }
 
-// sourceReader reads for another node. It has a Wake, so that its replay is paced like a local one, and
-// recycles its own part of the page cache.
+// sourceReader reads for another node. It has a Wake callback, so that its replay is paced like a
+// local one, and recycles its own part of the page cache.
 type sourceReader struct {
 	*segstore.Reader
 	woken chan struct{}

@@ -10,7 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file changes a Relay's source. Unless they say otherwise, its methods need the lock.
+// This file changes a Relay's source: the replica from which this node's consumers read a stream.
+// Unless they say otherwise, its methods need relays.mu.
 
 // search is what a Relay knows about its possible sources.
 type search struct {
@@ -19,19 +20,20 @@ type search struct {
 	attempted time.Time
 	failures  map[string]failure
 	orphaned  time.Time   // when the last source went
-	behind    time.Time   // since when the source is behind, or zero
-	recovered chunk.Epoch // as the catalog showed it last
+	behind    time.Time   // since when the source lags behind its leader, or zero
+	recovered chunk.Epoch // the epoch of the last forced recovery that the catalog showed
 	timer     *time.Timer // of the next review, or nil
 }
 
 const (
-	// attemptTimeout is how long a node may take to answer a watch.
+	// attemptTimeout is how long a node may take to answer the request to announce a stream's commits.
 	attemptTimeout = time.Second
 	// leaveWithin is how long a Relay may try to leave a source that is behind, before it counts as stuck.
 	leaveWithin = 3 * attemptTimeout
 )
 
-// review takes the next step towards the best source. It may be called at any time.
+// review takes the next step towards the best source: the nearest replica that counts towards the
+// quorum and does not lag (see rank). It may be called at any time.
 func (r *Relay) review() {
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
 	if !ok {

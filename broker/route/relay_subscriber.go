@@ -12,7 +12,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file tells other nodes' Relays about the commits of this node's replicas.
+// This file tells other nodes' Relays about the commits of this node's replicas. A Relay reads a
+// stream for its node's consumers, and so learns when to fetch more.
 
 // subscribers has one subscriber for each node that has watched a stream on its present link.
 type subscribers struct {
@@ -28,7 +29,7 @@ type subscriber struct {
 	wake   chan struct{}
 	cancel context.CancelFunc
 
-	mu      sync.Mutex // guards the fields below; the replicas' turns take it
+	mu      sync.Mutex // guards the fields below; the replicas' event loops take it
 	watches map[chunk.Incarnation]*watch
 	due     map[chunk.Incarnation]struct{}
 }

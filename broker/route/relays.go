@@ -14,8 +14,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// relays has a node's Relays and what they share. One lock guards them all, because one Relay's fetch
-// evicts another's blocks. A Reader takes it once for a block, and never for the local replica.
+// relays has a node's Relays, one for each stream that its consumers read, and what they share.
+// One lock guards them all, because one Relay's fetch evicts another's blocks of chunks. A Reader
+// takes it once for a block, and never for the local replica.
 type relays struct {
 	config  Config
 	context context.Context
@@ -124,7 +125,7 @@ func (rs *relays) review(stream chunk.Incarnation) {
 	}
 }
 
-// peerGone moves the Relays away from a node, which has forgotten their watches.
+// peerGone moves the Relays away from a node, which has forgotten their subscriptions to its commits.
 func (rs *relays) peerGone(node string) {
 	rs.mu.Lock()
 	defer rs.unlock()
@@ -154,7 +155,7 @@ func (rs *relays) advanced(node string, body []byte) error {
 	return nil
 }
 
-// SetBehind says which followers are behind. Relays leave them where they can.
+// SetBehind says which followers lag behind their leaders. Relays switch to other replicas where they can.
 func (r *Router) SetBehind(behind replication.Behind) {
 	rs := r.relays
 	rs.mu.Lock()

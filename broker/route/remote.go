@@ -25,8 +25,9 @@ const (
 const (
 	// publishTimeout is how long a frame may wait for its commit. After that its outcome is unknown.
 	publishTimeout = time.Minute
-	// lostDelay is how long the node waits before it reports lost publishers. A new leader is
-	// usually elected sooner, and the client then finds it at the first attempt.
+	// lostDelay is how long the node waits before it reports lost publishers: those that the leader's
+	// node has forgotten, as after a link failure. A new leader is usually elected sooner, and the
+	// client then finds it at the first attempt.
 	lostDelay = 3 * time.Second
 )
 
@@ -160,7 +161,7 @@ func (ps *remotePublishers) declare(t *Target, reference string, lost func()) (P
 	p := &remotePublisher{all: ps, waiter: t.waiter, stream: t.Stream.Incarnation, number: ps.last, onLost: lost}
 	ps.open[p.number] = p
 	ps.mu.Unlock()
-	ps.sendClosed() // a closed publisher may still hold the reference there
+	ps.sendClosed() // a closed publisher may still hold the deduplication name there
 	d := declaration{p.stream, t.Stream.Epoch, p.number, reference}
 	if _, err := ps.caller.call(t.waiter, methodDeclare, d.append(nil)); err != nil {
 		ps.close(p) // the request may have arrived all the same

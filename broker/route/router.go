@@ -35,7 +35,8 @@ type Config struct {
 	// RelayBytes bounds the chunks from other nodes, and Memory counts them.
 	RelayBytes int64
 	Memory     *admission.Budget
-	// RelayFailed is called when Relay.Err is set, in a goroutine of its own. It may be nil.
+	// RelayFailed is called when a stream's consumers have no usable replica left (Relay.Err), in a
+	// goroutine of its own. It may be nil.
 	RelayFailed func(chunk.Incarnation)
 }
 
@@ -75,7 +76,7 @@ type Target struct {
 const contactMax = 500 * time.Millisecond
 
 // Missing returns the error for a stream that the catalog does not show. A node that is cut off
-// can't tell whether the stream has been created meanwhile.
+// from the metadata's leader can't tell whether the stream has been created meanwhile.
 func (r *Router) Missing() error {
 	if r.config.Catalog.Contact() > contactMax {
 		return fmt.Errorf("%w: this node is out of contact with the metadata", ErrUnavailable)

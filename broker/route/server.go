@@ -18,7 +18,7 @@ type Server struct {
 	quotas *admission.Quotas
 	alarm  func() bool // reports whether an alarm blocks publishers
 	held   alarmQueue
-	// subscribers are the nodes whose Relays follow this node's replicas.
+	// subscribers are the nodes that read this node's replicas for their consumers.
 	subscribers subscribers
 	// refusedAt is when a replica last refused a forwarded store, or nil.
 	refusedAt atomic.Pointer[time.Time]
@@ -115,8 +115,8 @@ func (s *Server) declare(node string, body []byte) error {
 	if err != nil {
 		return err
 	}
-	// Check the number first, because declaring displaces an older publisher. A node's requests come
-	// one at a time, so the number stays free.
+	// Check the number first, because declaring ends an older publisher of the same name. A node's
+	// requests come one at a time, so the number stays free.
 	if p, count := s.find(node, d.publisher); p != nil || count >= publishersMax {
 		return errMalformedRequest
 	}
@@ -225,8 +225,8 @@ func (s *Server) storeLate(node string, body []byte) (receipt []byte, err error)
 	return appendLateReceipt(nil, replica.StoreLate(node, p.To.Epoch, p.Stores)), nil
 }
 
-// lingerFor is how long another node may need to bring a refused store back as a late one. That
-// takes three round trips.
+// lingerFor is how long another node may need to resend a refused offset store with
+// methodStoreLate. That takes three round trips.
 const lingerFor = 250 * time.Millisecond
 
 // Linger gives other nodes a moment to resend the offset stores that a closing replica has refused, so

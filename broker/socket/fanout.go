@@ -53,7 +53,7 @@ func (w *Waker) Watch(stream chunk.Incarnation, watch func(func()) (cancel func(
 	}
 }
 
-// Listeners returns how many watches a stream has.
+// Listeners returns how many connections wait for a stream's commits.
 func (w *Waker) Listeners(stream chunk.Incarnation) int { return int(w.count(stream, 0).Load()) }
 
 // count changes the number of a stream's listeners, and returns their counter.

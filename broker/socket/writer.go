@@ -35,7 +35,7 @@ type Writer struct {
 	timeout     time.Duration
 	sendTimeout *admission.SendTimeout
 	claim       *admission.Claim
-	reserved    bool // the claim holds memory
+	reserved    bool // memory is reserved through claim
 	starved     bool // it waits for memory
 
 	begun   int // Buf[begun:] is not in vectors yet
@@ -65,7 +65,7 @@ func (w *Writer) Admit(shared any, bytes int) bool {
 	return w.reserved
 }
 
-// Reserved reports whether Admit has reserved memory during this turn.
+// Reserved reports whether Admit has reserved memory during the current consumer's turn to deliver.
 func (w *Writer) Reserved() bool { return w.reserved }
 
 // EndTurn gives reserved memory back, so no unflushed bytes may refer to it. It reports whether Admit has

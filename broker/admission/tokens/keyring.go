@@ -85,8 +85,8 @@ func (k *keyRing) loadAfter(ctx context.Context, last *keySet) *keySet {
 	return next
 }
 
-// prove checks a signature. Only a load that began after the token arrived can refute it, because
-// the issuer may have made the key a moment ago.
+// prove checks a signature. Only a load that began after the token arrived can show that the
+// signature is wrong, because the issuer may have made the key a moment ago.
 func (k *keyRing) prove(ctx context.Context, signed *jose.JSONWebSignature) error {
 	header, arrived := signed.Signatures[0].Header, k.begun.Load()
 	for {

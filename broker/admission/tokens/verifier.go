@@ -93,8 +93,8 @@ func Resembles(secret []byte) bool {
 	return err == nil && json.Unmarshal(text, &header) == nil && header.Alg != ""
 }
 
-// Verify checks a token. If no key proves it, Verify waits for the issuer's current keys.
-// The error wraps ErrRefused or ErrNoKeys.
+// Verify checks a token. If no key verifies its signature, Verify waits for the issuer's current
+// keys. The error wraps ErrRefused or ErrNoKeys.
 func (v *Verifier) Verify(ctx context.Context, text []byte) (*Token, error) {
 	if len(text) > BytesMax {
 		return nil, refusal("it has %d bytes, and the limit is %d", len(text), BytesMax)
