@@ -92,7 +92,8 @@ func (s *Seen) blocks(view *catalog.State, stream *catalog.Stream, obstacles *br
 	return "", ""
 }
 
-// needsDisk reports whether a node votes in a stream that has no majority with disk space.
+// needsDisk reports whether a node has a voting replica of a stream, and too few of the stream's
+// voters have disk space for a quorum.
 func (s *Seen) needsDisk(stream *catalog.Stream, node string, down []string) bool {
 	useless := broker.Obstacles{Unreached: slices.Clone(down)}
 	for i := range s.Nodes {

@@ -19,10 +19,11 @@ type BucketHealth struct {
 	LateStreams int      `json:"late_streams,omitempty"`
 	Late        []string `json:"late,omitempty"`    // the first few late streams
 	Failure     string   `json:"failure,omitempty"` // why their uploads fail
-	// Upkeep says why the node fails to claim the cluster's folder, upload the definitions or delete unused objects.
+	// Upkeep says why the node fails to renew the lease on the cluster's folder, upload the
+	// definitions or delete unused objects.
 	Upkeep string `json:"upkeep,omitempty"`
 
-	// Unreadable says why consumers have lately failed to read the history of some streams.
+	// Unreadable says why consumers have lately failed to read messages that only the bucket has.
 	Unreadable []string `json:"unreadable,omitempty"`
 
 	// Only the metrics show these. The maps are by kind of request.

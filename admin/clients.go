@@ -37,7 +37,7 @@ type AtStream struct {
 	Stream          string `json:"stream"`
 	VHost           string `json:"vhost"`
 	Reference       string `json:"reference,omitempty"`
-	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
+	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // set if the name is not UTF-8
 	Node            string `json:"node"`
 	Connection      string `json:"connection"`
 	Protocol        string `json:"protocol"` // of its connection
@@ -117,7 +117,7 @@ func (c *Clients) Connections(r *Request) (Across[Connection], error) {
 	return all, err
 }
 
-// Publishers lists the publishers that the user may see, by stream and reference.
+// Publishers lists the publishers that the user may see, by stream and reference (the publisher's name).
 func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
 	if err := c.reserve(r); err != nil {
 		return Across[Publisher]{}, err

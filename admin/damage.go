@@ -41,7 +41,7 @@ func (l *damageList) add(name, remedy string) {
 
 func (l *damageList) text(what string) string { return because(what, some(l.names, l.count)) }
 
-// copyJudge surveys streams by the nodes' health reports, without a further request.
+// copyJudge finds out which replicas are intact from the nodes' health reports, without a further request.
 type copyJudge struct {
 	view   *catalog.State
 	down   []string
@@ -86,7 +86,7 @@ func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
 		return
 	}
 	survey := j.survey(stream)
-	var damaged, absent []string // absent copies may be whole
+	var damaged, absent []string // absent copies may be intact
 	var shown hosting.Damage     // the leader's, if it has any
 	good := false
 	for _, r := range stream.Replicas {

@@ -42,13 +42,13 @@ type DeletedList struct {
 type DeletedStream struct {
 	VHost       string    `json:"vhost"`
 	Name        string    `json:"name"`
-	ID          string    `json:"id"` // its incarnation
+	ID          string    `json:"id"` // tells it from other streams of that name
 	SuperStream string    `json:"super_stream,omitempty"`
 	Deleted     time.Time `json:"deleted"`
 	DeletedBy   string    `json:"deleted_by,omitempty"` // the user, if known
 	LeftMS      int64     `json:"left_ms"`
 	DiskBytes   uint64    `json:"disk_bytes"` // of the largest copy
-	// Copies names the nodes with a copy that counts, and Silent those that did not answer.
+	// Copies names the nodes with a copy that counts towards the quorum, and Silent those that did not answer.
 	Copies       []string `json:"copies"`
 	Silent       []string `json:"silent"`
 	CopiesNeeded int      `json:"copies_needed"`

@@ -14,7 +14,7 @@ const (
 	paceRecovering = "recovering"
 )
 
-// SetDisk fills in DiskPace and Withdrawn.
+// SetDisk fills in DiskPace and Withdrawn. A node withdraws (closes its connections) when its disk stalls.
 func (h *Health) SetDisk(s disks.State) { h.DiskPace, h.Withdrawn = paceOf(s), s.Is(disks.Withdrawn) }
 
 func paceOf(s disks.State) string {
@@ -51,6 +51,6 @@ func (s *Seen) addGossipedDisks(states map[protocol.NodeID]disks.State) {
 	}
 }
 
-// cutOff tells whether the collecting node has left its cluster, for good or for a stall. Its
-// knowledge of the other nodes is then out of date.
+// cutOff tells whether the collecting node has left its cluster, because it was removed or its
+// disk has stalled. Its knowledge of the other nodes is then out of date.
 func (s *Seen) cutOff() bool { return s.Cluster.Removed || len(s.Nodes) > 0 && s.Nodes[0].Withdrawn }

@@ -37,7 +37,7 @@ func (r *Request) erased(f cluster.Finality, err error) error {
 	return r.deleted.erase(r)
 }
 
-// goneSince lists the streams that an earlier view has, live or kept, and a later one lacks.
+// goneSince lists the streams that an earlier view has, live or kept for an undelete, and a later one lacks.
 func goneSince(before, after *catalog.State) (gone []chunk.Incarnation) {
 	for s := range before.Streams() {
 		gone = append(gone, s.Incarnation)

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file serves the audit log: who changed what. The catalog records its own changes, with the actor that admit
-// puts into the request's context. Only a change outside the catalog needs Request.Record.
+// This file serves the audit log: who changed what. The catalog records its own changes, with the actor (user and
+// address) that admit puts into the request's context. Only a change outside the catalog needs Request.Record.
 
 // EventsPath lists the changes that users have made.
 const EventsPath = "/api/v1/events"

@@ -23,8 +23,8 @@ import (
 // so does `millrace segment` on the folder of a stopped node. It never changes or repairs a
 // file; segstore does the recovery.
 
-// ErrUnknownIncarnation means that neither the folder's name nor the caller gave the
-// incarnation. It is needed because it seeds every CRC.
+// ErrUnknownIncarnation means that neither the folder's name nor the caller gave the incarnation,
+// the stream's unique id. It is needed because it seeds every CRC.
 var ErrUnknownIncarnation = errors.New("the stream's incarnation is not known")
 
 // ErrNoSegment means that the folder has no segment of that name.
@@ -34,7 +34,7 @@ var ErrNoSegment = errors.New("no such segment")
 type StreamFolder struct {
 	path string
 	inc  chunk.Incarnation
-	// until is the last LSN to read from the unsealed file, or 0 to read all.
+	// until is the last LSN to read from the unsealed file, the active segment, or 0 to read all.
 	until chunk.LSN
 }
 
@@ -121,7 +121,8 @@ func describeSegments(segments []segstore.DetailedSegmentStats) []Segment {
 	return list
 }
 
-// beginUnit marks the first segment, which begins a unit even without the flag.
+// beginUnit marks the first segment, which begins a unit (a run of segments that retention deletes
+// together) even without the flag.
 func beginUnit(list []Segment) {
 	if len(list) > 0 {
 		list[0].UnitStart = true

@@ -18,15 +18,15 @@ func (b Bytes) Tracking() uint64 { return b.Trailer + b.Delta + b.Snapshot }
 type Segment struct {
 	File           string `json:"file"`
 	Generation     uint32 `json:"generation"` // 0 as written, higher after each compaction
-	UnitStart      bool   `json:"unit_start"` // a unit of retention begins here
+	UnitStart      bool   `json:"unit_start"` // begins a run of segments that retention deletes together
 	State          string `json:"state"`      // active, sealed or damaged
 	FirstLSN       uint64 `json:"first_lsn"`
 	LastLSN        uint64 `json:"last_lsn"`
 	FirstOffset    uint64 `json:"first_offset"`
 	NextOffset     uint64 `json:"next_offset"`
-	FirstTimestamp int64  `json:"first_timestamp_ms"` // of user chunks; 0: there are none
+	FirstTimestamp int64  `json:"first_timestamp_ms"` // of chunks with messages; 0: there are none
 	LastTimestamp  int64  `json:"last_timestamp_ms"`
-	Chunks         uint64 `json:"chunks"` // user chunks
+	Chunks         uint64 `json:"chunks"` // those with messages
 	Records        uint64 `json:"records"`
 	Bytes          Bytes  `json:"bytes"`
 	TrackingBytes  uint64 `json:"tracking_bytes"` // of stored offsets

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// files returns the file system to read. For a running node, the unsealed file appears to end after
-// the last chunk that is known to be complete.
+// files returns the file system to read. For a running node, the active segment, which is not
+// sealed yet, appears to end after the last chunk that is known to be complete.
 func (f StreamFolder) files() vfs.FS {
 	if f.until == 0 {
 		return vfs.OS{}

@@ -19,7 +19,7 @@ import (
 // streams, each node lists all its replicas.
 const inspectSinglyMax = 16
 
-// Inspect tells which copies of each stream lack the commit or are damaged.
+// Inspect tells which copies of each stream lack committed messages or are damaged.
 func (s *Streams) Inspect(ctx context.Context, streams []*catalog.Stream) []catalog.Findings {
 	r := &Request{Request: (&http.Request{}).WithContext(ctx)}
 	if len(streams) > inspectSinglyMax {

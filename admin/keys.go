@@ -14,7 +14,8 @@ type Keys struct {
 	Unloadable string   `json:"unloadable,omitempty"` // why changed files can't be loaded
 	Expired    string   `json:"expired,omitempty"`    // a certificate that has expired
 	Expiring   string   `json:"expiring,omitempty"`   // a certificate that expires soon
-	// Secrets and Authorities count those that the node accepts from other nodes.
+	// Secrets and Authorities count the cluster secrets and certificate authorities that the node
+	// accepts from other nodes.
 	Secrets     int `json:"secrets,omitempty"`
 	Authorities int `json:"authorities,omitempty"`
 
@@ -66,7 +67,7 @@ func (s *Seen) blameOddKeys() {
 }
 
 // compareAuthorities marks the nodes that accept more authorities than another one. A cluster may
-// have several for good, so their number alone shows no unfinished change.
+// have several for good, so their number alone shows no unfinished rotation.
 func (s *Seen) compareAuthorities() {
 	for i := range s.Nodes {
 		keys := &s.Nodes[i].Keys

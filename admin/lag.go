@@ -45,7 +45,8 @@ type lagStream struct {
 	Replica     lagReplica
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
-	// Skips are the offset gaps that the catalog knows. They are too large to count even for one round.
+	// Skips are the offset gaps that the catalog knows. They are subtracted at once, because they are
+	// too large to show as lag even for one round.
 	Skips chunk.Holes
 	// Expected are the consumers of the super streams that have the stream as a partition.
 	Expected   SuperConsumers
@@ -104,7 +105,7 @@ type lagSpan struct {
 
 func (s lagSpan) holds(o chunk.Offset) bool { return s.from <= o && o < s.until }
 
-// lagReport has the consumers of each stream, sorted by reference. It must not be changed.
+// lagReport has the consumers of each stream, sorted by name. It must not be changed.
 type lagReport map[chunk.Incarnation][]lagConsumer
 
 // A lagMeter remembers its last round. The zero value is ready. It is not safe for concurrent use.

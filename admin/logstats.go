@@ -18,7 +18,8 @@ type LogStats struct {
 	NextOffset  uint64 `json:"next_offset"`  // of the next record to be committed, unless ContinuesAt is set
 	// ContinuesAt is the offset of the next record while the stream ends before an offset gap.
 	ContinuesAt uint64 `json:"continues_at,omitempty"`
-	// SkippedOffsets counts the offsets below NextOffset that a forced promotion or a recovery has skipped.
+	// SkippedOffsets counts the offsets below NextOffset that a mirror's forced promotion or `stream
+	// recover` has skipped, so that the offsets of lost messages are not reused.
 	SkippedOffsets  uint64 `json:"skipped_offsets,omitempty"`
 	Messages        uint64 `json:"messages"` // the number of readable messages
 	CommittedLSN    uint64 `json:"committed_lsn"`
@@ -29,9 +30,10 @@ type LogStats struct {
 	Sequences       int    `json:"publisher_sequences"`
 	// History describes the oldest messages, which only the bucket has. Bytes does not count them.
 	History History `json:"history,omitzero"`
-	// WindowMS is how much of the latest stored offsets is lost if all nodes lose power now.
+	// WindowMS bounds the age of the stored offsets that are lost if all nodes lose power now.
 	WindowMS int64 `json:"window_ms"`
-	// The limits on references, and the evictions that they have caused since the start.
+	// The limits on the number of consumer and publisher names, and the evictions that they have
+	// caused since the start.
 	StoredOffsetsMax     int    `json:"stored_offsets_max"`
 	StoredOffsetsEvicted uint64 `json:"stored_offsets_evicted"`
 	SequencesMax         int    `json:"publisher_sequences_max"`
@@ -94,7 +96,7 @@ type Compaction struct {
 	Dropped   uint64 `json:"dropped_bytes"`
 	Rewritten uint64 `json:"rewritten_bytes"`
 	Pinned    uint64 `json:"pinned_bytes"` // in replaced files that readers still have open
-	Drops     uint64 `json:"drops"`        // segments from which tracking data was removed
+	Drops     uint64 `json:"drops"`        // segments from which old stored offsets and sequences were removed
 	Merges    uint64 `json:"merges"`
 	Failures  uint64 `json:"failures"`
 	LastError string `json:"last_error,omitempty"`
@@ -131,9 +133,9 @@ func (l *LocalReplicas) with(handle func(*Request, *replication.Replica) (any, e
 
 var errCommitUnknown = errors.New("the replica here has not heard yet how far the stream is committed")
 
-// commitUnknown reports whether a replica knows of no committed message although there may
-// be some, as after a start without a journal. An elected leader has every committed
-// message, so its empty log means an empty stream.
+// commitUnknown reports whether a replica knows of no committed message although there may be
+// some, as after a start without the journal in which the node notes each commit position. An
+// elected leader has every committed message, so its empty log means an empty stream.
 func commitUnknown(s *replication.Stats) bool {
 	if s.Next > s.Log.First {
 		return false

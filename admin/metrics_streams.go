@@ -300,9 +300,9 @@ func (p *metricsText) label(name, value string) *metricsText {
 	return p
 }
 
-// reference adds the labels of a reference, which may be any bytes. Prometheus rejects a whole
-// scrape for one label that is not UTF-8. So invalid bytes and control characters become U+FFFD,
-// and a second label has the exact bytes, which keeps the series distinct.
+// reference adds the labels of a reference (a consumer's name), which may be any bytes. Prometheus
+// rejects a whole scrape for one label that is not UTF-8. So invalid bytes and control characters
+// become U+FFFD, and a second label has the exact bytes, which keeps the series distinct.
 func (p *metricsText) reference(name string) *metricsText {
 	shown := strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// FeedHealth sums up those mirrors of a feed that one node leads. Package mirror fills it in.
+// FeedHealth sums up the mirrors that one node leads for a feed, the link to one source cluster.
+// Package mirror fills it in.
 type FeedHealth struct {
 	Feed       string         `json:"feed"`   // empty for the mirrors without one
 	States     map[string]int `json:"states"` // every state, with the number of its mirrors
@@ -18,7 +19,8 @@ type FeedHealth struct {
 	Stuck          []string `json:"stuck,omitempty"`
 	// Failure says why the metadata's leader has not read the source's definitions for a minute.
 	Failure string `json:"failure,omitempty"`
-	// Switch is the step of an unfinished switch. Only the metadata's leader reports it.
+	// Switch is the step of an unfinished switchover from the source to this cluster. Only the
+	// metadata's leader reports it.
 	Switch string `json:"switch,omitempty"`
 }
 

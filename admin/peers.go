@@ -42,7 +42,7 @@ type PeerRequest struct {
 	Target string `json:"target"` // the escaped path and the query
 	User   string `json:"user"`   // for the log
 	Body   []byte `json:"body,omitempty"`
-	// By is the actor of the sender's context. Peers sets it, and older nodes send none.
+	// By is the user and address for the audit log. Peers sets it, and older nodes send none.
 	By catalog.Actor `json:"by,omitzero"`
 	// Bulk asks the Network to send the body as it is, not in base64.
 	Bulk bool `json:"-"`

@@ -92,7 +92,7 @@ type StreamEffect struct {
 	Before    StreamLimits `json:"before"`
 	After     StreamLimits `json:"after"`
 	Shortened bool         `json:"shortened"`
-	// Goes is what the new limits of a shortened stream delete at once. Only a dry run asks for it.
+	// Goes is what the new limits of a stream delete at once, if they are lower. Only a dry run asks for it.
 	Goes Going `json:"goes"`
 	// GoesLater is what the new limits delete later; see Retention.GoesLater.
 	GoesLater Going  `json:"goes_later,omitzero"`

@@ -25,7 +25,7 @@ type Health struct {
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
 	DiskPace    string `json:"disk_pace,omitempty"`    // slow, stalled or recovering
-	Withdrawn   bool   `json:"withdrawn,omitempty"`    // the node has closed its connections because of a stall
+	Withdrawn   bool   `json:"withdrawn,omitempty"`    // the node has closed its connections because its disk has stalled
 
 	Memory            string `json:"memory,omitempty"`            // why the memory alarm is on
 	MemoryUsed        int64  `json:"memory_used_bytes,omitempty"` // without garbage
@@ -44,7 +44,7 @@ type Health struct {
 	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
 	Unreached       []string `json:"unreached,omitempty"`        // nodes to which it has had no link for some seconds
-	// Feeds sums up the mirrors that the node leads.
+	// Feeds sums up the mirrors that the node leads, by feed (the link to one source).
 	Feeds  []FeedHealth `json:"feeds,omitempty"`
 	Silent string       `json:"silent,omitempty"` // why the node did not report
 

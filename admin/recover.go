@@ -30,7 +30,8 @@ type Recover struct {
 	All     bool     `json:"all,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"`
 	NoHole  bool     `json:"no_hole,omitempty"` // new messages get the offsets of the lost ones
-	// Plan is that of a dry run. If it is set, the request fails unless it would do the same.
+	// Plan is the fingerprint that a dry run has returned. If it is set, the request fails unless it
+	// would do the same.
 	Plan string `json:"plan,omitempty"`
 }
 
@@ -45,7 +46,7 @@ type Recovered struct {
 type RecoveredStream struct {
 	VHost  string `json:"vhost"`
 	Stream string `json:"stream"`
-	From   string `json:"from,omitempty"` // the node with the best copy
+	From   string `json:"from,omitempty"` // the node whose log ends latest, by epoch and then LSN
 	// NextOffset is where that copy ends. Later messages are lost, unless Complete says that none was confirmed.
 	NextOffset      uint64   `json:"next_offset"`
 	ContinuesAt     uint64   `json:"continues_at"` // the offset of the next message
@@ -63,7 +64,8 @@ const (
 	leadTimeout = 20 * time.Second
 )
 
-// recoveryAPI continues streams without a majority (rule A9 of replication/PROTOCOL.md).
+// recoveryAPI continues streams that have lost their majority from the most up-to-date replica that answers.
+// Like an unclean leader election, that may lose committed messages (rule A9 of replication/PROTOCOL.md).
 type recoveryAPI struct {
 	cluster *cluster.Cluster
 	peers   *Peers

@@ -226,8 +226,8 @@ type syncSample struct {
 // election, it keeps a publisher's wait for a confirm below 3 s.
 const syncTimeout = time.Second
 
-// sampleSync polls the leaders until every linked voter has reached its target, or until
-// syncTimeout has passed.
+// sampleSync polls the leaders until every voter that is connected to its leader has reached its
+// target, or until syncTimeout has passed.
 func (s *Streams) sampleSync(r *Request, streams []*catalog.Stream) []syncSample {
 	samples := make([]syncSample, len(streams))
 	for i, first := range s.Describe(r, streams) {

@@ -96,7 +96,7 @@ type Request struct {
 	port     string          // mainPort or managementPort
 	stream   *catalog.Stream // set by withStream
 	deleted  *deletedAPI
-	turn     *turn // nil for a request of another node
+	turn     *turn // its share of the memory for answers; nil for a request of another node
 	writer   http.ResponseWriter
 	log      hclog.Logger
 	record   func(context.Context, catalog.AuditEntry)
@@ -108,7 +108,7 @@ func (r *Request) FromPeer() bool { return r.fromPeer }
 // Query returns a query parameter, or "".
 func (r *Request) Query(key string) string { return r.URL.Query().Get(key) }
 
-// finality reads the parameter "now" of a deletion.
+// finality reads the parameter "now" of a deletion, which rules out an undelete.
 func (r *Request) finality() (cluster.Finality, error) {
 	if !r.URL.Query().Has("now") {
 		return cluster.Undoable, nil

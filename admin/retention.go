@@ -20,7 +20,8 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// Retention shows a stream's limits and what they delete.
+// Retention shows a stream's limits and what they delete. Retention deletes whole units, each a
+// run of one or more segments.
 type Retention struct {
 	MaxBytes int64 `json:"max_bytes"`  // of user data; 0 is no limit
 	MaxAgeMS int64 `json:"max_age_ms"` // of a unit's last message; 0 is no limit
@@ -323,7 +324,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 // awaitAll checks that a trim covers every message of a report, and waits until those are committed.
 func awaitAll(ctx context.Context, replica *replication.Replica, report *replication.RetentionReport, trim retention.Trim) error {
 	if n := len(report.Units); !report.Leads || n > 0 && report.Units[n-1].Records > 0 {
-		return ErrNotLed // the replica has not begun a unit
+		return ErrNotLed // the replica has not rolled over to a new unit
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, trimTimeout, os.ErrDeadlineExceeded)
 	defer cancel()

@@ -63,9 +63,9 @@ func (r *Request) mayChangeRetention(vhost string) error {
 	return nil
 }
 
-// admit checks the host name, the login and the right, in that order. It records in r
-// who the user is and what the user may see. The user becomes the actor of all changes that are made
-// with the request's context.
+// admit checks the host name, the login and the right, in that order. It records in r who the user
+// is and what the user may see. The user becomes the actor, whom the audit log names for all
+// changes that are made with the request's context.
 func (s *Server) admit(needed Right, r *Request) (err error) {
 	r.User, r.fromPeer = r.Context().Value(peerUser{}).(string)
 	if r.fromPeer || needed == Anyone {

@@ -103,7 +103,7 @@ func missingFiles(replica *replication.Replica, read []VerifyResult) (list []Ver
 	for _, v := range read {
 		seen[v.File] = true
 	}
-	segments, _ := replica.Segments() // none between two runs
+	segments, _ := replica.Segments() // none while the replica restarts
 	for i := range segments {
 		file := segfile.SegmentFile(segments[i].Name())
 		if seen[file] {

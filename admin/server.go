@@ -32,7 +32,7 @@ type Parts struct {
 	Health func() Health
 	Status func() Status
 	Log    hclog.Logger
-	// SourceStreams, if set, asks the sources of the feeds which streams they have.
+	// SourceStreams, if set, asks the clusters that this one mirrors which streams they have.
 	SourceStreams func(context.Context) func(vhost, name string) (feed string)
 }
 

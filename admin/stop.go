@@ -98,7 +98,7 @@ func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	return majorityWithout(voters, node, "voters must be up", func(n string) string { return unfit[n] })
 }
 
-// streamWithout returns why a stream would lose its majority of good copies without a node, or "".
+// streamWithout returns why a stream would lose its majority of in-sync, undamaged replicas without a node, or "".
 func streamWithout(stream *catalog.Stream, node string, unfit map[string]string, found catalog.Findings) string {
 	survey := catalog.Survey{Up: func(protocol.NodeID) bool { return true }, Findings: found} // unfit has the others
 	var voters []string

@@ -171,7 +171,7 @@ func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
 	return nil, r.erased(finality, s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality))
 }
 
-// moveLeader answers once the requested node leads the stream and is pinned.
+// moveLeader answers once the requested node leads the stream and the catalog records it as the operator's choice.
 func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequest) (any, error) {
 	if body.Node == "" {
 		return nil, fmt.Errorf("%w: name the node", catalog.ErrBadArgument)

@@ -18,7 +18,7 @@ import (
 // it has neither an offset nor a subscription, every message is unread. A stored start at offset 0 counts as an offset.
 type SuperConsumers []string
 
-// ConsumersOf takes the references that have a stored offset in each partition.
+// ConsumersOf takes the references (consumer names) that have a stored offset in each partition.
 func ConsumersOf(stored ...[]string) SuperConsumers {
 	all := slices.Concat(stored...)
 	slices.Sort(all)
@@ -48,8 +48,8 @@ func (c SuperConsumers) inMetrics() SuperConsumers { return c[:min(len(c), super
 
 const (
 	superReadersPath = "/peer/super-stream-readers"
-	// superReadersTimeout bounds a node's wait for its replicas. Its peer waits twice as long,
-	// which leaves the meter its share of lagTimeout.
+	// superReadersTimeout bounds a node's wait for its replicas. Its peer waits twice as long, which
+	// leaves the lagMeter its share of lagTimeout.
 	superReadersTimeout = 400 * time.Millisecond
 	// superReadersMax bounds the references that are expected in each partition, because each
 	// adds series to every partition.

@@ -111,7 +111,7 @@ func (c *Console) alarms() map[string]string {
 func (c *Console) listEvents(r *admin.Request) (any, error) {
 	all, err := admin.AskAll(c.server.Peers, r, eventsPath, c.events.List())
 	all.Items = slices.DeleteFunc(all.Items, func(e event) bool {
-		// Nodes before 0.4 send their changes, and only administrators may see all of those.
+		// Nodes before 0.4 also send their audit entries, and only administrators may see all of those.
 		return e.Kind == eventChange && !r.IsAdministrator
 	})
 	var changes admin.EventList
@@ -148,7 +148,8 @@ func (c *Console) history(r *admin.Request) (any, error) {
 	return admin.AskAll(c.server.Peers, r, historyPath+"?span="+span.Name, []chart{c.sampler.nodeHistory(span)})
 }
 
-// streamHistory returns a stream's rate, and the lag of the consumer that ?reference= names or else the worst lag.
+// streamHistory returns a stream's rate, and the lag of the consumer that ?reference= names or
+// else the highest lag.
 func (c *Console) streamHistory(r *admin.Request, stream *catalog.Stream, _ *replication.Replica) (any, error) {
 	span, err := spanOf(r)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 const (
 	// consumersMax bounds the stored offsets with a history. Each takes up to 35 kB.
 	consumersMax = 500
-	// looksMax bounds the streams that a round looks at. They take turns.
+	// looksMax bounds the streams that a round looks at. Those that have waited longest go first.
 	looksMax = 500
 	// offsetsPerRound bounds the average work for one stream. A stream with more stored offsets than this
 	// skips rounds.

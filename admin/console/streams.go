@@ -21,7 +21,7 @@ type streamRow struct {
 // leaderStats are a leader's report on one stream.
 type leaderStats struct {
 	ID            uint64   `json:"id,omitempty"` // the incarnation; only between nodes
-	Following     int      `json:"following"`    // the leader and its linked followers
+	Following     int      `json:"following"`    // the leader and the followers that it is sending chunks to
 	Messages      uint64   `json:"messages"`
 	Bytes         int64    `json:"bytes"` // on the leader's disk
 	Rate          float32  `json:"rate"`

@@ -71,7 +71,7 @@ func (stats *leaderStats) addUnstored(consumers admin.SuperConsumers, most int, 
 		row.ReferenceBase64 = admin.Reference{}.Named(name).ReferenceBase64
 		added = append(added, row)
 	}
-	stats.Readers = slices.Concat(stats.Readers, added) // a copy, because all requests share a survey's result
+	stats.Readers = slices.Concat(stats.Readers, added) // a copy, because all requests share the collected stats
 	stats.StoredOffsets = max(stats.StoredOffsets, len(stats.Readers))
 	slices.SortStableFunc(stats.Readers, func(a, b reader) int { return cmp.Compare(b.Lag, a.Lag) })
 }

@@ -44,8 +44,8 @@ const (
 	WouldWiden = "it would allow every routing key, because the user's topic permission is skipped"
 )
 
-// permissions plans the permissions. It grants nothing to the users in unlimited, because their topic
-// permissions were skipped.
+// permissions plans the permissions. It grants nothing to the users in unlimited, because their
+// topic permissions were skipped, so they could use any routing key.
 func (p *Plan) permissions(f *File, unlimited map[[2]string]bool, outOfScope error) {
 	last := map[[2]string]int{}
 	for i, given := range f.Permissions {

@@ -82,9 +82,8 @@ func (p *Plan) policies(f *File) {
 	}
 }
 
-// usable compiles the policies of one virtual host, and skips those with an error. Such a
-// policy might govern any stream. So those below it are skipped too: they could delete messages
-// that RabbitMQ would keep.
+// usable compiles the policies of one virtual host, and skips those with an error. Such a policy might govern
+// any stream. So those of lower priority are skipped too: they could delete messages that RabbitMQ would keep.
 func (p *Plan) usable(vhost string, given []admin.Policy) (list []*catalog.Policy) {
 	slices.SortStableFunc(given, func(a, b admin.Policy) int { return catalog.Precedence(rankOf(&a), rankOf(&b)) })
 	broken := map[bool]error{} // by Operator
