@@ -144,7 +144,8 @@ func changesText(changes []saving.Change) string {
 	return text.String()
 }
 
-// rescueText says how to get back the messages that a resume gives up.
+// rescueText says how to get back the messages that `bucket resume` gives up because the bucket
+// has a gap or contradicts the log.
 func rescueText(status *bucket.Status, changes []saving.Change) (text string) {
 	for _, c := range changes {
 		if len(c.GivesUp) > 0 {

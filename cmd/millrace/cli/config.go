@@ -54,7 +54,7 @@ func dataDirOf(t *terminal.Terminal) string {
 	return cmp.Or(t.Getenv("MILLRACE_DATA__DIR"), t.Getenv("MILLRACE_DEFAULT_DATA__DIR"), config.Server().DataDir)
 }
 
-// packagedDefaults returns the unit's default for the data directory, if path is the unit's file.
+// packagedDefaults returns the systemd unit's default for the data directory, if path is the unit's file.
 func packagedDefaults(path string) []string {
 	if whole, _ := filepath.Abs(path); whole != "/etc/millrace/millrace.toml" {
 		return nil

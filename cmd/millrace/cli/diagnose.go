@@ -50,7 +50,8 @@ same. Its missing.txt then says what it lacks, and the exit code is 8.`,
 	return cmd
 }
 
-// clusterParts are the parts that one node answers for all. Definitions stay out, because they have hashes.
+// clusterParts are the files of a bug report that one node supplies for the whole cluster.
+// Definitions stay out, because they have password hashes.
 var clusterParts = []struct{ name, path string }{
 	{"streams.json", "/api/v1/streams"},
 	{"policies.json", admin.PoliciesPath},

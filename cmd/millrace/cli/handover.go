@@ -9,10 +9,12 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
-// handoverPause is the time between two tries. A handover usually takes less than a second.
+// handoverPause is the time between two tries. A handover, in which a leader passes its stream to
+// another node, usually takes less than a second.
 const handoverPause = 100 * time.Millisecond
 
-// change is Call for a change of references. It waits up to --timeout for a planned handover.
+// change is Call for a change of stored offsets or publishers' sequences. It waits up to --timeout
+// for a planned handover.
 func (c *confirmedCall) change(ctx context.Context, method, path string, body, into any) error {
 	return acrossHandover(ctx, c.Timeout, func() error { return c.Call(ctx, method, path, body, into) })
 }

@@ -32,7 +32,7 @@ func mirrorCommand(t *terminal.Terminal) *cobra.Command {
 		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorSwitch(t), mirrorResume(t), mirrorDelete(t))
 }
 
-// sourceFlags describe the source of a new feed.
+// sourceFlags describe the source of a new feed: the link that creates and fills the mirrors of one source.
 type sourceFlags struct {
 	feed                        mirror.NewFeed
 	streams                     []string

@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/mirror"
 )
 
-// auditFlags are the flags of the commands that promote.
+// auditFlags are the flags of the commands that promote mirrors to writable streams.
 type auditFlags struct {
 	mirrorFlags
 	accept []string
@@ -258,8 +258,8 @@ func adviseSwitch(err error, feed string) error {
 	return problem.Suggest(again+"    finishes it", again+" --undo    opens the source again")
 }
 
-// reverseCommand returns the command that creates the feed in the other direction. If this feed used TLS
-// and addr does not, the address is left for the operator to fill in.
+// reverseCommand returns the command that creates the feed (the mirroring link) in the other
+// direction. If this feed used TLS and addr does not, the address is left for the operator to fill in.
 func reverseCommand(f *mirror.Feed, addr string) string {
 	if u, err := url.Parse(addr); err == nil {
 		u.User = url.User(f.FromUser)

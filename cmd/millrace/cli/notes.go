@@ -31,7 +31,7 @@ func (l *apiCall) mayChange(ctx context.Context, dryRun bool) error {
 	return nil
 }
 
-// kept lists the deleted streams that are still kept and match.
+// kept lists the deleted streams that are still kept for an undelete, and that match.
 func (l *apiCall) kept(ctx context.Context, matches func(admin.DeletedStream) bool) []admin.DeletedStream {
 	var list admin.DeletedList
 	_ = l.Call(ctx, "GET", admin.DeletedPath, nil, &list)
@@ -68,7 +68,7 @@ func (l *apiCall) noteDown(ctx context.Context, holds func(admin.Member) bool) {
 	}
 }
 
-// noteLostCopies names the deleted streams whose majority depends on a node.
+// noteLostCopies names the deleted streams that could not be undeleted without a node's copies.
 func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
 	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
 		nodes := slices.Concat(s.Copies, s.Silent)
@@ -129,7 +129,7 @@ func (l *apiCall) noteImported(ctx context.Context, what string) {
 	}
 }
 
-// tryDelete gives a dry run the refusals that the deletion of references would get.
+// tryDelete gives a dry run the refusals that the deletion of stored offsets or sequences would get.
 func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
 	if err := c.mayChange(ctx, c.dry); err != nil {
 		return err

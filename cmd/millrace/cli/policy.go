@@ -139,7 +139,7 @@ If those are lower, the command shows what would be deleted, and asks.`,
 	return cmd
 }
 
-// change tries a change first. It allows lower limits only if the trial has shown some, so the
+// change makes a dry run first. It allows lower limits only if the dry run has shown some, so the
 // cluster refuses a change that has become harmful since.
 func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done string) error {
 	for _, text := range append(args, q.vhost) {

@@ -198,7 +198,7 @@ Replicas     %s   leader %s   epoch %d   reported by %s
 	return err
 }
 
-// historyText is a line, or empty if the disk has all messages.
+// historyText describes the messages that only the bucket has. It is empty if the disk has all messages.
 func historyText(h admin.History) string {
 	if h.NextOffset == 0 {
 		return ""
@@ -207,7 +207,8 @@ func historyText(h admin.History) string {
 		output.Plural(h.Messages, "message"), output.Size(h.UserBytes), output.Count(h.NextOffset))
 }
 
-// trackingText is one line, unless the user asks for more or something has gone wrong.
+// trackingText describes the stored offsets and publishers' sequences in one line, unless the user
+// asks for more or something has gone wrong.
 func trackingText(s *admin.Stream, wide bool) string {
 	b, c := s.Bytes, s.Compaction
 	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {

@@ -261,7 +261,7 @@ func momentOf(t *time.Time) output.Cell {
 	return output.TimeCell(t.UnixMilli())
 }
 
-// fate says whether retention deletes a unit, and why.
+// fate says whether retention deletes a unit (a run of segments that go together), and why.
 func fate(u *admin.Unit, mode retentionMode) string {
 	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
 	switch {

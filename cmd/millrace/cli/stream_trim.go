@@ -48,7 +48,8 @@ after tracking.grace. A replica that is down follows when it returns.`,
 		}
 		if body.DryRun && !q.dry && trimmed.Goes.Units > 0 {
 			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(trimmed.Goes))
-			// More units may end during the prompt. Delete only what the user has seen.
+			// A trim deletes whole runs of segments, and more of them may be completed during the prompt.
+			// Delete only what the user has seen.
 			body = admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}
 			if all {
 				warning += " Messages that arrive before you answer go too."

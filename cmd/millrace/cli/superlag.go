@@ -38,9 +38,9 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 	return list
 }
 
-// withUnstored names the super stream in the rows of its partitions. It adds the rows that
-// admin.SuperConsumers asks for. The rule runs here, so it holds with older nodes too. It skips
-// empty partitions, and those whose leader was not asked or did not answer.
+// withUnstored names the super stream in the rows of its partitions. It adds a row for each partition in which
+// one of its consumers has no offset, by the rule of admin.SuperConsumers. The rule runs here, so it holds
+// with older nodes too. It skips empty partitions, and those whose leader was not asked or did not answer.
 func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
 	partitions := partitionsOf(super)
 	stored := map[string][]string{}

@@ -44,7 +44,8 @@ STREAM may be a super stream. The command then applies to all of its partitions.
 	return g
 }
 
-// referencePath is the API's path of a reference.
+// referencePath is the API's path of a reference: the name under which a consumer's offset or a
+// publisher's sequence is stored.
 func (q *vhostCall) referencePath(stream, reference, kind string) string {
 	path := remote.StreamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
 	if kind != "" {

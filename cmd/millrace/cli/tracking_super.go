@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
-// This file has the tracking commands for super streams. Each reads all partitions before it
-// changes any, so a partition without a leader stops it in time.
+// This file has the tracking commands, which show and change stored offsets, for super streams. Each
+// reads all partitions before it changes any, so a partition without a leader stops it in time.
 
 // superNamed returns the super stream that a name means, or nil. A stream of that name goes first.
 func (q *vhostCall) superNamed(ctx context.Context, name string) (*admin.SuperStream, error) {
@@ -35,8 +35,8 @@ func (q *vhostCall) superNamed(ctx context.Context, name string) (*admin.SuperSt
 	return nil, missing
 }
 
-// superReferences lists the references of all partitions. An empty kind matches all. If a name
-// is given, it lists only that reference, which must exist.
+// superReferences lists the references (consumer and publisher names) of all partitions. An empty
+// kind matches all. If a name is given, it lists only that reference, which must exist.
 func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
 	for _, p := range partitionsOf(super) {
 		var references []admin.Reference

@@ -134,8 +134,8 @@ func (s *session) checkFolder(ctx context.Context, folder string, streams []back
 }
 
 // exportAll exports streams into a folder, and adds them to the report. It leaves out those that
-// are incomplete, get deleted or can't be read. It fails if it can read none, because an empty
-// backup would become the newest one.
+// are still being restored, get deleted or can't be read. It fails if it can read none, because an
+// empty backup would become the newest one.
 func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder string, report *clusterReport) (entries []archive.Entry, err error) {
 	reports, lacking := make([]*streamReport, len(streams)), make([]archive.Skipped, len(streams))
 	failures := make([]error, len(streams))

@@ -40,7 +40,7 @@ type need struct {
 	requestBytes       int  // of its largest chunk, which can't be split
 	starts             bool // a consumer begins at offset 0
 
-	// These tell what a local limit keeps.
+	// These tell what stays on disk if the cluster moves old messages to its bucket.
 	steps        steps
 	segmentBytes uint64
 }
@@ -92,7 +92,8 @@ func unfinished(jobs []*importJob) []*importJob {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *importJob) bool { return j.report.Outcome != wouldImport })
 }
 
-// checkFit refuses jobs that the disks, the limits on references or a proxy would stop.
+// checkFit refuses jobs that the disks, the limits on the number of stored offsets and publishers'
+// sequences or a proxy would stop.
 func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	if jobs = unfinished(jobs); len(jobs) == 0 {
 		return nil

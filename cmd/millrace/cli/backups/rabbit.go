@@ -92,7 +92,7 @@ func (f *rabbitFolder) scanSegment(ctx context.Context, s *rabbitScan, i int) er
 	}
 }
 
-// take passes on the messages of one chunk, and remembers its tracking.
+// take passes on the messages of one chunk, and remembers the stored offsets and publishers' sequences in it.
 func (s *rabbitScan) take(step *osiris.Step) error {
 	if len(step.Parts) > 0 {
 		if s.digester == nil {

@@ -43,7 +43,7 @@ type streamReport struct {
 	// ReadFrom names the node whose copy this run has read in place of a leader's.
 	ReadFrom string `json:"read_from,omitempty"`
 	MayLack  string `json:"may_lack,omitempty"`
-	// Incarnation names the stream in a bucket, and SavedMillis is the time of its restore point.
+	// Incarnation is the stream's unique id in a bucket, and SavedMillis is the time of the snapshot that is restored.
 	Incarnation chunk.Incarnation `json:"incarnation,omitzero"`
 	SavedMillis int64             `json:"saved_ms,omitempty"`
 

@@ -89,7 +89,8 @@ func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
 	return lines
 }
 
-// originOf keeps the origin of an earlier run that has taken the same of this stream, but other definitions.
+// originOf returns a stream's origin: the record of what a restore takes from the bucket, by which a repeated
+// run recognizes the stream. It keeps the origin of an earlier run that differs only in the definitions.
 func (b *bucketStream) originOf(c *archive.Contents, existing *backup.Stream) string {
 	origin := b.origin
 	origin.First = c.First
@@ -359,8 +360,8 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 		Suggest("--until @"+restoring.TimeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
 }
 
-// checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later --until.
-// Streams with a doubt or a deletion have their own notes.
+// checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later
+// --until. Streams that may lack messages, or were deleted, have their own notes.
 func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
 	complete, what := state.Complete, "the definitions"
 	var deleted []*importJob

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// settleTimeout is how long an export waits for a stream whose voters all answer, but seem to form no quorum.
-	// Some of these streams still elect a leader, such as one with a sole replica that has lost only its journal.
+	// settleTimeout is how long an export waits for a stream whose voters all answer, but seem to form
+	// no quorum. Some of these streams still elect a leader, such as one with a sole replica that has
+	// lost only the node's record of its epoch and commit, and not its log.
 	settleTimeout = 3 * time.Second
 	// sourceAttempts bounds how often an export turns to another source.
 	sourceAttempts = 3
@@ -39,8 +40,8 @@ func (s *session) orStale(ctx context.Context, call func() error) error {
 	return nil
 }
 
-// fromBestSource saves a stream from its leader. If it has none, it saves the best surviving copy.
-// save gets nil for the leader.
+// fromBestSource saves a stream from its leader. If it has none, it saves the best surviving copy:
+// the one whose log ends latest. save gets nil for the leader.
 func (s *session) fromBestSource(ctx context.Context, stream *backup.Stream, save func(*survivor) (*streamReport, error)) (*streamReport, error) {
 	from, err := s.awaitSource(ctx, stream)
 	if err != nil {

@@ -125,6 +125,7 @@ func (j *importJob) key() key { return key{j.vhost, j.name} }
 func (j *importJob) skip() { j.report = &streamReport{VHost: j.vhost, Name: j.name, Outcome: skipped} }
 
 // originSuffix ends the origin of every stream that is restored from a file with this checksum.
+// The origin is the catalog's record of where a stream was restored from.
 func originSuffix(checksum uint32) string { return fmt.Sprintf("/%08x", checksum) }
 
 // check reads the whole file, and compares it with the stream that has the name, if any.
@@ -168,7 +169,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
 	j.begin.Created = 0  // earlier releases refuse this field too
 	if !contents.EndsBeforeHole() {
-		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
+		j.begin.Skips = nil // they refuse this too, so send it only for an offset gap that no chunk shows
 	}
 	j.report = reportOf(wouldImport, contents)
 	j.planGap(contents.Skips)
@@ -404,7 +405,8 @@ func (s *session) sendTracking(ctx context.Context, stream *backup.Stream, conte
 	return nil
 }
 
-// verifyTracking finds references that the cluster has evicted because its limits are lower.
+// verifyTracking finds the stored offsets and publishers' sequences that the cluster has evicted
+// because its limits are lower.
 func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, want *archive.Contents) error {
 	held, err := s.restorePoint(ctx, stream)
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// survivor is one attempt to read the best copy of a stream that has no leader.
+// survivor is one attempt to read the best copy of a stream that has no leader. Of the replicas that answer,
+// the best is the one whose log ends latest, by epoch and then LSN. Among equals, one without damage wins.
 type survivor struct {
 	backup.Source
 	// lost counts the offsets that could not be read. They lie from firstLost up to lastLost.
@@ -54,8 +55,8 @@ func (s *session) survivorRestorePoint(ctx context.Context, stream *backup.Strea
 	return point, err
 }
 
-// exportSurvivor writes all that a copy can read. Damage becomes a hole. The file names no
-// incarnation, so no later run continues it and takes such a hole for the stream's own.
+// exportSurvivor writes all that a copy can read. Damage becomes a hole (an offset gap). The file names
+// no incarnation (stream id), so no later run continues it and takes such a hole for the stream's own.
 func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *survivor, file *os.File) (*streamReport, error) {
 	point, err := s.survivorRestorePoint(ctx, stream, v)
 	if err != nil {
@@ -73,7 +74,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 			return nil, err
 		}
 		if len(batch.Chunks) == 0 {
-			// The sequence of an unsaved message would make the stream drop it when it is sent again.
+			// The publishing id of an unsaved message would make the stream drop it as a duplicate when it is sent again.
 			point.Sequences = slices.DeleteFunc(point.Sequences, func(q archive.Sequence) bool { return q.LSN > last })
 			v.lose(w.Next(), end)
 			break

@@ -12,11 +12,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A cluster with local limits drops a restored message from its disks once its own bucket has it.
-// So a stream may be larger than the disks, if the restore does not outrun the uploads.
+// A cluster with local retention limits (tiered storage) drops a restored message from its disks once its
+// own bucket has it. So a stream may be larger than the disks, if the restore does not outrun the uploads.
 
 const (
-	// unsavedBytesMin exceeds the largest chunk and a part that is not full, which no upload takes.
+	// unsavedBytesMin exceeds the largest chunk plus the data that is still too little to be uploaded
+	// as a file. With less, a restore would wait for an upload that never starts.
 	unsavedBytesMin = 32 << 20
 	// unsavedBytesMax keeps the uploads busy between two scans of the upload queue.
 	unsavedBytesMax = 256 << 20

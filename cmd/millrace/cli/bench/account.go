@@ -35,8 +35,8 @@ type Account struct {
 	SnapshotChunks uint64 `json:"snapshot_chunks"`
 	Messages       uint64 `json:"messages"`
 
-	// UserBytes is what consumers receive: the client headers and data of user chunks. DeltaBytes
-	// and SnapshotBytes count whole chunks.
+	// UserBytes is what consumers receive: the client headers and data of chunks with messages. DeltaBytes
+	// and SnapshotBytes count the whole chunks that hold the changed stored offsets, or all of them.
 	UserBytes     int64 `json:"user_bytes"`
 	FilterBytes   int64 `json:"filter_bytes"`
 	TrailerBytes  int64 `json:"trailer_bytes"`
@@ -92,8 +92,7 @@ type folder struct {
 	read func(dir string) (Account, error)
 }
 
-// find looks for the stream's folder. If there are several incarnations, it takes the one modified
-// last.
+// find looks for the stream's folder. If several streams have had that name, it takes the one modified last.
 func find(dir, logName, name string) (folder, error) {
 	var best folder
 	var changed int64

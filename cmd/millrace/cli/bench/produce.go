@@ -30,8 +30,8 @@ type Runner struct {
 	Counters
 }
 
-// Produce publishes as fast as the window allows, or at the load's rate, and waits for all
-// confirms. After an error, the result covers the time until then.
+// Produce publishes as fast as the limit on unconfirmed messages allows, or at the load's rate,
+// and waits for all confirms. After an error, the result covers the time until then.
 func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 	result := Result{Kind: "produce", Load: load, Started: time.Now()}
 	producers, err := r.producers(ctx, load, &result)

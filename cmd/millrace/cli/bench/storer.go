@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A storer stores offsets for its references round-robin, on its own connection. StoreOffset has no
-// response, so the storer regularly queries the last offset to learn that the stores arrived.
+// A storer stores offsets for its references (consumer names) round-robin, on its own connection. StoreOffset
+// has no response, so the storer regularly queries the last offset to learn that the stores arrived.
 type storer struct {
 	conn    *client.Conn
 	stream  string

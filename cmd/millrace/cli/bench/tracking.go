@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/client"
 )
 
-// TrackingLoad describes a run in which many references store offsets during publishing.
+// TrackingLoad describes a run in which many references (consumer names) store offsets during publishing.
 type TrackingLoad struct {
 	References  int `json:"references"`  // 0: nothing is stored, a control run
 	Connections int `json:"connections"` // the references are spread over them

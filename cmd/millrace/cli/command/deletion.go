@@ -16,7 +16,7 @@ type Deletion struct {
 	Outlook func() (string, error)
 }
 
-// Final ends the prompt for a deletion that no undelete can follow.
+// Final ends the prompt for a deletion that can't be undone.
 const Final = "This can't be undone."
 
 // AddFlags declares --yes, --dry-run and --now.

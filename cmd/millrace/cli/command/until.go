@@ -47,7 +47,8 @@ func (m *Until) Set(text string) error {
 	return nil
 }
 
-// AddNoGap adds --no-gap to a command that may shorten streams.
+// AddNoGap adds --no-gap to a command that may lose the newest messages of streams, and by default
+// skips their offsets.
 func AddNoGap(cmd *cobra.Command, noGap *bool) {
 	cmd.Flags().BoolVar(noGap, "no-gap", false, "reuse the offsets of lost messages; consumers that have read those then skip new ones")
 }

@@ -43,8 +43,8 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 	return rest.from, nil
 }
 
-// wideHole is the width from which an empty window is taken for the hole of a forced promotion.
-// Windows that double across such a hole would end by reading the whole stream.
+// wideHole is the width from which an empty window is taken for the huge hole that a mirror leaves when
+// it is promoted by force. Windows that double across such a hole would end by reading the whole stream.
 const wideHole = 1 << 10
 
 // startOfHole returns the offset after the last message of a range, by bisection. A message must follow the range.

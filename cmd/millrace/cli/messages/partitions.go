@@ -56,7 +56,8 @@ func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*
 // routePause is the time between two attempts to look up a binding key.
 const routePause = 100 * time.Millisecond
 
-// route looks up a binding key. The forwarders reconnect after a failover, so it asks their nodes first.
+// route looks up a binding key. The partitions' publishers reconnect after a failover, so it asks
+// their nodes first.
 func (r *router) route(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
 	for _, out := range forwarders {
 		if conn := out.Conn(); conn != nil {

@@ -256,7 +256,7 @@ func (p *publishRun) took() time.Duration {
 	return time.Since(p.begin)
 }
 
-// waitingFor is the watchdog's Poll.
+// waitingFor tells the terminal.Watchdog about progress, and what the command waits for.
 func (p *publishRun) waitingFor() (counter uint64, what string) {
 	if p.declared() == nil {
 		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)

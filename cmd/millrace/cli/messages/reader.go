@@ -78,7 +78,7 @@ func (r *reader) run(ctx context.Context, cfg client.Config) error {
 	return r.wait(ctx, failed)
 }
 
-// waitingFor is the watchdog's Poll. Waiting for new messages is not a stall.
+// waitingFor tells the terminal.Watchdog about progress. Waiting for new messages is not a stall.
 func (r *reader) waitingFor() (counter uint64, what string) {
 	c := r.from.Load()
 	if c == nil {
