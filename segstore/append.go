@@ -33,7 +33,7 @@ type writer struct {
 // cursor is what the writer knows about the end of the log. Each recovery finds it anew.
 type cursor struct {
 	unit    unitCount
-	skipped chunk.LSN // if above the tail, the last LSN that the leader has compacted away; see Skip
+	skipped chunk.LSN // if above the tail, the last LSN that this log skips because the leader compacted it away
 	// These four describe the last chunk.
 	digest  chunk.Digest // the running digest after it
 	last    chunk.Timestamp
@@ -211,9 +211,9 @@ func (w *writer) advance(h *chunk.Header, payload []byte) {
 	w.progress.advance(h, sequences)
 }
 
-// beginSegment creates the file that starts with this chunk. It syncs the directory before
-// any chunk in the file can count as durable. A new stream leaves that to the node's shared
-// write-ahead log.
+// beginSegment creates the file that starts with this chunk. It syncs the directory before any
+// chunk in the file can count as durable. A new stream skips that sync, because the node's shared
+// write-ahead log can recreate its files after a power loss.
 func (w *writer) beginSegment(first *chunk.Header) error {
 	lsn, _, _, _ := w.segments.state.End() // lower than the first chunk's if the leader has compacted earlier ones away
 	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.Start()}
@@ -226,8 +226,8 @@ func (w *writer) beginSegment(first *chunk.Header) error {
 		err = w.folder.fs.SyncDir(w.folder.dir)
 	}
 	if err != nil {
-		// The name may not survive a power loss. Even a successful retry would not prove
-		// that it does.
+		// The directory sync failed, so a power loss may remove the new file. Even a successful
+		// retry would not prove it safe, so the log refuses further chunks.
 		return w.progress.poisonIf(errors.Join(err, f.Close()), err)
 	}
 	w.folder.handles.release(w.folder.handles.adopt(s, f))

@@ -67,12 +67,13 @@ func (s Spec) String() string {
 	return s.Kind.String()
 }
 
-// Attach returns a Reader of user chunks, the ones with messages, that starts where spec
-// says. Only Last depends on commit; the other places depend on what the log holds now.
-// Attach opens one segment at most.
+// Attach returns a Reader of user chunks, the ones with messages, that starts where spec says. Only
+// Last depends on commit; the other places depend on what the log holds now. Attach opens one
+// segment at most.
 //
-// Errors: ErrClosed, I/O errors, or a *DamageError if the search meets new damage. Next reports
-// a place in a segment that is known to be unreadable.
+// Errors: ErrClosed, I/O errors, or a *DamageError if the search meets new damage. If the start
+// lies in a segment that is already known to be unreadable, Attach succeeds and the first read
+// fails.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	r := l.newReader()
 	r.history = &l.history
@@ -405,12 +406,13 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 	return nil
 }
 
-// lastCachedMax bounds the chunks that toLastCached looks at. The segment's summary leads
-// past a long run of control chunks faster.
+// lastCachedMax bounds the chunks that toLastCached walks back through in the cache. If none of
+// them holds messages, it is faster to find the last user chunk from the segment's summary.
 const lastCachedMax = 16
 
-// toLastCached is toLast for a chunk in the cache. Deliveries name the last committed chunk,
-// so every connection that is slightly behind asks for it after each commit.
+// toLastCached places the Reader at the last committed user chunk, if the cache has it. This must
+// be cheap: Deliver frames name that chunk, so every connection that is slightly behind looks it up
+// after each commit.
 func (r *Reader) toLastCached(lay *layout, commit chunk.LSN) (found bool) {
 	for lsn := commit; !found && lsn >= lay.start.LSN && commit-lsn < lastCachedMax; lsn-- {
 		c := r.cache.get(lsn)
@@ -523,9 +525,9 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 	}
 }
 
-// diagnoseAt is diagnose for a search that has failed at a position. Damage above the commit marks
-// a replica as non-voting, so it matters which chunk lies there. If that is unknown, it may be the
-// newest.
+// diagnoseAt classifies the error of a search that has failed at a file position. It first works
+// out which chunk lies there, because damage above the commit makes the replica non-voting. If it
+// can't tell in an unsealed segment, it assumes the worst case, the newest chunk.
 func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
 	r.arrive(s, position)
 	var known bool

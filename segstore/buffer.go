@@ -24,7 +24,7 @@ type Chunk struct {
 	Data   []byte
 
 	refs atomic.Int32
-	// Where Append put it.
+	// These locate the chunk on disk, once the log has written it.
 	segment  *segment
 	position int64
 }

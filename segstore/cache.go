@@ -67,8 +67,9 @@ func (c *cache) put(l *cachedLog, ch *Chunk) {
 	}
 }
 
-// evict lets the oldest chunk go. An entry whose log was truncated meanwhile evicts another chunk
-// of that log, or none.
+// evict drops the oldest cached chunk. The eviction queue names only the log, and a truncation
+// leaves its entries in place. An entry for a truncated chunk therefore evicts that log's oldest
+// remaining chunk, if there is one.
 func (c *cache) evict() {
 	l := c.order.Pop()
 	c.old = max(c.old-1, 0)

@@ -251,7 +251,8 @@ func (c *Compaction) Abandon() {
 
 // Install puts the finished file in the place of its sources. Mutator.
 //
-// Errors: ErrStale, I/O errors. The new file is then removed, unless a record may name it.
+// Errors: ErrStale, I/O errors. After an error Install removes the new file, unless a MANIFEST
+// record that refers to it may have reached the disk.
 func (c *Compaction) Install() error {
 	if err := c.install(); err != nil {
 		return err
@@ -263,8 +264,9 @@ func (c *Compaction) Install() error {
 // planTrigger tells the Compactor that a log needs a new plan.
 type planTrigger struct {
 	now func()
-	// spare is how many bytes of tracking may be appended before the log needs a new plan.
-	// It is 0 if the next seal is early enough. Only the mutator uses it.
+	// spare is how many bytes of tracking may be appended before the log needs a new plan. It is 0
+	// if planning can wait until the active segment is sealed, which always triggers a plan. Only
+	// the mutator uses it.
 	spare int64
 }
 

@@ -19,8 +19,9 @@ func (s *Store) PurgeQuarantine(streams ...chunk.Incarnation) error {
 	return nil
 }
 
-// Erase returns once the shared log holds no byte of the messages that were deleted before. It needs
-// RunCheckpoints, which does the same by itself within twice eraseEvery.
+// Erase returns once the shared log holds no byte of the messages that were deleted before the
+// call. The store's background loop, RunCheckpoints, does the erasing and must be running. That
+// loop also erases periodically without being asked.
 func (s *Store) Erase(ctx context.Context) error {
 	// A power loss must not bring back the files that Remove has deleted.
 	if err := errors.Join(s.shared.Erase(ctx), s.syncNames()); err != nil {

@@ -22,9 +22,10 @@ func (s *Store) Folder(name string, inc chunk.Incarnation) string {
 	return s.streamDir(segfile.DirName(name, inc))
 }
 
-// Find looks for the folder of a stream that was missing and may have been put back. It makes the
-// folder if write-ahead log records that could not be replayed hold the whole stream. Has tells
-// the result. After an error a folder may be there, so the caller must not create another one.
+// Find looks for the folder of a stream that was missing, because an operator may have put it back.
+// If there is none, but unreplayed records of the write-ahead log hold the whole stream, Find
+// creates the folder for them. Call Store.Has afterwards to learn whether the stream has a folder
+// now. After an error a folder may exist, so the caller must not create another one.
 //
 // Errors: ErrReturning, I/O errors.
 func (s *Store) Find(name string, inc chunk.Incarnation) error {
@@ -60,7 +61,8 @@ func (s *Store) Find(name string, inc chunk.Incarnation) error {
 	return nil
 }
 
-// returns watches the folders that are being put back. Recovery would take half a copy for damage.
+// returns watches the folders that an operator is copying back, until they stop changing. If a log
+// were opened during the copy, recovery would report the missing part as damage.
 type returns struct {
 	after time.Duration
 

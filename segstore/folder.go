@@ -55,8 +55,8 @@ func (f *folder) wrap(step string, err error) error {
 
 // damageAlarm passes on the news of damage in one log's files.
 type damageAlarm struct {
-	found    func(*DamageError)     // see Options.Damaged
-	listener atomic.Pointer[func()] // see Integrity.OnDamage
+	found    func(*DamageError)     // tells the node, once for each damage
+	listener atomic.Pointer[func()] // tells the log's owner, each time a read meets damage
 }
 
 func (a *damageAlarm) notify() {

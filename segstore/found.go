@@ -139,8 +139,9 @@ func (s *Store) Misnamed(name string, inc chunk.Incarnation) bool {
 	return found && dir != segfile.DirName(name, inc)
 }
 
-// Rename moves a stream's folder to where tools look for it by name. It closes an open log
-// without a last sync. The log opens under either name, so a crash does no harm.
+// Rename gives a stream's folder the name that follows from the stream's new name, so that tools
+// can find it. It closes an open log without a last sync. A crash does no harm, because the store
+// identifies folders by incarnation and opens the log under either name.
 func (s *Store) Rename(name string, inc chunk.Incarnation) error {
 	from, found := s.shutLog(inc)
 	if !found {
@@ -150,7 +151,7 @@ func (s *Store) Rename(name string, inc chunk.Incarnation) error {
 		return err
 	}
 	to := segfile.DirName(name, inc)
-	// If the folder has vanished, Open reports that.
+	// A missing folder is no error here, because the next attempt to open the log reports it.
 	if err := s.fs.Rename(s.streamDir(from), s.streamDir(to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("rename %s: %w", from, err)
 	}

@@ -47,14 +47,16 @@ func (e *LackError) Unwrap() error { return e.Cause }
 // Demand says what a Reader wants from its Cursor.
 type Demand struct {
 	From chunk.Offset
-	// Below is where the Reader leaves a History for its log. It may rise.
+	// Below is the offset at which the Reader switches from the History to the local log. It rises
+	// when retention moves the log's start.
 	Below chunk.Offset
 	// Since is set while the Reader looks for its start by time. The Cursor may skip older chunks, but
 	// not the last one that it has.
 	Since chunk.Timestamp
 	// Wake may be called from any goroutine. It does not block.
 	Wake func()
-	// Blocking means that the Reader has no Wake of its own. Its goroutine waits for this one.
+	// Blocking means that the Reader's owner has set no wake-up callback. The reading goroutine
+	// then sleeps until the Cursor calls the Wake above.
 	Blocking bool
 
 	reader *Reader
@@ -101,8 +103,9 @@ func BlockBytes(n int) int {
 	return n
 }
 
-// SetHistory gives the log's Readers the chunks before its start, or with nil takes them away. It
-// holds for Readers that are attached already, but not for those of AttachLSN.
+// SetHistory lets the log's Readers fetch the chunks before its start from h. nil turns that off.
+// The change also affects existing Readers. Readers that replicate to followers (AttachLSN) never
+// use a History.
 func (l *Log) SetHistory(h History) { l.history.Store(&h) }
 
 // NewReader returns a Reader without a log, which starts at the chunk that holds an offset. It
@@ -116,8 +119,9 @@ func (r *Reader) SkipOlder(t chunk.Timestamp) {
 	r.pending = &pendingStart{spec: Spec{Kind: AtTimestamp, Timestamp: t}}
 }
 
-// Through is NewReader for the start of a Reader that was just attached. If that Reader is Pending,
-// the Cursor may begin earlier, and the new Reader skips what precedes the start.
+// Through returns a Reader that starts where r does, but takes all chunks from c. r must not have
+// read anything yet. If r's start is not committed or not found yet, c may begin earlier, and the
+// new Reader skips the chunks before the start.
 func (r *Reader) Through(c Cursor) *Reader {
 	return &Reader{cursor: c, offset: r.offset, pending: r.pending, split: split{from: r.split.from}}
 }
@@ -129,8 +133,9 @@ func (r *Reader) Pending() bool { return r.pending != nil }
 // bound for a start by time, and may lie inside a chunk.
 func (r *Reader) InHistory() bool { return r.cursor != nil }
 
-// Start returns the offset at which a Reader without Wake starts. For a time in the History it waits, and
-// takes the first chunk. So the Reader must be new, and is of no further use.
+// Start returns the offset at which a new Reader starts. If the start is a timestamp in the
+// History, Start must fetch and consume the first chunk to learn that. So the Reader must be a
+// blocking one (its Wake is nil), and the caller must not read from it afterwards.
 func (r *Reader) Start(commit chunk.LSN) (chunk.Offset, error) {
 	if r.cursor == nil || r.pending == nil || r.pending.spec.Kind != AtTimestamp {
 		return r.Offset(), nil

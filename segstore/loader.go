@@ -173,8 +173,9 @@ func (r *Reader) mayLocate() error {
 	})
 }
 
-// mayRead returns nil if n bytes at the Reader's position need not wait for the disk. It believes a
-// load that has just ended, so a Reader gets on even if the page cache keeps nothing.
+// mayRead returns nil if n bytes at the Reader's position can be read without waiting for the disk.
+// Bytes that a load has just fetched count as cached without a check. Otherwise a Reader would load
+// them forever on a machine that evicts pages at once.
 func (r *Reader) mayRead(n int) error {
 	l := r.loader()
 	if l == nil {

@@ -43,7 +43,7 @@ type Reader struct {
 	progress *progress
 	segments *segmentList
 	cache    *logCache
-	history  *atomic.Pointer[History] // nil too unless Log.Attach made the Reader
+	history  *atomic.Pointer[History] // tiered storage; set only for a consumer's Reader on a local log
 
 	cursor Cursor // supplies the chunks while it is set
 	demand Demand
@@ -73,11 +73,12 @@ type Reader struct {
 	verifyAll bool
 	residence residence
 
-	split split // see NextUnshared
+	split split // progress through a chunk that is given out in parts
 }
 
-// Offset returns the offset of the first record that Next has not given out.
-// Right after Attach it is that of the chunk where the Reader starts.
+// Offset returns the offset of the first record that Next has not returned yet. For a Reader that
+// has read nothing, that is the first offset of its starting chunk, which may be lower than the
+// offset that the caller asked for.
 func (r *Reader) Offset() chunk.Offset {
 	if r.split.open() {
 		return r.split.from

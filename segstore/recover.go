@@ -67,7 +67,7 @@ type recovery struct {
 	writer   *writer
 
 	config *Config
-	// fresh means that Create has just made the files.
+	// fresh means that the stream was just created, so MANIFEST needs no further sync.
 	fresh bool
 	// files are the segment files that are there, with their sizes.
 	files   map[manifest.Name]int64

@@ -51,11 +51,13 @@ func (r *recovery) manifest() error {
 // again, and the next start would drop all chunks written since. A full disk leaves this to the
 // next start.
 func (r *recovery) dropStaleRecords() error {
-	// A crash after Skip leaves the lines of a gap that the log never passed. A gap is a run of
-	// chunks that the leader has compacted away. A damaged log keeps its lines, because their
-	// chunks may be readable again at the next start.
+	// A follower records the epoch lines of a gap (chunks that the leader has compacted away)
+	// before it writes the chunk after the gap. A crash in between leaves lines above the tail,
+	// which are dropped here. A damaged log keeps its lines, because their chunks may be readable
+	// again at the next start.
 	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
-		// A start does not sync a MANIFEST without records. So the old file must lose the lines too.
+		// The rewritten MANIFEST may have no records, and recovery does not sync such a file. A
+		// power loss could then bring the old file back, so cancel the lines there too.
 		if len(r.segments.state.Segments) == 0 {
 			if err := r.truncateAtTail(); err != nil {
 				return err

@@ -159,8 +159,8 @@ func (w *rewriting) abandon() {
 		w.folder.syncer.Forget(w.file)
 		_ = w.file.Close()
 	}
-	// A file that stays is removed when the log is opened again. If that has happened
-	// already, the name may belong to another file by now.
+	// A failed removal is harmless, because the next opening of the log removes the file. If the
+	// log has been reopened already, skip the removal: a newer job may be using the same name.
 	if (w.file != nil || w.done) && !w.folder.reopened() {
 		_ = w.folder.fs.Remove(w.path())
 	}

@@ -77,9 +77,9 @@ func (s *segment) knownDamage() *DamageError {
 	return s.found.Load()
 }
 
-// reportDamage stores d in s.damage or s.found, unless that is set. The node is told once
-// for each segment. The log's owner is told every time, because it may have become a leader
-// that can't serve its followers.
+// reportDamage stores d in s.damage or s.found, unless that is set. It notifies the node once for
+// each segment, but the log's replica every time. The replica may have become the leader since the
+// first report, and must then learn that it can't send these chunks to its followers.
 func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) {
 	first := s.knownDamage() == nil
 	if as.CompareAndSwap(nil, d) && first {

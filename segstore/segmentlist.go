@@ -163,7 +163,8 @@ func (ls *segmentList) begin(s *segment, summary manifest.Summary) {
 	ls.publish(append(slices.Clip(ls.all()), s))
 }
 
-// seal shows readers that the active segment is complete. Its record is written.
+// seal shows readers that the active segment is complete. The caller must have recorded that in
+// MANIFEST.
 func (ls *segmentList) seal(summary *manifest.Summary) {
 	ls.active.summary.Store(summary)
 	ls.active.sparse.Store(nil)
@@ -193,8 +194,9 @@ func (ls *segmentList) moveStart(to int) error {
 // rewriting reports whether a job is writing a file that will replace sealed segments.
 func (ls *segmentList) rewriting() bool { return ls.rewritten != nil && !ls.rewritten.Load() }
 
-// startRewriting registers such a job until it sets over. It returns the count of truncations for
-// recordReplaced.
+// startRewriting registers a compaction or repair, which counts as running until it sets over. It
+// returns the number of truncations so far, by which recordReplaced detects a truncation during the
+// job.
 func (ls *segmentList) startRewriting(over *atomic.Bool) (truncations uint64) {
 	ls.rewritten = over
 	return ls.truncations.Load()
@@ -277,7 +279,9 @@ func (ls *segmentList) retryRemovals() {
 	ls.pinnedBytes.Store(pinned)
 }
 
-// shrinkManifest rewrites MANIFEST when most of it is history. The next append finds a failure.
+// shrinkManifest rewrites MANIFEST when most of its records are obsolete. It returns no error,
+// because a failed write marks the file as broken, and the next attempt to add a record reports
+// that.
 func (ls *segmentList) shrinkManifest() {
 	records := ls.state.Records()
 	if len(ls.removals) == 0 && manifest.WorthRewriting(ls.records.size, int64(len(manifest.Encode(ls.folder.inc, records)))) {

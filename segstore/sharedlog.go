@@ -175,7 +175,8 @@ func (s *Store) CheckpointStep() (more bool, err error) {
 }
 
 // RunCheckpoints frees space in the shared log, and erases its old records, until ctx ends. It
-// calls failed for the first of a series of failures. Look retries a failed checkpoint.
+// calls failed for the first of a series of failures. After a failure it sleeps until it is woken,
+// which the store's periodic file check (Store.Look) does.
 func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 	erase := time.Tick(eraseEvery)
 	for failing := false; ctx.Err() == nil; {

@@ -32,8 +32,8 @@ type Options struct {
 	// open segment files, 1,024 by default.
 	CacheBytes int64
 	HandlesMax int
-	// ReplayBytes bounds the page cache that Readers with Wake fill from the disk. With 0, all Readers
-	// wait for the disk themselves, and none starts a goroutine.
+	// ReplayBytes bounds the page cache that background reads fill for non-blocking Readers. With 0
+	// there are no background reads, and every Reader waits for the disk itself.
 	ReplayBytes int64
 	// SharedLogBytes is the size of the shared log, the write-ahead log of all streams. The
 	// default follows from the disk's size.
@@ -44,8 +44,8 @@ type Options struct {
 	// Mended, if set, is called when a vanished file was written again from memory. It must
 	// not block.
 	Mended func(file string)
-	// ReturnAfter is how long a folder that is put back must stay unchanged before Find takes it.
-	// It may be a copy in progress.
+	// ReturnAfter is how long a missing stream's folder must stay unchanged after it reappears,
+	// before the store uses it. An operator may still be copying files into it.
 	ReturnAfter time.Duration
 }
 

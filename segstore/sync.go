@@ -118,8 +118,9 @@ func (l *Log) syncNow() error {
 // journal. done may be nil. Mutator.
 func (l *Log) SaveProgress(done func(error)) { l.progress.save(done) }
 
-// NoteProgress is SaveProgress for a log that becomes idle. It leaves the sync to Store.Look, so
-// that any number of streams cost one sync a second. Mutator.
+// NoteProgress is like SaveProgress, but does not sync the journal. It is for a log that becomes
+// idle. The store syncs the journal about once a second, so any number of such logs share one sync.
+// Mutator.
 func (l *Log) NoteProgress() {
 	l.progress.journal.NoteProgress(l.folder.inc, l.Durable().LSN, l.Commit())
 }

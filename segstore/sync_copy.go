@@ -34,8 +34,9 @@ func (c *copyForLog) add(s *segment, position int64, total int, run []*Chunk) {
 	}
 }
 
-// between returns the copy if it is exactly that part of s, and nil otherwise. It is not if too
-// much was written, or if an earlier sync is still on its way.
+// between returns the copy if it covers exactly the bytes [from, to) of s, and nil otherwise. The
+// copy falls short if more was written than it may hold, or if the range includes bytes whose
+// earlier sync has not finished.
 func (c *copyForLog) between(s *segment, from, to int64) []byte {
 	if c.bytes == nil || c.segment != s || c.at != from || c.at+int64(len(*c.bytes)) != to {
 		return nil

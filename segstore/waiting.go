@@ -39,7 +39,8 @@ func (s *Store) restoreWaiting(inc chunk.Incarnation) error {
 	if err != nil {
 		return err
 	}
-	// A write-back skips missing files. So this also checks that the folder is still there.
+	// A write-back skips missing files without an error. This sync fails if the folder has
+	// vanished, so the records are not dropped unwritten.
 	if err := errors.Join(s.fs.SyncDir(w.dir), s.syncNames()); err != nil {
 		return err
 	}

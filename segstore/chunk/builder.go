@@ -95,7 +95,8 @@ func (b *Builder) AppendShared(entries []byte, count int, records uint32) {
 	b.shared = true
 }
 
-// AppendContent fills an empty Builder with the entries of a Content that Check has accepted.
+// AppendContent fills an empty Builder with the entries of a chunk that is copied from elsewhere.
+// The caller must have validated them with Content.Check.
 func (b *Builder) AppendContent(c *Content) {
 	b.add(c.Data, int(c.Entries), c.Records)
 	b.shared = c.Shared()

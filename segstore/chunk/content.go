@@ -53,8 +53,8 @@ func (c *Content) Shared() bool {
 	return false
 }
 
-// Extended reports whether the content makes a chunk of ExtendedVersion, because it follows
-// an offset gap or is Shared.
+// Extended reports whether the content needs version 2 of the chunk format. It does if it follows
+// an offset gap, or if a sub-batch shares the chunk with other entries.
 func (c *Content) Extended() bool { return c.Hole > 0 || c.Shared() }
 
 func (c *Content) entries() Entries {

@@ -43,8 +43,8 @@ func (f *Filter) Add(value []byte) {
 	f.bits[second/8] |= 0x80 >> (second % 8)
 }
 
-// Bytes returns the filter for Meta; nil if no entry had a value, since such a
-// chunk has no filter. It aliases f.
+// Bytes returns the filter as a chunk stores it. It returns nil if no entry had a value, because
+// such a chunk has no filter. The result aliases f.
 func (f *Filter) Bytes() []byte {
 	if !f.values {
 		return nil

@@ -18,8 +18,9 @@ const (
 	HolesMax = 100
 )
 
-// Holes lists a stream's holes in ascending order. A log can't end with a hole, and it forgets one
-// that retention has deleted. So the metadata keeps this list. Nobody changes it in place.
+// Holes lists a stream's holes in ascending order. The metadata keeps this list because the log
+// can't: a log records a hole only in the chunk after it, which may not be written yet or may have
+// been deleted by retention. Nobody changes the list in place.
 type Holes []Hole
 
 // End returns where the last hole ends, or 0. No new message may get a lower offset.

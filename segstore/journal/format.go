@@ -18,7 +18,8 @@ type Format struct {
 	Release [3]uint8
 }
 
-// The formats. A new journal has Format1, so that a node can go back until Raise is called.
+// The formats. A new journal has Format1, so that the node can be downgraded to an older release
+// until Raise upgrades the directory.
 var (
 	Format1 = Format{Version: 1}
 	// Format2 adds Release. Its directory may hold the folders of deleted streams, and

@@ -364,8 +364,9 @@ func (j *Journal) live() int64 {
 	return 8 + beginLength + int64(len(j.states))*stateFrameLength
 }
 
-// rewrite atomically replaces the file with one that holds only the current states. So each
-// record may declare everything before it durable.
+// rewrite atomically replaces the file with one that holds only the current states. The new file is
+// synced before it takes the journal's name, so each record can state that all bytes before it are
+// durable.
 func (j *Journal) rewrite() error {
 	b := AppendBegin(nil, j.format, j.id)
 	for _, inc := range slices.Sorted(maps.Keys(j.states)) {

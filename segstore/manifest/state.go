@@ -171,9 +171,9 @@ func (s *State) setStart(start Start) error {
 	return nil
 }
 
-// knows reports whether the table has l, or an earlier beginning of its epoch. A log that had
-// lost the line of a gap (chunks that the leader had compacted away) took the first chunk
-// after the gap for the beginning.
+// knows reports whether the table has l, or an earlier start of the same epoch. l can be too late
+// if the epoch began among chunks that the leader had compacted away: a log that has lost that
+// table entry takes the next stored chunk for the epoch's start.
 func (s *State) knows(l EpochLine) bool {
 	return slices.ContainsFunc(s.Lines, func(known EpochLine) bool {
 		return known.Epoch == l.Epoch && known.Offset == l.Offset && known.LSN <= l.LSN
@@ -212,7 +212,8 @@ func (s *State) truncate(n chunk.LSN) {
 // remove those files before a rewrite.
 func (s *State) Records() []Record {
 	var out []Record
-	// The truncation comes first. At the end, it would void records that came after it.
+	// The truncation record must come first. A replay applies it to all records before it, so at
+	// the end it would cancel those that were written after the truncation began.
 	if s.TruncationOpen {
 		out = append(out, Record{Kind: KindTruncate, LSN: s.TruncateAfter})
 	}

@@ -67,8 +67,8 @@ type Compaction struct {
 	// Until is set with CompactNone. The answer may change once the commit and the durable
 	// tail reach it. If it is 0, only a new segment or Spare changes the answer.
 	Until chunk.LSN
-	// Spare is set with CompactNone. After that many more bytes of tracking, the droppable
-	// bytes must go. It is 0 if nothing is droppable.
+	// Spare is set with CompactNone. It is how many more bytes of tracking the log can take before
+	// compaction becomes urgent. It is 0 if compaction has nothing to drop.
 	Spare int64
 }
 

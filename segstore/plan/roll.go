@@ -70,7 +70,8 @@ type RollInput struct {
 	SnapshotBytes   int64
 	ControlBytesMin int64
 	ControlPerMille int64
-	// HeldBytes and HeldBound come from HeldTracking, and include the coming append.
+	// HeldBytes is the size of the stored offsets that compaction can't drop until another snapshot
+	// is written, and HeldBound is the limit for that size. Both include the coming append.
 	HeldBytes, HeldBound int64
 	// Damaged says that the active segment is damaged. It must be sealed before it can be
 	// repaired.

@@ -182,8 +182,9 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	return change, by
 }
 
-// median returns what most clocks say. While too few are known, or their jump is not
-// confirmed, they go on as they were.
+// median returns the median of the members' clocks. If fewer than a majority are known, or newer
+// readings have not yet confirmed a forward jump, it returns the last median plus the time that has
+// elapsed since.
 func (k *Timekeeper) median(wall chunk.Timestamp, monotonic int64, c *Clocks) chunk.Timestamp {
 	now := k.Now(monotonic)
 	most := c.most(wall, now)
@@ -198,9 +199,9 @@ func (k *Timekeeper) median(wall chunk.Timestamp, monotonic int64, c *Clocks) ch
 	return k.most + chunk.Timestamp(monotonic-k.at)
 }
 
-// yield takes the time of a majority that disagrees with this node, and returns how far that
-// moved the kept time. It does not take a time that most clocks have left behind, because
-// that majority is about to jump too.
+// yield adopts the cluster time of a majority that disagrees with this node, and returns how far
+// that moved the kept time. It does nothing if most wall clocks are well ahead of that majority's
+// time, because those nodes are about to move their time forward too.
 func (k *Timekeeper) yield(wall chunk.Timestamp, monotonic int64, c *Clocks) (moved int64) {
 	now := k.Now(monotonic)
 	newer := k.outvoted.note(c.outvote(now), monotonic, c)
@@ -244,8 +245,9 @@ func (k *Timekeeper) Now(monotonic int64) chunk.Timestamp {
 	passed := chunk.Timestamp(max(monotonic-k.at, 0))
 	now := max(k.most+passed, k.time+passed/slowness)
 	if !k.settled && !k.asked && k.newest > 0 && monotonic-k.since < ClocksWait {
-		// No other clock confirms this machine's. A timestamp that is too high could not be
-		// taken back.
+		// No other node has confirmed this machine's clock yet, so count on from the newest known
+		// timestamp. Timestamps in a log never decrease, so one that is too high could not be
+		// corrected.
 		return min(now, k.newest+chunk.Timestamp(monotonic-k.since))
 	}
 	return now

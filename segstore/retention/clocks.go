@@ -32,8 +32,8 @@ type OtherClock struct {
 
 	// Unanswered means that the node runs and Wall is known from gossip, but the rest is not.
 	Unanswered bool `json:"-"`
-	// Dispute is how far the only two known clocks are apart; see Timekeeper.Dispute. It is for
-	// the node's own health.
+	// Dispute is how far the only two known clocks are apart, if that keeps the node from knowing
+	// the time. It is not sent to other nodes, and serves this node's health check.
 	Dispute int64 `json:"-"`
 	// Outvoted means that a majority keeps another time. It is for the node's own health.
 	Outvoted bool `json:"-"`

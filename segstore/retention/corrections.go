@@ -62,8 +62,9 @@ func (l *Corrections) add(c Correction) {
 	*l = list
 }
 
-// adopt adds corrections that are dated by a clock which showed reading at the given monotonic
-// time. They concern messages that were written by then, so none lasts beyond that moment.
+// adopt adds corrections whose Until is a time on another clock, and converts it to the monotonic
+// clock. The other clock showed reading at the moment monotonic. Until is capped at that moment,
+// because the corrections concern only messages that were written by then.
 func (l *Corrections) adopt(list Corrections, reading chunk.Timestamp, monotonic int64) {
 	for _, c := range list {
 		c.Until = monotonic - max(int64(reading)-c.Until, 0)

@@ -12,8 +12,8 @@ type Policy struct {
 	// AgeMax, in milliseconds, bounds the age of the last user chunk of what is
 	// kept.
 	AgeMax int64
-	// Aged is the last chunk that is older than AgeMax whatever its timestamp says
-	// (Sightings); 0: none is known to be.
+	// Aged is the last chunk that this node has seen in the log for longer than AgeMax, or 0. It
+	// counts as expired even if its timestamp is in the future.
 	Aged chunk.LSN
 	Trim Trim
 	// Source, if set, spares the messages that the source of a mirror still has.
@@ -23,8 +23,9 @@ type Policy struct {
 	Floor *chunk.Offset
 }
 
-// Source says what a mirror keeps beyond its limits. Its source has other segments, and RabbitMQ
-// never deletes its newest one. So equal limits would not keep the same messages.
+// Source makes a mirror keep the messages that its source stream still has, even beyond the
+// mirror's limits. Equal limits would not achieve that, because the source has other segment
+// boundaries, and RabbitMQ never deletes its newest segment.
 type Source struct {
 	First chunk.Offset // the source has no message before this one; 0 if that is not known
 	// BytesCap and AgeCap mark the limits that apply all the same.

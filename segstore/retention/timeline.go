@@ -46,8 +46,8 @@ func (t timeline) covers(o timeline) bool {
 // Messages that such a node stamped look older than they are.
 type laggards []timeline
 
-// laggardsMax bounds the timelines. Each jump of the clocks leaves about one, and the oldest
-// protects only the messages of the seconds around its jump.
+// laggardsMax bounds the timelines. Each jump of the clocks adds about one. Losing the oldest does
+// little harm: it only keeps the messages from the seconds around its jump from expiring early.
 const laggardsMax = shiftsMax
 
 func (l *laggards) add(t timeline) {

@@ -120,8 +120,10 @@ func Units(in *RetainInput) []Unit {
 	return units
 }
 
-// afterRoll returns the input as it is after the roll by age, if one is due. A unit with timestamps
-// in the future rolls by the monotonic clock, which only Policy.Aged shows here.
+// afterRoll returns the input as it would be after the leader has begun a new unit because of age,
+// if that is due. If the newest unit has timestamps in the future, the leader measures its age by
+// the monotonic clock. That clock is not available here, so afterRoll also assumes a roll if the
+// policy counts the unit as expired.
 func afterRoll(in *RetainInput, units []Unit) *RetainInput {
 	if len(units) == 0 {
 		return in

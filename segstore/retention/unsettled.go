@@ -95,7 +95,8 @@ func (k *Timekeeper) correct(c Correction) (kept bool) {
 	return true
 }
 
-// Load takes what ToSave returned in the node's last run. Call it before the first Look.
+// Load restores the corrections that ToSave returned before the node restarted. Call it before the
+// Timekeeper gets its first clock readings.
 func (k *Timekeeper) Load(saved Corrections) { k.loaded = slices.Clone(saved) }
 
 // learn takes over the corrections from the disk and from other nodes, once the time is known.
@@ -115,7 +116,7 @@ func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
 	}
 }
 
-// toTell returns the corrections for OtherClock.
+// toTell returns the corrections that this node sends to other nodes with its clock reading.
 func (k *Timekeeper) toTell(wall chunk.Timestamp, monotonic int64) Corrections {
 	if k.settled {
 		return k.corrections.dated(wall, monotonic)

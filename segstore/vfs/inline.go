@@ -12,9 +12,8 @@ func NewInlineSyncer() *Syncer {
 	return s
 }
 
-// Hold makes an inline Syncer keep its next request, as if the disk were slow:
-// what is written meanwhile is written while a sync is in flight. The next
-// request for the same file covers both; Resume ends the wait for any.
+// Hold makes an inline Syncer delay its next request, so that a test can write while a sync is in
+// flight. The delayed sync runs with the next request for the same file, or when Resume is called.
 func (s *Syncer) Hold() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

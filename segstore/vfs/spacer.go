@@ -27,8 +27,9 @@ const (
 	promptSync = time.Millisecond
 	// calmAfter is the time in which the spacing shrinks from spacingSlow to spacingFast.
 	calmAfter = time.Second
-	// Each moment of a sync beyond promptSync undoes lateFactor moments of that shrinking. So the
-	// spacing settles where a limited disk is late for about 3 % of the time.
+	// A sync that exceeds promptSync by some time undoes lateFactor times as much of that
+	// shrinking. So on a throttled disk, the spacing settles where syncs are overdue for about 3 %
+	// of the time.
 	lateFactor = 32
 )
 
@@ -69,8 +70,9 @@ type Spacer struct {
 
 func (s *Spacer) spacing() time.Duration { return cmp.Or(s.learned, spacing) }
 
-// Synced lets the disk set the spacing: it grows with each late sync, and shrinks with time. Only
-// the shared log calls it, because a stream's syncs wait for the log's.
+// Synced adapts the spacing to the duration of a sync: the spacing grows with each slow sync, and
+// shrinks with time. Only the shared log calls it. A stream's sync includes the wait for the shared
+// log, so its duration does not measure the disk.
 func (s *Spacer) Synced(now, took time.Duration) {
 	left := min(max(s.calm-now, 0)+lateFactor*max(took-promptSync, 0), calmAfter)
 	s.calm = now + left

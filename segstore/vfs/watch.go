@@ -71,8 +71,8 @@ func (w *Watch) endSync(operation uint64) {
 	delete(w.running, operation)
 }
 
-// FS returns a file system whose writes and syncs w times. Removals, truncations and SyncTree are
-// left out, because they can take long on a sound disk too.
+// FS returns a file system whose writes and syncs w times. It does not time removals, truncations
+// or syncs of the whole file system, because they can take long on a healthy disk too.
 func (w *Watch) FS(fsys FS) FS { return watchedFS{fsys, w} }
 
 type watchedFS struct {

@@ -17,7 +17,8 @@ type stream struct {
 	writing sync.Mutex
 	// locations point to the records that were not written back yet, oldest first.
 	locations []recordLocation
-	// in says which files hold records. That outlasts the write-back, until the file is emptied.
+	// in says which of the log's two files hold records of this stream. A flag stays set after the
+	// write-back, because the records remain in the file until it is emptied.
 	in [2]bool
 }
 

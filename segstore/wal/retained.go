@@ -36,8 +36,8 @@ const (
 	readOnly, readWrite = os.O_RDONLY, os.O_RDWR
 )
 
-// Settle makes the records durable that Open has read, and frees the space after them. Call it
-// before Retain, and before anything rests on records that were not written back.
+// Settle syncs the records that were found at startup, and frees the space after them. Call it
+// before Retain, and before relying on any record that is not yet in its stream's own files.
 func (l *Log) Settle() error {
 	for i := range l.files {
 		f := &l.files[i]
@@ -58,7 +58,8 @@ func (l *Log) Settle() error {
 }
 
 // Retain keeps the records of some streams for a later write-back, and discards all others. Call it
-// between Replay and Start, in place of Quarantine. After an error the log must be opened again.
+// at startup, after the replay and before the log takes new records. It moves the log's files away,
+// so don't also quarantine them. After an error the log must be opened again.
 func (l *Log) Retain(streams []chunk.Incarnation) error {
 	dir := path.Join(l.dir, unfinishedRetainedDir)
 	var markers []string
@@ -97,7 +98,8 @@ func (l *Log) Retain(streams []chunk.Incarnation) error {
 	return l.Waiting.load(readWrite)
 }
 
-// finishRetainedDir continues a Retain that has moved a file. It undoes one that has not.
+// finishRetainedDir cleans up after a Retain that was interrupted. It completes the work if one of
+// the log's files was already moved, and otherwise removes the unfinished directory.
 func (w *Waiting) finishRetainedDir() error {
 	dir := path.Join(w.dir, unfinishedRetainedDir)
 	found, err := w.fs.List(dir)

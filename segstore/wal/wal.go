@@ -61,7 +61,7 @@ type Log struct {
 	files     [2]file
 	current   int       // the file that takes records
 	batches   uint64    // the number of the last batch
-	out       *appender // nil before Start, during a restart, and after Close
+	out       *appender // nil while the log takes no records: at startup, during a restart, after Close
 	started   bool
 	streams   index
 	erasures  erasures

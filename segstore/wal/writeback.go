@@ -45,7 +45,8 @@ func (l *Log) Quarantine(move func(file string) error) error {
 // nothing for a log that takes records already.
 func (l *Log) Start() error { return l.restart(nil) }
 
-// restart is Start. It also restarts a log whose appender is the given one.
+// restart empties the log and gives it a new appender. It does nothing if the current appender
+// works, unless that appender is unwanted.
 func (l *Log) restart(unwanted *appender) error {
 	l.emptying.Lock()
 	defer l.emptying.Unlock()
@@ -159,8 +160,9 @@ func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
 	return err
 }
 
-// awaitRecords waits until a stream's records are durable or have failed. A write-back leaves out
-// a record that is on its way, and the void after it would cancel a chunk that counts as durable.
+// awaitRecords waits until a stream's records are durable or have failed. A write-back copies only
+// durable records. Without the wait, a record could miss the write-back, be reported as durable,
+// and then be cancelled, which would lose its chunk in a power loss.
 func (l *Log) awaitRecords(s *stream) {
 	l.mu.Lock()
 	out, waiting := l.out, false
