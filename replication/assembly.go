@@ -24,7 +24,7 @@ type assembly struct {
 	// Any goroutine may use these.
 	queued   atomic.Int64 // bytes that are published and not yet in the log
 	starved  atomic.Bool  // low disks on other nodes stop the publishers
-	stuck    atomic.Bool  // see Node.GiveUp
+	stuck    atomic.Bool  // the leader can't commit, so it refuses publishers and fails their batches
 	givingUp atomic.Bool  // a call of giveUp is in the inbox
 
 	held    ring.Queue[*Batch]  // batches that may not be appended yet
@@ -75,8 +75,8 @@ func (a *assembly) takeBatches(batches []*Batch) {
 	}
 }
 
-// accept decides what happens to the next batch. A replica that does not lead or is
-// closing answers Take, so that take fails the batch with the right error.
+// accept decides whether the next batch is appended, held or refused. A replica that does not lead
+// or is closing lets the batch through, so that take fails it with the right error.
 func (a *assembly) accept() protocol.Accept {
 	c := a.core
 	if !c.leads() {
@@ -188,8 +188,8 @@ const earlyBytes = 256 << 10
 // spacedBytesMax is the size from which a chunk is worth a sync at once.
 const spacedBytesMax = 8 << 10
 
-// finishIfDue appends the open chunk, unless it should keep growing until the current
-// sync ends or the Spacer's wait is over.
+// finishIfDue appends the open chunk, unless it should collect more messages. It keeps collecting
+// while a sync is running, and during the short pause that spaces a busy stream's syncs apart.
 func (a *assembly) finishIfDue(flush bool) {
 	if !a.draft.open {
 		return

@@ -11,8 +11,9 @@ import (
 const (
 	// LookEvery is how often a node calls DelayWatch.Look.
 	LookEvery = time.Second
-	// DelayMax is how long a commit may take to reach a follower, and a chunk to be committed.
-	// With one LookEvery, it leaves a second to move a consumer within ten.
+	// DelayMax is how long a commit may take to reach a follower, and a chunk to be committed. A
+	// consumer should be moved off a lagging replica within ten seconds. Noticing the lag takes up
+	// to DelayMax plus LookEvery, which leaves one second for the move.
 	DelayMax = 8 * time.Second
 )
 
@@ -88,8 +89,9 @@ type progressHistory struct {
 	// reached never decreases, although the leader forgets a follower's acks when their session
 	// ends.
 	reached map[protocol.NodeID]chunk.LSN
-	// still counts the looks in a row that found work, and this commit and number of confirms. A
-	// time would also count a pause of the process, after which the work ends at once.
+	// still counts the consecutive looks at which the stream had work, but commit and confirmed had
+	// not changed. Measuring time instead would make a healthy stream look stuck after the whole
+	// process was paused.
 	still     int
 	commit    chunk.LSN
 	confirmed uint64

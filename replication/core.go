@@ -38,8 +38,8 @@ type core struct {
 	failed  error           // a write or sync failed, so the run ends with this turn
 	stopped protocol.Reason // why the protocol ended the run in this turn
 	epoch   chunk.Epoch     // the epoch that this replica leads, or 0
-	// elected is set from the protocol's OutLead until the new leader's first chunk, the
-	// barrier, is written.
+	// elected is set from the moment the protocol makes this replica the leader until its first
+	// chunk, the barrier, is written.
 	elected           bool
 	closing, removing bool
 

@@ -256,7 +256,8 @@ const (
 	NeighbourGone
 )
 
-// DisksChanged makes all replicas check free space and Config.Neighbour again.
+// DisksChanged wakes all replicas, so that they check the free space of this node and of their
+// peers again.
 func (n *Node) DisksChanged() { n.Replicas(func(r *Replica) { r.inbox.wake() }) }
 
 // majorityLacksSpace reports whether some voter's disk is low and the healthy voters are no

@@ -171,7 +171,8 @@ func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
 	d.reset()
 }
 
-// abandon drops the chunk. Its references must reload their sequences from the log.
+// abandon drops the unfinished chunk. The cached sequences of its publishers include the dropped
+// messages, so abandon marks them to be reloaded from the log.
 func (d *draft) abandon() {
 	for i, ref := range d.references {
 		ref.building, ref.loaded = false, false

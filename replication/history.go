@@ -19,7 +19,9 @@ type History interface {
 	segstore.History
 	// Saved returns false if the stream is not saved.
 	Saved() (retention.Saved, bool)
-	// Search is a retention.Search. Errors: segstore.ErrHistory.
+	// Search walks the bucket's objects, starting at from, while passes accepts them and they lie
+	// below the given offset. It returns the end of the last accepted one, or from. Errors:
+	// segstore.ErrHistory.
 	Search(ctx context.Context, from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error)
 	// Locate finds the chunk with an offset before the log's start, which is below. If ctx ends first, the lookup
 	// goes on, and Locate returns an older chunk that it knows, or false.

@@ -60,7 +60,7 @@ const (
 	eventDamage                     // a segment was found to be damaged
 	eventFailed                     // the node's disk has failed for good
 	eventClose                      // flush and close the replica
-	eventRetire                     // like eventClose, but within RetireWithin
+	eventRetire                     // like eventClose, but with a short deadline, for a deleted stream
 	eventRemove                     // delete the replica
 )
 
@@ -142,7 +142,8 @@ func (in *inbox) leave() (more bool) {
 	return in.scheduled
 }
 
-// open allows turns. A new inbox counts as scheduled until then.
+// open lets posted events schedule turns. A new inbox is marked as already scheduled, so that no
+// turn runs while the replica is still being opened.
 func (in *inbox) open() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

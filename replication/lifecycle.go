@@ -130,8 +130,8 @@ func (l *lifecycle) checkRun() {
 	if reason != protocol.ReasonStorage {
 		c.counters.setRole(RoleStopped, 0)
 	} else if l.endRun(cause) {
-		// The call of Config.Begun must follow that of Config.Lost, or the node would list the new
-		// run as stopped.
+		// Announce the new run only after the callback below has reported the end of the old one.
+		// In the other order, the node would list the new run as stopped.
 		defer l.announce(l.restart())
 	}
 	if lost := c.node.config.Lost; lost != nil {
@@ -223,8 +223,9 @@ func (l *lifecycle) beginClose(remove bool, done func(error)) {
 	l.onClosed = append(l.onClosed, done)
 }
 
-// RetireWithin is how long the leader of a deleted stream tries to commit its last stored
-// offsets. Its followers may be closed already, although their nodes are reachable.
+// RetireWithin is how long the leader of a deleted stream tries to commit its last stored offsets.
+// The wait needs a limit because the followers may have closed their replicas already. Their nodes
+// are then still reachable, but never acknowledge.
 const RetireWithin = 2 * time.Second
 
 func (l *lifecycle) beginRetire(done func(error)) {

@@ -266,9 +266,11 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 	return nil
 }
 
-// correct makes the mirror's sequences equal to the given ones. Only a snapshot may hold a sequence
-// without its message, and it can add only unknown publishers, after a chunk without sequences. So a
-// delta first forgets the wrong ones. correct returns false if the replica has stopped.
+// correct makes the mirror's publisher sequences equal to the given ones. Only a snapshot can store
+// a sequence without its message. But a snapshot can add only publishers that the log does not
+// know, and only after a chunk without sequences. So correct deletes the wrong sequences, appends
+// an empty delta chunk, and then writes the right ones in a snapshot. It returns false if the
+// replica has stopped.
 func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 	var wrong, right []tracking.SequenceUpdate
 	for _, s := range sequences {

@@ -26,8 +26,9 @@ type pacing struct {
 	urgent   bool            // the pending offsets must not wait for a user chunk
 	lastUser chunk.Timestamp // monotonic time of this leader's last user chunk
 	// heard is the reading of the node's monotonic clock at which this replica last learned
-	// something from another leader, or was opened. It knows of no change in earlier epochs that
-	// came later (F8).
+	// something from another leader, or was opened. If the replica becomes the leader, it takes
+	// this as the latest time at which an inherited offset may have changed, and checks delayed
+	// stores against it (F8).
 	heard uint64
 
 	evictions         uint64 // the count at the last call of Config.Evicted

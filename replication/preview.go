@@ -40,7 +40,8 @@ type RetentionReport struct {
 	Doubted bool
 	Next    time.Time // when retention runs next at the latest
 
-	// past has the History under the limits that apply now, and pastLater under those that wait for hold to end.
+	// past describes the messages in tiered storage under the limits that apply now. pastLater
+	// describes them under the limits that will apply once hold no longer delays retention.
 	past, pastLater *retention.Past
 	hold            retention.Hold
 }
@@ -53,9 +54,12 @@ type retentionQuery struct {
 	report *RetentionReport
 }
 
-// Retention answers a query from a turn. If the stream has a History, another goroutine asks that and answers.
+// Retention reports what retention deletes and keeps. The replica's event loop calls answer, unless
+// the stream has messages in tiered storage. Then another goroutine searches the bucket and calls
+// answer, so that the loop does not wait.
 //
-// Errors: ErrNotLeader for a Run, segstore.ErrHistory for a TrimAt, ErrUnavailable, ErrClosed.
+// Errors: ErrNotLeader if q.Run is set, segstore.ErrHistory if q.TrimAt is set, ErrUnavailable,
+// ErrClosed.
 func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
 	if !q.logOnly {
 		answer = withHistory(r.core.history, q.TrimAt, answer)
@@ -140,8 +144,9 @@ func (r *retainer) forecast(s Settings, report *RetentionReport) {
 	}
 }
 
-// onlyUncommittedAreYoung reports whether the newest committed message is too old, and others
-// follow it. Those keep its unit on this replica, but the next leader may lack them.
+// onlyUncommittedAreYoung reports whether the newest committed message has expired, and uncommitted
+// messages follow it. They keep this replica from deleting the newest unit. The next leader may
+// lack them, and would then delete it.
 func (r *retainer) onlyUncommittedAreYoung(policy retention.Policy, now chunk.Timestamp) bool {
 	log := r.core.run.log
 	_, next := r.core.run.protocol.Commit()

@@ -255,7 +255,9 @@ type Settings struct {
 	RetainAge   time.Duration
 	// Trim names messages that retention deletes whatever those bounds are.
 	Trim retention.Trim
-	// Floor is set if the stream is saved to a bucket. Retention deletes only below it, and reports the rest in Progress.
+	// Floor is set if the stream is saved to a bucket. Retention deletes only messages below this
+	// offset. If the limits would delete more, the leader only reports how far messages have
+	// expired.
 	Floor *chunk.Offset
 	// LocalBytes and LocalAge bound what the log keeps of the messages that its History (tiered storage)
 	// has; zero is no bound.
@@ -269,11 +271,13 @@ type Settings struct {
 	// Grace is how long a stored offset is kept after retention has deleted its message.
 	// The default is 24 h. A negative value means no grace.
 	Grace time.Duration
-	// Restoring means that only BeginRestore appends messages, and that only the local bounds apply.
+	// Restoring means that the stream is being filled from a backup. It refuses publishers, and
+	// LocalBytes and LocalAge are its only retention limits.
 	Restoring bool
 	// Restored is when a restore finished, or 0. RetainAge counts from then at the earliest.
 	Restored chunk.Timestamp
-	// Mirror means that only BeginMirror appends messages.
+	// Mirror means that the stream copies its messages from another cluster, and refuses
+	// publishers.
 	Mirror bool
 	// Holes are offsets that a lost copy may have assigned. They are skipped: no published
 	// message gets an offset below their end.

@@ -19,7 +19,7 @@ type retainer struct {
 	core    *core
 	limited atomic.Bool                    // the stream has a limit or a trim; any goroutine may read this
 	expired atomic.Uint64                  // Progress.Expired; any goroutine may read this
-	past    atomic.Pointer[retention.Past] // see Replica.Past
+	past    atomic.Pointer[retention.Past] // the messages that only tiered storage has, as of the last check
 
 	due         bool      // check the limits at the end of this turn (pass of the event loop)
 	rollCheck   bool      // check whether age or damage calls for a new segment
@@ -166,8 +166,9 @@ func (r *retainer) logInFuture() bool {
 	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+retention.ClockSlack
 }
 
-// rollTime returns the time against which the age of the newest unit is checked. Copied
-// messages roll by their own time.
+// rollTime returns the time against which the age of the newest unit is checked. While a restore or
+// a mirror appends messages, that is their original timestamp. Against the present time, every old
+// message would start a new unit.
 func (r *retainer) rollTime(next plan.Appending) time.Time {
 	c := r.core
 	ageMax := c.stream.Settings.Log.MaxAge

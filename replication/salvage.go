@@ -100,8 +100,9 @@ func (n *Node) salvageAndFence(r *Replica, q FenceRequest, answer func(FenceResu
 	})
 }
 
-// salvage truncates the damaged end, and keeps a copy of its file in quarantine. A late fence
-// truncates nothing, because the damage may be newer than the operator's decision.
+// salvage truncates the damaged end, and keeps a copy of its file in quarantine. It does nothing
+// for a delayed request from an outdated epoch, because the damage may have appeared after the
+// operator agreed to the loss.
 func (d *damage) salvage(epoch chunk.Epoch) error {
 	c := d.core
 	if !c.healthy() {

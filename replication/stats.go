@@ -42,7 +42,7 @@ type Stats struct {
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
 	Messages  uint64       // committed records that the log or tiered storage holds
-	Holes     chunk.Holes  // see Settings.Holes
+	Holes     chunk.Holes  // offset ranges that are skipped because a lost copy may have used them
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
 	Confirmed uint64       // entries confirmed, including duplicates
@@ -59,8 +59,9 @@ type Stats struct {
 
 	StaleEvicted uint64 // stored offsets that this replica evicted after their grace period
 
-	// First is where the stream begins. Only its History (tiered storage) has the messages from there
-	// up to Log.First. HistoryBytes is too low by what the bucket still lacks of the log.
+	// First is where the stream begins. Only tiered storage has the messages from there up to the
+	// start of the local log. HistoryBytes is estimated by subtracting the log's size from the
+	// bucket's totals, so it can be too low while some local messages are not uploaded yet.
 	First                         chunk.Offset
 	HistoryMessages, HistoryBytes uint64
 

@@ -27,8 +27,9 @@ type stores struct {
 	// epochState describes the last epoch that the replica has led, and gate says whether it takes stores.
 	epochState
 	gate gate
-	// previous describes the epoch that the replica led before that. A leader that is elected again
-	// must still judge its late stores, like any other old leader.
+	// previous describes the epoch that the replica led before that. Nodes may still hold stores
+	// for that epoch, and only its leader can tell whether newer changes have overtaken them. So a
+	// re-elected leader keeps this state.
 	previous epochState
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
@@ -104,7 +105,8 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 	if from.Since != 0 && s.lastOfOthers(e, from.Node) >= from.Since {
 		return 0, time.Time{}, false, ErrOvertaken
 	}
-	// A rewind must not be lost (F6). Without a previous value, any store may be one.
+	// A store that lowers the offset is urgent, because the consumer would skip messages if it were
+	// lost (F6). Without a cached value to compare with, every store is treated as urgent.
 	urgent, first := e == nil || !e.cached || offset < e.offset, len(s.changed) == 0
 	s.set(s.record(e, reference, from.Node, now, 0), offset, false)
 	switch {
@@ -219,8 +221,9 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int) []storedOffse
 	return dst
 }
 
-// forget drops the values that a turn has taken, because a new snapshot may have expired
-// some of them. It keeps the times of changes for as long as a node may hold an older store.
+// forget drops the values that a turn has taken, because a new snapshot may have expired some of
+// them. It remembers when each reference changed for as long as nodes may buffer stores, so that
+// putLate can still reject an older one.
 func (s *stores) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,8 +236,10 @@ func (s *stores) forget() {
 	}
 }
 
-// edited records an operator's change. A value that no turn has taken yet came during the
-// change. It stays if its client has just stored it, and goes if a node had held it.
+// edited records that an operator has changed a reference's offset. A client's value may have
+// arrived meanwhile and be waiting for a turn. If it came directly from the client, it counts as
+// newer and stays. If a node had buffered it, it may be older than the operator's change, so it is
+// dropped.
 func (s *stores) edited(reference string, now uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -276,7 +281,8 @@ func (s *stores) lead(epoch chunk.Epoch, before predecessors) {
 	s.gate, s.changed, s.moving = gateOpen, nil, 0
 }
 
-// turnGate pauses, resumes or ends the taking of stores. Only lead undoes an end.
+// turnGate pauses, resumes or ends the acceptance of stores. After gateEnded it has no effect until
+// the replica leads a new epoch.
 func (s *stores) turnGate(to gate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -292,16 +298,18 @@ func (s *stores) open() bool {
 	return s.gate == gateOpen
 }
 
-// stepDown drops the values that no turn has taken. The replica goes on to judge the late stores
-// of its epoch.
+// stepDown stops accepting stores, and drops the values that no turn has taken yet. It keeps the
+// time of each reference's last change. Nodes that have buffered stores for this epoch still ask
+// this replica which of them are outdated, before they send the rest to the next leader.
 func (s *stores) stepDown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gate, s.changed, s.moving = gateEnded, nil, 0
 }
 
-// release frees the change times of the epochs that have ended. From then on, a late store is
-// accepted only if it is newer than its epoch's last change.
+// release frees the per-reference change times of the epochs that have ended. Without them, a late
+// store for such an epoch counts as overtaken unless it is newer than the epoch's last change to
+// any reference.
 func (s *stores) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

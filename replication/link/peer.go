@@ -142,8 +142,9 @@ func (p *peer) dial() {
 	}
 }
 
-// outdated reports whether this node has left a hello's cluster during the handshake. It is called
-// under the lock before the peer gets a bundle, so Mux.Belong misses none.
+// outdated reports whether this node's cluster id has changed during the handshake. Such a change
+// breaks all existing bundles. The caller holds the lock from this check until the peer has its
+// bundle, so no bundle of the old cluster escapes both.
 func (p *peer) outdated(h *hello) bool { return h.cluster != p.links.mux.belongs() }
 
 // admit decides on a connection that the peer dialed.

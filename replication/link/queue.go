@@ -24,7 +24,7 @@ type queue struct {
 	plain               line // requests and responses
 	urgent, bulk        ring.Queue[*line]
 	bytes               int     // in all lines and in the batch being written
-	down                []*line // dropped lines, which get StreamUp when the queue is half empty
+	down                []*line // dropped lines, whose streams may send again when the queue is half empty
 }
 
 // line is one stream's items, in order.

@@ -148,8 +148,9 @@ type search struct {
 	done bool
 }
 
-// step applies the leader's answer (le, end) for s.at. The follower's own table must bound
-// the next candidate too (C2).
+// step applies the leader's answer for s.at: le is the leader's newest epoch at or below
+// s.at.Epoch, and end is that epoch's last LSN. If le is older, the logs can agree only as far as
+// le reaches in both, so the next candidate is the lower of the two ends (C2).
 func (s *search) step(t *EpochTable, le chunk.Epoch, end chunk.LSN) {
 	n := min(s.at.LSN, end)
 	if le >= s.at.Epoch || n == 0 {

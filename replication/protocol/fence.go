@@ -125,9 +125,9 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	return out
 }
 
-// askRegistration asks the metadata to replace the registration under which the replica lost
-// data. The request names that one, so a repeat changes nothing. A restarted replica without
-// a configuration does not know it yet.
+// askRegistration asks the metadata to replace the registration under which the replica lost data.
+// The request names the old registration, so a repeat changes nothing. A restarted replica learns
+// that number from its first configuration, and sends no request until then.
 func (r *Replica) askRegistration(out []Output) []Output {
 	if r.config.Members == nil {
 		return out

@@ -164,8 +164,8 @@ func (f *Follower) inSession(from NodeID, m *Message) bool {
 	return f.phase != followIdle && from == f.leader && m.Epoch == f.epoch && m.Session == f.session && m.Epoch == f.journal.Promise
 }
 
-// outside ignores a message that is not of the session. It only refuses a check from an
-// older epoch, so that its leader steps down.
+// outside handles a message that does not belong to the current session. It refuses a leadership
+// check from an older epoch, so that the deposed leader steps down. It ignores all other messages.
 func (f *Follower) outside(in *Input, out []Output) []Output {
 	m := in.Message
 	switch {

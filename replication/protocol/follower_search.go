@@ -35,8 +35,9 @@ func (f *Follower) startOver(out []Output) []Output {
 	return append(out, Output{Kind: OutReset, LSN: f.leaderStart.LSN, Start: f.leaderStart})
 }
 
-// truncationDone continues after a truncation or reset. If that session has ended, a newer one may
-// be waiting.
+// truncationDone continues the session after the log was truncated or reset. If that session has
+// ended meanwhile, a newer one may have been waiting for the truncation, and its hello is answered
+// now.
 func (f *Follower) truncationDone(out []Output) []Output {
 	if f.phase == followTruncating {
 		return f.join(out)

@@ -166,8 +166,8 @@ func (l *Leader) counts(m Member, nonVoting bool, r Registration) bool {
 	return m.Counts() && !nonVoting && r == m.Registration
 }
 
-// countsItself applies counts to the leader. An elected sole voter always counts, even if the
-// metadata still lists it as non-voting.
+// countsItself reports whether the leader's own log counts towards the quorum. An elected sole
+// voter always counts, even if the metadata still lists it as non-voting.
 func (l *Leader) countsItself() bool {
 	if l.member && !l.me.Learner && l.adopted.Voters() == 1 {
 		return true

@@ -68,8 +68,9 @@ func (l *Leader) proposal(k ProposalKind, m Member) Output {
 		Kind: k, Node: m.Node, Epoch: l.epoch, Config: l.adopted.Version, Registration: m.Registration}}
 }
 
-// caughtUp reports whether the replica has acknowledged the barrier and the commit in this
-// session (D2). A voter need not wait until the barrier is committed, which may take its own ack.
+// caughtUp reports whether the replica has acknowledged the barrier and the commit in this session
+// (D2). A learner must also wait until the barrier is committed. A voter need not, because the
+// barrier may be unable to reach a majority until this voter counts again.
 func (l *Leader) caughtUp(p *Progress) bool {
 	barrier := l.ready || !p.Member.Learner && l.count.First > 0 && p.acked >= l.count.First
 	return p.phase == phaseStreaming && barrier && p.acked >= l.commit
@@ -110,8 +111,8 @@ func (l *Leader) handOver(now Tick, in *Input, out []Output) []Output {
 	return l.advanceHandover(now, out)
 }
 
-// leave starts a handover after this node's removal has settled. The next recount retries
-// if that fails.
+// leave starts a handover because this node is no longer a voter in the settled configuration. If
+// the handover can't start or fails, the leader tries again when it next recomputes the commit.
 func (l *Leader) leave(now Tick, out []Output) []Output {
 	if l.transfer.on || !l.ready || l.successor() == "" {
 		return out
@@ -168,9 +169,10 @@ func (l *Leader) abandonHandover(out []Output) []Output {
 	return append(out, Output{Kind: OutTransferFailed, Peer: t.target, ID: t.id, Epoch: l.epoch})
 }
 
-// reassigned answers a repeated assignment. A new coordinator repeats each assignment, and does not
-// know its predecessor's handovers. The leader ends the handover here, so that publishers don't wait
-// for TransferAfter (D4).
+// reassigned handles an assignment of the epoch that this replica already leads. A new coordinator
+// repeats every assignment, and won't finish the handovers that its predecessor began. So the
+// leader cancels a running handover, which would otherwise block publishers until it times out
+// (D4). If it has already reported the handover as complete, it answers that it no longer leads.
 func (l *Leader) reassigned(out []Output) (Reason, []Output) {
 	switch {
 	case l.transfer.told:

@@ -62,9 +62,9 @@ func (p *Progress) Session() SessionID { return p.session }
 // Streaming reports whether the search is done.
 func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 
-// established reports whether chunks flow to the replica that the configuration names. A replica
-// with an older registration (the number of its entry in the metadata) may be gone, and its
-// successor does not know the session (D1).
+// established reports whether chunks flow to the replica that the configuration names. A session
+// under an older registration (the number of the replica's entry in the metadata) does not count.
+// That replica may have been replaced by an empty one, which needs a new session (D1).
 func (p *Progress) established() bool {
 	return p.Streaming() && p.registration >= p.Member.Registration
 }
