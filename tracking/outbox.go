@@ -12,8 +12,9 @@ import (
 type Nanos int64
 
 const (
-	// HoldFor is how long a node holds an offset store (an offset commit) that no leader has taken. An
-	// election or a broken link that lasts longer has sent the client to another node.
+	// HoldFor is how long a node holds an offset store (an offset commit) that no leader has taken.
+	// After that the node drops the store, because a client will have moved to another node during
+	// so long an outage.
 	HoldFor Nanos = 60e9
 	// HeldMax bounds the references (consumer names) in an Outbox, to about 30 MB with the
 	// longest names.
@@ -34,7 +35,9 @@ const (
 	batchMax = 1000
 	// lateBatchesMax leaves most of a link's 1024 requests to publishers.
 	lateBatchesMax = 128
-	// positionsMax bounds the streams whose last receipt is kept. Beyond it, some stores are not resent.
+	// positionsMax bounds the streams for which the Outbox remembers the leader's last clock
+	// reading. At the bound it forgets all readings. A store that is made without one can't be
+	// resent, because the leader could not tell whether it is outdated.
 	positionsMax = 4096
 )
 
@@ -44,8 +47,9 @@ type Leader struct {
 	Epoch chunk.Epoch
 }
 
-// Held is a store on its way to a leader. Only a late batch fills the last three fields, but a
-// resent store has Since too.
+// Held is a store on its way to a leader. The last three fields let the leader detect that a
+// delayed store is outdated. A late batch sets all three. Other batches set only Since, and only
+// for a store that is resent.
 type Held struct {
 	Ref    string
 	Offset chunk.Offset
@@ -146,8 +150,8 @@ type route struct {
 	busy   bool
 
 	to Leader // gets the next batch
-	// deposed means that this leader's epoch was over when it was chosen. What it takes may get no
-	// further, so the next leader gets it too.
+	// deposed means that the epoch of the leader in to had already ended when it was chosen. That
+	// leader may accept stores and never replicate them, so they are sent to the next leader too.
 	deposed bool
 	// silent means that this leader has not answered the last batch, and is asked again.
 	silent bool
@@ -167,7 +171,9 @@ type waitingStore struct {
 	cleared chunk.Epoch
 	// freshIn is the epoch whose leader may get the store without its time, or 0.
 	freshIn chunk.Epoch
-	// after is the stream's position when the client stored. It is zero if the store can't be resent.
+	// after is the last reading of the leader's clock that this node knew when the client stored. A
+	// resent store carries it, so that the leader can detect newer changes. If it is zero, the
+	// store can't be resent.
 	after storePosition
 	// serial numbers this store. Stores of the reference before the number oldest are settled.
 	serial, oldest uint64
@@ -227,8 +233,9 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	}
 }
 
-// Deposed names the leader that a stream had before its election, so that it judges the stores that
-// come during the election too. The zero Leader says that the election is over, or the stream gone.
+// Deposed names the leader that a stream had before its current election. Stores that are made
+// during the election go to that leader first, because only it knows whether a newer change has
+// overtaken them. Pass the zero Leader when the election is over or the stream is deleted.
 func (o *Outbox) Deposed(stream chunk.Incarnation, leader Leader) {
 	if leader.Epoch == 0 {
 		delete(o.deposed, stream)
@@ -276,7 +283,8 @@ func (o *Outbox) Waiting(stream chunk.Incarnation, ref string, serial uint64) (w
 // Next again after each Put and Answered, and every few milliseconds while Len is not 0.
 //
 // leaderOf returns a stream's leader, and false if the stream is gone. late is false while some
-// node does not know late batches. A store that would need one is then resent or dropped.
+// node runs a release without late batches. A delayed store is then resent in an ordinary batch if
+// its leader is unchanged, and dropped if that is not possible.
 func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Leader, bool)) (due []Batch) {
 	o.late = late
 	o.order = slices.DeleteFunc(o.order, func(r *route) bool {

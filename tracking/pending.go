@@ -67,8 +67,8 @@ func (p *Pending) Dropped() uint64 { return p.dropped }
 // Version returns the newest version of the leader's epoch, for a later AppendSince.
 func (p *Pending) Version() uint64 { return p.version }
 
-// Skip gives out a version without an update. That tells the followers of a store that has
-// changed no value.
+// Skip raises the version without recording an update. The leader calls it when a client stores an
+// unchanged value, so that the followers still learn that a store has happened.
 func (p *Pending) Skip() { p.version++ }
 
 // Lookup returns a reference's pending update.
