@@ -16,7 +16,7 @@ type Balance struct {
 	Leaders  []catalog.Move
 	Replicas []catalog.Move
 	// Continues means that the coordinator moves replicas until the nodes are even. Replicas is
-	// then its plan, which changes with the sizes.
+	// then only a forecast, because the coordinator plans again as streams grow and shrink.
 	Continues bool
 	// Later counts the moves of replicas that must wait for another call. Their nodes can't take
 	// more at once, or their streams have too few in-sync, undamaged copies. It is 0 with
@@ -55,8 +55,9 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	return b, err
 }
 
-// firstMoves returns the moves that can start at once, and counts the others. A coordinator of an
-// earlier release does not know catalog.OrderBalance.
+// firstMoves returns the moves that can start at once, and counts the others. It is the fallback
+// while a member runs an older release, whose coordinator can't carry out a whole rebalancing by
+// itself.
 func (c *Cluster) firstMoves(ctx context.Context, view *catalog.State, moves []catalog.Move) (now []catalog.Move, later int) {
 	refused := map[chunk.Incarnation]bool{}
 	for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {

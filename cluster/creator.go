@@ -273,8 +273,9 @@ func (c *creator) undoable(requests ...CreateStream) bool {
 	return exists
 }
 
-// spareLed tells whether all members know the flag Unled. With it, an undo also spares a stream
-// that gets its leader after undoable has looked.
+// spareLed tells whether all members support a deletion that applies only to streams that never had
+// a leader (the flag Unled). An undo uses it to spare a stream that gets its leader between the
+// check in undoable and the deletion.
 func (c *creator) spareLed() bool { return c.raft.View().Agreed() >= catalog.Release02 }
 
 // undo runs a deletion even if ctx has ended. A stream that is already gone or must stay is no error.

@@ -53,7 +53,9 @@ type Config struct {
 	LowChanged func()
 	// Timed, if set, runs each write of raft, so that the node can see a disk that hangs.
 	Timed func(write func() error) error
-	// Format3, if set, tells whether earlier releases refuse the data directory. Raft then syncs less often.
+	// Format3, if set, reports whether the data directory has format 3, which releases before 0.3
+	// refuse to open. Only then may raft keep new entries in a file that those releases would
+	// overlook, and that needs one sync for each write instead of two.
 	Format3 func() bool
 	// Syncs, if set, returns a number that rises when the node's replicas write. While it rises, the node
 	// keeps advancing its generation, the number that reveals an old copy of its data directory.
@@ -68,14 +70,16 @@ type Config struct {
 	BalanceDelay time.Duration
 	// Balancing says when replicas are rebalanced.
 	Balancing planner.Balancing
-	// Usage reports on this node's replicas. Without it the node takes no part in rebalancing. It may block.
+	// Usage reports the sizes of this node's replicas and disk. If it is nil, rebalancing moves no
+	// replica to or from this node. It may block.
 	Usage func() (planner.Usage, error)
 	// ReplaceAfter is how long a node must be gone before its replicas and its vote go to other
 	// nodes, or 0 for never.
 	ReplaceAfter time.Duration
 	// UndeleteWindow is how long the streams that are deleted through this node are kept.
 	UndeleteWindow time.Duration
-	// Deleting, if set, runs before this node deletes streams that are saved to the bucket. It may refuse a deletion for good.
+	// Deleting, if set, runs before this node deletes streams that are saved to the bucket. It can
+	// return an error to prevent a permanent deletion.
 	Deleting func(context.Context, []*catalog.Stream, Finality) error
 	Log      hclog.Logger // nil logs nothing
 }

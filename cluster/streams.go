@@ -51,8 +51,8 @@ func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) err
 	return c.define(ctx, body)
 }
 
-// announceDeletion tells Config.Deleting which streams in tiered storage a command would
-// delete.
+// announceDeletion finds the streams in tiered storage that a command would delete, and passes them
+// to the node's callback, which may refuse the deletion.
 func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body, f Finality) error {
 	switch body.(type) {
 	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost:

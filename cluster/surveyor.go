@@ -78,7 +78,9 @@ func newSurveyor(life context.Context, config Config, view func() *catalog.State
 	}
 }
 
-// lookup is a catalog.Lookup. It starts what is missing for an answer.
+// lookup returns recent findings about the lag and damage of a stream's copies, without blocking.
+// If it has none, or a copy must be verified first, it starts that work in the background and
+// returns false. The caller asks again later.
 func (v *surveyor) lookup(s *catalog.Stream) (catalog.Findings, bool) {
 	if v.inspector == nil {
 		return nil, true

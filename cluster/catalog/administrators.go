@@ -56,8 +56,10 @@ func (s *State) lockout(c userChange) *Refusal {
 	return refuse(ErrUnsafe, "%q is the last administrator who can log in; give another user a password and the tag %s first", name, AdministratorTag)
 }
 
-// refuseLockout applies the rule of lockout when a command is applied, where two concurrent changes
-// can't both pass it. Older releases don't know it, so until they are gone only Permits checks it.
+// refuseLockout refuses a change that would leave no administrator who can log in. It runs when the
+// command is applied, so two concurrent changes can't both pass. All nodes must apply a command
+// alike, so it does nothing while a member may be older than release 0.3. Only the proposer checks
+// the rule then.
 func (e *edit) refuseLockout(c userChange) *Refusal {
 	if e.Agreed() < Release03 {
 		return nil

@@ -169,8 +169,8 @@ func (s *State) LostWithout(node protocol.NodeID, up func(protocol.NodeID) bool)
 				}
 			}
 		}
-		// A live node can take part in its own replacement. A dead one can't, so the
-		// others must be a majority.
+		// Replacing a replica needs a majority of the stream's voters. The leaving node counts
+		// towards that majority if it is up. If it is down, the others must form one alone.
 		if up(node) && 2*clean > voters || !up(node) && 2*spare > voters {
 			continue
 		}

@@ -58,8 +58,9 @@ var EventClasses = [...]EventClass{DeletionEvent, AccessEvent, SettingEvent, Rou
 
 func (c EventClass) index() int { return slices.Index(EventClasses[:], c) }
 
-// Bounds of the audit log. Only counts decide what is dropped. So releases may word a command's events
-// differently, but another number or class of them needs a new version.
+// Bounds of the audit log. All nodes must drop the same events, and they decide by counts, never by
+// text. So a new release may reword a command's events, but it needs a new metadata version to
+// change their number or class.
 const (
 	// EventsMax bounds the events of one class.
 	EventsMax = 1_000

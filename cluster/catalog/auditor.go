@@ -97,8 +97,9 @@ func (a *auditor) auditLifecycle(body Body) bool {
 // thousands of streams, often as the user whose real deletions they would push out.
 const scratchMillis = 10 * 60 * 1000
 
-// deletionOf returns the class for the deletion of streams. A mirror or a restored stream has messages
-// that are older than itself.
+// deletionOf returns the event class for the deletion of streams. The deletion is routine if all of
+// them were created recently. It never is for a mirror or a restored stream, which can hold old
+// messages even when it is new.
 func (a *auditor) deletionOf(vhost string, names ...string) EventClass {
 	for _, name := range names {
 		s, ok := a.before.Stream(vhost, name)

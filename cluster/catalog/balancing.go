@@ -13,8 +13,9 @@ type Balancing struct {
 // Balancing returns the cluster's rebalancing state.
 func (s *State) Balancing() Balancing { return s.balancing }
 
-// OrderBalance has the coordinator rebalance the replicas once. It hands the streams that operators
-// have placed back to the cluster. A stream that is placed afterwards stays where it is.
+// OrderBalance has the coordinator rebalance the replicas once. It also lets the cluster move the
+// streams whose nodes an operator has chosen so far. A stream that an operator places after this
+// command is not moved.
 type OrderBalance struct{}
 
 func (*OrderBalance) kind() string { return "balance.order" }

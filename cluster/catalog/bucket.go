@@ -62,7 +62,9 @@ type SweepFinding struct {
 const (
 	// FindingsMax bounds what a sweep records. `bucket verify` lists the rest.
 	FindingsMax = 20
-	// pendingMax bounds the claims of leaders that could not write. If a forgotten one arrives, it halts the cluster.
+	// pendingMax bounds the remembered claims whose upload was never confirmed. If a forgotten
+	// claim reaches the bucket after all, it looks like another cluster's, and this cluster stops
+	// writing there.
 	pendingMax = 64
 	// freshIntervals is how long a claim permits writes. Two claims in a row may fail.
 	freshIntervals = 3

@@ -19,7 +19,8 @@ type Command struct {
 	Request string
 	// At is the proposer's time. The catalog reads no clock.
 	At chunk.Timestamp
-	// By is the user who asks for it. Set it only if State.KeepsEvents.
+	// By is the user who asks for the change, for the audit log. Leave it empty until all members
+	// run a release with an audit log (State.KeepsEvents).
 	By Actor
 	// Body is what to do.
 	Body Body

@@ -23,10 +23,10 @@ type Copies struct {
 	// Inherited means that nobody chose Wanted: the stream had that many replicas at the upgrade.
 	Inherited bool `json:"inherited,omitempty"`
 	// Placed means that an operator may have chosen the nodes, so the cluster moves no replica to
-	// spread racks or bytes. OrderBalance ends that.
+	// spread racks or bytes. An operator's order to rebalance the cluster clears the flag.
 	Placed bool `json:"placed,omitempty"`
-	// Moved means that an operator has changed the replicas of an Inherited stream. Without it,
-	// such a stream is Placed only because an operator may have done so.
+	// Moved means that an operator is known to have changed the replicas of an Inherited stream.
+	// Placed can't tell that, because the upgrade sets it on all such streams as a precaution.
 	Moved bool `json:"moved,omitempty" since:"5"`
 }
 

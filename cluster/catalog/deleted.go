@@ -188,9 +188,10 @@ func (e *edit) dropCopies(node protocol.NodeID) {
 }
 
 // without returns the record without a node's copy, and whether an election would still find every
-// confirmed message. A smaller quorum might consist of replicas that lag, unless the voters were
-// settled: a leader had confirmed that a majority of them holds its commit. Then this is one
-// change of the voters (D3), and no leader settles the result.
+// confirmed message. If the removal lowers the quorum, the new quorum might consist of replicas
+// that lag. That is ruled out only if the voters were settled: a leader had confirmed that a
+// majority of them holds its commit (D3). This covers the removal of one voter only, because a
+// deleted stream has no leader to confirm the remaining ones.
 func (d *Deleted) without(node protocol.NodeID) (_ *Deleted, survives bool) {
 	at := d.Stream.replica(node)
 	if at < 0 {

@@ -255,7 +255,8 @@ type Bind struct {
 
 func (*Bind) kind() string { return "exchange.bind" }
 
-// Check returns the refusal for a missing end or a bad key. The limits are left to Apply.
+// Check returns a refusal if the binding's source or destination does not exist, or its key is
+// invalid. The limits on the number of bindings are checked only when the command is applied.
 func (c *Bind) Check(s *State) error {
 	b := c.Binding
 	x, ok := s.Exchange(c.VHost, c.Source)

@@ -73,8 +73,9 @@ func (s *State) Site(clusterID string) string {
 	return clusterID + "@" + strconv.FormatInt(int64(oldest), 10)
 }
 
-// Capped names the limits of a mirror that an operator policy has lowered below those of its source.
-// The feed sets a limit on the stream whenever the policies here give another one.
+// Capped names the limits of a mirror that an operator policy has lowered below those of its
+// source. Only limits that are set on the stream itself count, because the feed sets the source's
+// limit there whenever the local policies would give a different one.
 func (s *Stream) Capped() LimitSet {
 	r, set := s.Retention(), s.setLimits()
 	return LimitSet{

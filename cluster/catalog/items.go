@@ -41,7 +41,8 @@ var ItemKinds = []ItemKind{
 	BindingItem, ExchangeItem, UserItem, PasswordItem, UserLimitItem, PermissionItem, TopicItem, PolicyItem, OperatorPolicyItem, LimitItem,
 }
 
-// key ends with the texts that may hold the separator. No item has both.
+// key returns the item's unique key. Part and Binding.Key may contain the key separator, so they
+// come last, where that causes no ambiguity. They can share that place because no item has both.
 func (i Item) key() string {
 	return key(string(i.Kind), i.VHost, i.Name, i.Binding.To, strconv.FormatBool(i.Binding.ToExchange), i.Part+i.Binding.Key)
 }

@@ -17,7 +17,8 @@ const FeedsMax = 100
 type Feed struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
-	// All follows every virtual host, with the definitions. VHost, Match and Source.VHost are then empty.
+	// All makes the feed mirror every virtual host, and copy definitions such as users and
+	// policies. VHost, Match and Source.VHost are then empty.
 	All bool `json:"all,omitempty" since:"5"`
 	// Site identifies the source cluster (its State.Site), if All is set and the source has told
 	// it.
@@ -220,7 +221,8 @@ const (
 	MirrorHoles MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
 	MirrorPromote MirrorStep = "promote"
-	// MirrorDemote makes an ordinary stream a mirror without a feed. A new epoch ends its publishers.
+	// MirrorDemote makes an ordinary stream a mirror without a feed. It also starts a new leader
+	// epoch, which ends the sessions of the stream's publishers.
 	MirrorDemote MirrorStep = "demote"
 )
 

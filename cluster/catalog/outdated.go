@@ -2,13 +2,12 @@ package catalog
 
 import "github.com/millrace/millrace/replication/protocol"
 
-// MarkOutdated records that a node runs on an earlier copy of its data directory. Its replicas
-// may lack what they have acknowledged, so they become non-voting (rule D1 in
-// replication/PROTOCOL.md).
+// MarkOutdated records that a node runs on an earlier copy of its data directory. Its replicas may
+// lack what they have acknowledged, so they become non-voting (rule D1 in replication/PROTOCOL.md).
 //
-// A voter stays if the other voters that are not marked NonVoting are no majority. Every
-// election then needs all of them, so the newest copy wins. That also lets copies of all
-// nodes start, in any order.
+// A replica keeps its vote if the stream's other voting replicas are no majority without it. That
+// is safe, because every election then needs all of them, so the newest log wins. It also lets a
+// cluster start, in any order, after all its nodes were restored from copies.
 type MarkOutdated struct {
 	ID protocol.NodeID `json:"id"`
 }

@@ -197,8 +197,9 @@ func (s *Stream) continueWith(replicas []Replica, voter protocol.NodeID) {
 	s.Pinned = ""
 }
 
-// CanReplaceDisk says why a member can't come back with another data directory, or returns nil.
-// Before Release04 the catalog can't mark a sole voter as replaced, and an old log might lead.
+// CanReplaceDisk says why a member can't come back with another data directory, or returns nil. It
+// refuses if the member is some stream's only voter and not all nodes run release 0.4. The catalog
+// then can't record that the disk was replaced, so an outdated log on it could become the leader.
 func (s *State) CanReplaceDisk(node protocol.NodeID) error {
 	if s.Agreed() >= Release04 {
 		return nil

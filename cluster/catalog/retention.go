@@ -184,7 +184,7 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 func (s *Stream) Agrees(a Arguments) bool {
 	a.Others = s.Arguments.Others
 	a.Preset = s.Arguments.Preset
-	if !s.Arguments.InitialOffset.Given { // release 0.2 has dropped it, and RabbitMQ's folders lack it
+	if !s.Arguments.InitialOffset.Given { // streams from release 0.2 or from RabbitMQ's files have no record of it
 		a.InitialOffset = Number{}
 	}
 	return a == s.Arguments || a == s.AsDeclared()

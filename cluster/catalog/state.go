@@ -147,13 +147,14 @@ type Stream struct {
 	VHost       string            `json:"vhost"`
 	Name        string            `json:"name"`
 	Incarnation chunk.Incarnation `json:"incarnation"`
-	Arguments   Arguments         `json:"arguments"` // with the limits that were set; see InForce
+	Arguments   Arguments         `json:"arguments"` // includes limits that were set later, but not those of policies
 	Created     chunk.Timestamp   `json:"created"`
 	Creator     string            `json:"creator,omitempty"` // user name
 	// Declared are the arguments that it was created with, if they were changed
 	// since. It is never written to.
 	Declared *Arguments `json:"declared,omitempty"`
-	// Set names limits that were set on the stream. Read it with setLimits.
+	// Set names the retention limits that an operator has set on the stream. Releases before 0.3
+	// did not fill it, so read it with setLimits, which also detects their changes.
 	Set LimitSet `json:"set,omitzero" since:"4"`
 	// Policy and OperatorPolicy are those that govern it. They are kept here, so that an
 	// election's request (a fence) carries them to a node whose catalog lags.

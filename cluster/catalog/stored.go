@@ -11,7 +11,8 @@ import (
 // Invariants: First ≤ Next. The bucket's parts, the objects with the stream's chunks, have every
 // offset between them. No log start passes Next.
 type Stored struct {
-	// Since is the epoch in which saving began or was last resumed. Only then can First or Next fall.
+	// Since is the epoch in which saving began or was last resumed. First and Next never decrease
+	// while Since stays the same.
 	Since chunk.Epoch `json:"since"`
 	// First is where the stream begins. Its limits and trims raise it.
 	First chunk.Offset `json:"first,omitempty"`
@@ -92,7 +93,8 @@ func (s *Stream) beginEpoch(epoch chunk.Epoch) {
 	s.Leader = Leader{}
 }
 
-// SaveStreams begins to save existing streams. Each gets a new epoch, so no log start moves by older rules.
+// SaveStreams begins to save existing streams to the bucket. Each gets a new epoch, so that a
+// leader that has not heard of this can't go on deleting messages that are not uploaded yet.
 type SaveStreams struct {
 	Cluster string              `json:"cluster"`
 	Streams []chunk.Incarnation `json:"streams"`

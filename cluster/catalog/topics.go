@@ -74,7 +74,8 @@ func (s *State) TopicPermissionsOf(vhost, user string) iter.Seq[*TopicPermission
 }
 
 // AllowsKey reports whether a user may use a key of a topic exchange: Write to publish, and Read to
-// bind. Ask Allowed too.
+// bind. It checks only the topic permission, so the caller must also check the user's permission
+// for the exchange itself (State.Allowed).
 func (s *State) AllowsKey(vhost, user string, a Action, exchange, routingKey string) bool {
 	p, limited := s.TopicPermission(vhost, user, exchange)
 	return !limited || p.allows(a, routingKey)

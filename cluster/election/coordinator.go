@@ -117,7 +117,8 @@ func (c *Coordinator) Run(ctx context.Context) {
 	}
 }
 
-// setRunning opens or closes the inbox. Callers that still wait turn to the next leader.
+// setRunning opens or closes the inbox. It fails all waiting calls with ErrNotLeader, so that their
+// callers retry at the next leader of the metadata.
 func (c *Coordinator) setRunning(running bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -46,7 +46,8 @@ type Local struct {
 	View      func() *catalog.State
 	Addresses *identity.AddressBook
 	Presence  *identity.Presence
-	// Member returns an error for a node that may not take part.
+	// Member returns an error for a node that is not a member of the cluster. Gossip then ignores
+	// that node's announcements that it is alive.
 	Member func(protocol.NodeID) error
 	// DiskChanged, if set, receives the flags that have changed in the state of another node's disk.
 	DiskChanged func(disks.State)

@@ -65,7 +65,8 @@ func Open(dir string, node protocol.NodeID, join bool, streams int) (Identity, e
 	id, err := Load(dir)
 	switch {
 	case err == nil && id.Node != node && id.unused() && streams == 0:
-		// The cluster may have refused the first name. This is as good as a new directory.
+		// The directory was never used in a cluster, so it may take a new node name. An operator
+		// needs that if the cluster has refused the first name.
 		id.Node = node
 		id.Disk = NewID()
 		err = id.Write(dir)

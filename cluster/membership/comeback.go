@@ -23,7 +23,7 @@ import (
 // votes, metadata entries and messages that the node acknowledged in between. With its vote, a
 // minority could elect a leader and lose confirmed messages.
 //
-// So the node takes part in nothing until a majority knows it by this directory. If another
+// So the node does not start raft until a majority knows it by this directory. If another
 // directory has replaced this one, the node drops its metadata and joins again under a new disk
 // id. It keeps its streams' files, and the cluster keeps those replicas non-voting until they have
 // caught up (rules D1, D2 in replication/PROTOCOL.md).

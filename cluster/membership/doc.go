@@ -15,7 +15,7 @@
 //
 //   - A node is pledged to one founder at most. An empty node never founds a cluster alone
 //     while its settings name other nodes.
-//   - A data directory takes part in nothing until a majority confirms that it is the node's
+//   - A node does not start raft until a majority confirms that its data directory is its
 //     newest one.
 //   - A directory that another node knows to be an old copy is marked in the catalog before its
 //     replicas run (generation.go, outdated.go).

@@ -12,7 +12,8 @@ const (
 	// votersMax bounds raft's voters, because each one slows every change down. Further nodes
 	// receive the log without voting.
 	votersMax = 5
-	// votersMin voters can do without one of them. No vote is taken away below that number.
+	// votersMin is the smallest number of voters that survives the failure of one. No voter is
+	// demoted if fewer would remain.
 	votersMin = 3
 )
 

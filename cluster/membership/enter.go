@@ -29,8 +29,9 @@ const (
 	waitingEvery = 200 * time.Millisecond
 )
 
-// Enter waits until the leader has admitted this node and the node has caught up with the
-// catalog. It first finishes the founding of a new cluster, or a Recover.
+// Enter waits until the leader has admitted this node and the node has caught up with the catalog.
+// If this node is founding a cluster, or an operator has made it the only member after the majority
+// was lost, Enter first completes that in the catalog.
 func (l *Local) Enter(ctx context.Context) error {
 	id := l.Identity.Get()
 	if id.Founding {

@@ -31,7 +31,8 @@ const (
 	answerTimeout = 300 * time.Millisecond
 )
 
-// announcement is the request of MethodWho. Earlier releases send none, and ignore it.
+// announcement carries this node's generation in the request by which it asks a peer to identify
+// itself (MethodWho). Earlier releases neither send nor read it.
 type announcement struct {
 	Generation identity.Generation `json:"generation"`
 }
@@ -44,8 +45,9 @@ type gap struct {
 	begun         bool // this process has begun a generation
 }
 
-// begin records the step to a new generation. Only the first step leaves a gap. The step
-// after the catalog has marked the directory as outdated closes it.
+// begin records a step from one generation to the next. Only the first step after the node's start
+// sets the gap. settles means that the catalog has marked the directory as outdated. The gap is
+// then cleared, so that the same old copy is not detected again.
 func (g *gap) begin(from, to uint64, settles bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -89,8 +91,9 @@ func (l *Local) heard(from protocol.NodeID, body []byte) {
 	}
 }
 
-// advance begins a generation, and forgets the missed generations up to settled. It does nothing
-// while a node of an earlier release could not follow a catalog.MarkOutdated.
+// advance begins a generation, and forgets the missed generations up to settled. Unless settled is
+// set, it does nothing on a node that runs alone, or while a member's release is too old for the
+// command that marks a directory as outdated.
 func (l *Local) advance(settled uint64) {
 	if settled == 0 && (!l.Identity.Get().Together || l.Raft.View().Agreed() < catalog.Release04) {
 		return

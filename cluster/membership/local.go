@@ -181,8 +181,9 @@ const filesCheckEvery = time.Second
 // votes and entries at the next start.
 func (l *Local) WatchFiles(ctx context.Context) {
 	path := filepath.Join(l.Dir, identity.File)
-	// The identity must be missing twice. Somebody may be emptying the directory, and an identity
-	// without its raft store would block the next start.
+	// The identity file is rewritten only after two checks in a row have missed it. Somebody may be
+	// emptying the directory, and a rewritten identity without its raft store would block the next
+	// start.
 	missed := 0
 	for tick := time.Tick(filesCheckEvery); next(ctx, tick); {
 		if _, err := os.Lstat(path); err == nil {

@@ -98,9 +98,9 @@ func (m *Members) Removed() bool {
 	return !member || m.peers.forgotten.Load()
 }
 
-// NoMajority returns "" if a majority of raft's voters is up. Otherwise it names the missing
-// ones, and no stream can get a leader. A removed node misses nobody. NoMajority never waits for
-// raft, the disk or another node.
+// NoMajority returns "" if a majority of raft's voters is up. Otherwise it names the missing ones,
+// and no stream can get a leader. On a node that was removed from the cluster it always returns "".
+// NoMajority never waits for raft, the disk or another node.
 func (m *Members) NoMajority() string {
 	if m.c.Network == nil || !m.peers.entered.Load() || m.Removed() {
 		return ""

@@ -142,8 +142,10 @@ func (l *Local) markOutdated(ctx context.Context) error {
 	return err
 }
 
-// proposeMark passes over two refusals. A removed node learns of its removal when it registers. A
-// catalog from before the upgrade means that all nodes were put back that far.
+// proposeMark asks the catalog to mark a node as outdated, and ignores two refusals. If the catalog
+// lacks the node, it was removed, and learns that when it registers. If the catalog's version is
+// too old for the command, all nodes were restored to a state before the upgrade, and go on from
+// there.
 func (l *Local) proposeMark(ctx context.Context, node protocol.NodeID) error {
 	err := l.Raft.Do(ctx, &catalog.MarkOutdated{ID: node})
 	if errors.Is(err, catalog.ErrNodeMissing) || errors.Is(err, catalog.ErrOldMember) {

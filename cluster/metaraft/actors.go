@@ -48,9 +48,10 @@ func (r *Raft) serveOnBehalf(ctx context.Context, body []byte) (any, error) {
 	return handle(actor.With(ctx, q.By), q.Request)
 }
 
-// LogUnrecorded runs a change. If a user makes it and the catalog has no audit log yet, because a
-// member runs an older release, LogUnrecorded logs those that the bodies would cause. Propose does
-// that by itself, so only a change that the leader proposes needs this call.
+// LogUnrecorded runs a change that consists of the given commands. While a member runs an older
+// release, the catalog has no audit log, so LogUnrecorded writes a user's audit events to this
+// node's log instead. Commands that this node proposes are logged that way already. Only a change
+// that it asks the leader to propose needs this call.
 func (r *Raft) LogUnrecorded(ctx context.Context, change func(context.Context) error, bodies ...catalog.Body) error {
 	view, by := r.View(), actor.Of(ctx)
 	if by == (catalog.Actor{}) || view.KeepsEvents() {

@@ -38,7 +38,8 @@ const (
 	// The pause before a retry starts at retryFirst and doubles up to retryMost.
 	retryFirst protocol.Tick = 50
 	retryMost  protocol.Tick = 2_000
-	// deferral is the pause for a step that handoversMax or LearnersMax has put off.
+	// deferral is the pause before a step is tried again that had to wait because too many leaders
+	// were handing over, or too many learners were catching up on one node.
 	deferral protocol.Tick = 20
 )
 

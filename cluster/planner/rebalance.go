@@ -85,9 +85,10 @@ func (r *reconciler) startRebalance() {
 		return
 	}
 	e.ignoreYoung()
-	// Bytes come first, and small streams then even out the counts. A node below the mean would
-	// get back what it gives, and one above it would pass on what it gets. So such nodes take part
-	// only when nothing else is left to do.
+	// Even out the bytes first, and then the replica counts by moving small streams. Both passes
+	// move replicas only from nodes above the mean to nodes below it, because any other move tends
+	// to cause a second one. The last pass allows those other moves, once nothing else is left to
+	// do.
 	count := func(n *load) float64 { return n.replicas }
 	heavier, fuller := e.acrossTheMean(e.weight), e.acrossTheMean(count)
 	e.repeat(e.weight, e.spreader(func(from, to *load, x excess) bool { return x.fill > 0 && heavier(from, to) }))

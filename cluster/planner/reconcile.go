@@ -335,9 +335,10 @@ func (r *reconciler) candidates(g gap) (nodes []*catalog.Node) {
 	return nodes
 }
 
-// doWithout handles a replica on a lost node when no node is free. A voter that was about to leave
-// stays in its place. Otherwise a lost voter remains, since its node may return. A lost learner
-// goes, unless a voter would leave with it.
+// doWithout handles a replica on a lost node when no other node can take it. If a live voter was
+// about to be removed, that voter stays and the lost replica goes instead. Otherwise a lost voter
+// is kept, because its node may return. A lost learner is removed, unless a leaving voter that is
+// down still waits for it as its replacement.
 func (r *reconciler) doWithout(s *catalog.Stream, lost protocol.NodeID) {
 	awaited := false
 	for _, x := range s.Replicas {

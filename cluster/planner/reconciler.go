@@ -39,7 +39,8 @@ type Reconciler struct {
 	calmAt protocol.Tick            // when the nodes will have been unchanged for the delay
 	fit    map[protocol.NodeID]bool // whether each member is up and not drained
 	sizes  *Sizes
-	// recent is the catalog at recentAt. It becomes earlier after the delay.
+	// recent is the catalog as of recentAt. After the balancing delay it moves to the field
+	// earlier, which tells rebalancing which streams are old enough to move.
 	earlier, recent *catalog.State
 	recentAt        protocol.Tick
 	nodes           map[protocol.NodeID]spell

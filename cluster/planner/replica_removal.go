@@ -31,7 +31,8 @@ func (d *decider) move(s *catalog.Stream) {
 	}
 }
 
-// leaderRemoves tells whether a replica is left to Removals. Leaders of older releases lack that.
+// leaderRemoves tells whether the stream's leader, not the coordinator, proposes the removal of a
+// replica. It does so for demoted voters, once all members run release 0.4 or later.
 func (d *decider) leaderRemoves(r catalog.Replica) bool {
 	return r.Demoted() && d.state.Agreed() >= catalog.Release04
 }

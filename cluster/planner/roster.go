@@ -75,8 +75,9 @@ const (
 	Removed
 )
 
-// Fate also returns the stream, live or kept, or nil if it is neither. Both questions need
-// the same view: between two views, an undeleted stream would look as if it was purged.
+// Fate says whether this node should run a stream's replica, keep only its files, or remove it. It
+// also returns the stream, whether live or deleted and still kept, or else nil. It looks for both
+// in one view, because a stream that is undeleted between two views could be missed in both.
 func (r *Roster) Fate(view *catalog.State, i chunk.Incarnation) (Fate, *catalog.Stream) {
 	s, deleted := r.Stream(view, i), kept(view, i)
 	switch {

@@ -17,8 +17,9 @@ type FenceRequest struct {
 	Stream *catalog.Stream // as it was when the epoch was granted; Epoch is the one to promise
 }
 
-// Installation tells a replica that it leads, and what it inherits from the election. It
-// is idempotent. A repeat ends a handover (D4).
+// Installation tells a replica that it leads, and what it inherits from the election. It is safe to
+// repeat. A leader that gets it again cancels any handover in progress, because a new coordinator
+// would not finish that (D4).
 type Installation struct {
 	protocol.Assignment
 	Inheritance protocol.Inheritance
@@ -167,8 +168,9 @@ func (d *decider) clearLeader(s *catalog.Stream) {
 	}
 }
 
-// heir returns the node that the election after h should prefer, or "". The election ends a transfer,
-// so its target counts even if this coordinator has seen no handover.
+// heir returns the node that the election after h should prefer, or "". If this coordinator has
+// seen no handover, it prefers the target of an operator's pending transfer. Every election clears
+// that request, so it would otherwise be lost.
 func (h succession) heir(s *catalog.Stream) protocol.NodeID {
 	if h.to == "" && s.MayLead(s.Target) {
 		return s.Target
