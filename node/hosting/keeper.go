@@ -65,7 +65,8 @@ type Keeper struct {
 	discarding catalog.Deletion
 }
 
-// NewKeeper returns a Keeper. The cluster's view must be current.
+// NewKeeper returns a Keeper. This node's copy of the catalog must have caught up with the
+// metadata's leader.
 func NewKeeper(c KeeperConfig) *Keeper {
 	return &Keeper{c: c, started: time.Now(), held: map[catalog.Deletion]time.Time{}}
 }
@@ -114,8 +115,9 @@ func (k *Keeper) expire(ctx context.Context, list []*catalog.Deleted) error {
 	return err
 }
 
-// reportLost reports the copies that the journal remembers and the disk lacks. That also
-// covers a discard just before a crash.
+// reportLost tells the metadata about the copies that the node's journal lists but the disk lacks.
+// It compares the two on each call, so a copy is reported even if the node crashed right after
+// removing it.
 func (k *Keeper) reportLost(ctx context.Context, list []*catalog.Deleted) error {
 	report := &catalog.LoseCopies{Node: k.c.Cluster.Node()}
 	for _, d := range list {

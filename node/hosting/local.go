@@ -92,9 +92,9 @@ func (l *Local) Fence(q planner.FenceRequest) replication.FenceRequest {
 	return replication.FenceRequest{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch, Salvage: entry.Chosen}
 }
 
-// InstallOutcome turns a replica's answer to an installation (the news that it leads) into
-// the coordinator's. An installation may arrive twice. Any other refusal ends the epoch
-// (A5).
+// InstallOutcome translates a replica's answer to an installation (the news that it leads) for the
+// coordinator. An installation may arrive twice, so a refusal because the replica already leads
+// that epoch counts as success. Any other refusal makes the coordinator start a new epoch (A5).
 func (l *Local) InstallOutcome(i *planner.Installation, err error) error {
 	var refused *replication.RefusedError
 	switch {
@@ -144,8 +144,9 @@ func (l *Local) register(s *catalog.Stream) {
 	l.Propose(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeRegister, Node: l.Node, Registration: entry.Registration})
 }
 
-// noteSpent prepares a replica that has lost its files while it waited for a registration. Its journal
-// must name the one to replace, or no later one would pass for new.
+// noteSpent handles a replica that has lost its files while it waited for a new registration. Its
+// journal holds no registration number then, so noteSpent writes the catalog's current one there.
+// Without a number to compare with, the node could not recognize the next registration as new.
 func (l *Local) noteSpent(s *catalog.Stream) error {
 	if found := l.onDisk(s.Incarnation); found.Files || found.Registration != protocol.Unregistered {
 		return nil
@@ -193,8 +194,8 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 // bucket.local_max_bytes is divided at least. An age is divided likewise.
 const localUnits = 4
 
-// boundLocally adds the local limits of a stream in tiered storage. Only whole units leave the disk,
-// so the limits also shorten those.
+// boundLocally adds the local limits of a stream in tiered storage. Retention deletes only whole
+// units from the disk, so boundLocally also lowers the size and age at which a new unit begins.
 func boundLocally(s *replication.Settings, b *config.Bucket) {
 	s.LocalBytes = b.LocalMaxBytes
 	s.LocalAge = b.LocalMaxAge

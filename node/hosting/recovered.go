@@ -12,8 +12,9 @@ import (
 // It must not serve them, because their offsets are used again. Its files go to quarantine, where
 // an operator can still read them.
 
-// diverged reports whether the replica has stopped because of chunks that a recovery has given up.
-// Any other replica that stops so has met a fault, and keeps its log (B6).
+// diverged reports whether the replica has stopped because it holds committed chunks that a
+// recovery has given up. If a log conflicts with its leader's and no recovery explains that, the
+// cause is a fault. diverged then returns false, so that the replica keeps its log (B6).
 func (h *Host) diverged(s *catalog.Stream) bool {
 	entry, _ := s.Replica(h.local.Node)
 	if s.Recovered == 0 || !entry.NonVoting {

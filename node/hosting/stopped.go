@@ -34,8 +34,9 @@ func (*missingFolder) Unwrap() error { return segstore.ErrMissing }
 // steadyAfter is how long a restarted replica must run before it leaves the list.
 const steadyAfter = time.Second
 
-// record adds a replica and reports whether that is worth a log line. A disk that fails
-// every write stops the replica after each restart for the same reason.
+// record adds a replica and reports whether that is worth a log line. It is not if the replica has
+// stopped again soon for the same reason. Otherwise a disk that fails every write would cause a
+// line at each restart.
 func (s *Stopped) record(i chunk.Incarnation, name string, why error) (news bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
