@@ -38,7 +38,8 @@ type expirer struct {
 // only the bucket holds.
 type expiry struct {
 	retryAt time.Time // zero unless the last attempt has failed
-	// void is a trim that does not apply, because younger messages have its offsets by now; see retention.Trim.
+	// void is an operator's trim that must be ignored, because its offsets have since been reused for younger
+	// messages.
 	void retention.Trim
 }
 

@@ -80,8 +80,9 @@ func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chu
 	return yield(&c, err) && err == nil
 }
 
-// Totals returns the running totals of bytes and messages at an offset, or those at the stream's start if
-// the log can't tell. The stream then seems too large until a part (an uploaded file of chunks) expires.
+// Totals returns the running totals of bytes and messages at an offset. If the log can't supply them, it returns the
+// totals at the stream's start. The messages before the offset then still count towards the stream's size, until a
+// part (an uploaded file of chunks) expires.
 func (l replicaLog) Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals {
 	if totals, ok := l.totalsAt(stored, at); ok {
 		return totals

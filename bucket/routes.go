@@ -179,7 +179,8 @@ type Resume struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Damaged are keys that a verification has named.
 	Damaged []string `json:"damaged,omitempty"`
-	// Accepted are the changes of a dry run. If they are given, no stream gives up more.
+	// Accepted are the changes of a dry run that the operator has confirmed. If they are given, the resume discards
+	// no more of any stream than they show.
 	Accepted []saving.Change `json:"accepted,omitzero"`
 }
 

@@ -57,7 +57,8 @@ type Service struct {
 	past   *history.Service
 }
 
-// NewHistory returns the reader of the bucket. It completes c by a store from Open, and by its share of bucket.memory.
+// NewHistory returns the service that reads old messages from the bucket. store comes from Open, and may be nil. The
+// service gets the share of memoryBytes that uploads don't use.
 func NewHistory(ctx context.Context, c history.Config, store *objects.Client, memoryBytes int64) *history.Service {
 	c.MemoryBytes = memoryBytes - memoryBytes/uploadsPart
 	if store != nil {
@@ -162,7 +163,7 @@ type flushed struct {
 	Starting bool   `json:"starting,omitempty"`
 }
 
-// lags implements saving.Config.Lags.
+// lags asks all running nodes how far the uploads of their streams are behind.
 func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 	var group sync.WaitGroup
 	var mu sync.Mutex

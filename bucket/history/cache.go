@@ -115,7 +115,7 @@ func (c *cache) allot(p *pace, now time.Time) (ahead, load int64) {
 	return ahead, load
 }
 
-// find returns nil if no known block has an offset. hint may be nil.
+// find returns the cached block with the wanted chunk, or nil. It looks first in the part hint, which may be nil.
 func (c *cache) find(l label, hint *part, w want) *block {
 	if w.since > 0 {
 		return nil // a reader that seeks a time needs a search to find the part

@@ -104,7 +104,9 @@ func (c *cursor) take(q *segstore.Demand) error {
 	w, now := c.wants(q), time.Now()
 	b := cache.find(label, c.part, w)
 	if b != nil && c.block == nil {
-		c.pace = b.pace // a backup opens a new Reader for each batch
+		// A new cursor inherits the reading speed that the block has recorded. A backup opens a new Reader for each
+		// batch, and would otherwise start slowly each time.
+		c.pace = b.pace
 	}
 	ahead, loadBytes := cache.allot(&c.pace, now)
 	if b == nil {

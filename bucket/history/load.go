@@ -219,7 +219,8 @@ func (l *load) add(c *archive.Chunk, space []byte) {
 	l.filled += head + len(c.Data)
 }
 
-// encodeMarks reverses backup.ChunkOf. It reports whether the trailer has all of the chunk's marks.
+// encodeMarks encodes a saved chunk's marks into l.trailer, in the format of the log. It reports whether the trailer
+// has all of the chunk's marks.
 func (l *load) encodeMarks(c *archive.Chunk) bool {
 	l.trailer = l.trailer[:0]
 	for _, m := range c.Marks {

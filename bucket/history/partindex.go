@@ -24,7 +24,8 @@ const (
 	pageKeysMax = 1000 - spareKeys
 	// spareKeys more are listed, because a late upload sorts before the longer part that is read in its place.
 	spareKeys = 8
-	// listedMax parts may be added before those without blocks are forgotten. So the memory does not grow with a history.
+	// listedMax is how many parts may be added before the cache forgets those of which it holds no block. That keeps
+	// the memory independent of the length of a stream's history.
 	listedMax = 1024
 	// seekPointsMax bounds the remembered seek points of a part.
 	seekPointsMax = 128
@@ -84,7 +85,8 @@ func (x *partIndex) after(o chunk.Offset) int {
 	return at
 }
 
-// holding returns the part of the highest epoch with an offset, or nil. x may be nil. Parts may overlap, so the first after the offset need not hold it.
+// holding returns the part that contains offset o, or nil. x may be nil. Parts may overlap, so it checks all that end
+// after o, and takes the one with the highest epoch.
 func (x *partIndex) holding(o chunk.Offset) (best *part) {
 	if x == nil {
 		return nil
@@ -146,7 +148,8 @@ func (p *part) remember(at seekPoint) {
 // errMissing means that the store has answered, and has no sound part with an offset.
 var errMissing = errors.New("no part in the bucket has it")
 
-// locate returns the part with an offset. The log starts at or after below.
+// locate returns the part that contains offset o, and lists the bucket if that part is not cached. below is a lower
+// bound for the start of the local log.
 func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, below chunk.Offset) (*part, error) {
 	known := func() *part {
 		c.mu.Lock()
@@ -187,9 +190,10 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 	return nil, fmt.Errorf("offset %d: %w", o, errMissing)
 }
 
-// settled leaves out the parts of a page that an unlisted one may outrank (replace by a higher epoch)
-// later: those at the end of a full page, and those that reach into the log. It also leaves out those that
-// a listed one outranks, because the part index may lack that one. The part to read for an offset stays.
+// settled returns the parts of a listed page that are safe to cache. Where parts overlap, the one with the highest
+// epoch must be read. So settled drops a part that a listed one of a higher epoch overlaps. It also drops those that
+// an unlisted one may overlap: the last parts of a full page, and those that reach into the local log. It always
+// keeps the part from which offset o must be read.
 func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
 	holder, _ := layout.Holder(parts, o)
 	for i, p := range parts {

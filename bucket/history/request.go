@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// waitTimeout is how long a reader waits for a block. The relay of package route waits longer for its source.
+	// waitTimeout is how long a reader waits for a block. A node that reads the stream through this one (package
+	// route) waits longer than that.
 	waitTimeout = 20 * time.Second
 	// attemptsMin attempts must fail before the node reports a store error that may be temporary.
 	attemptsMin = 3
@@ -168,8 +169,8 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 		if err != nil {
 			return nil, err
 		}
-		// The search does not see gaps, so the part that follows is found by its offset. Without one, the
-		// Reader gets the last chunk, and goes on from there.
+		// The search does not notice missing parts, so the next part is looked up by its offset, which reveals a gap.
+		// If no part follows, step back by one offset: the Reader then gets the last chunk, and continues from there.
 		if next.Offset == 0 && last.Offset > w.from {
 			last.Offset--
 		}

@@ -44,7 +44,8 @@ func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.I
 		if !more || len(parts) == 0 {
 			break
 		}
-		// Halve the rest until about a page is left. Two neighbours tell whether the second one passes.
+		// Bisect the remaining range until about a page is left. Each step lists two neighbouring parts, because
+		// testing the second one needs its start, which the first one's key supplies.
 		for page, high := last.Offset-began, below; high > last.Offset && high-last.Offset > page; {
 			middle := last.Offset + (high-last.Offset)/2
 			pair, _, err := listAll(ctx, folder, stream, middle, 2)
@@ -99,7 +100,8 @@ type oldestPart struct {
 	end   retention.Mark
 }
 
-// Search implements replication.History.
+// Search returns the end of the last part between from and below for which passes is true, or from if there is none.
+// It implements replication.History.
 func (h *Stream) Search(ctx context.Context, from retention.Mark, below chunk.Offset, passes retention.Passes) (retention.Mark, error) {
 	s := h.known()
 	if o := h.oldest.Load(); o != nil && o.label == labelOf(s) && o.from == from.Offset && !passes(from, o.end) {

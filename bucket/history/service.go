@@ -63,7 +63,7 @@ type Service struct {
 
 // failure is the last error that a stream's readers have met.
 type failure struct {
-	since  chunk.Epoch // the stream's Stored.Since at that time
+	since  chunk.Epoch // the epoch in which the stream's saving had last begun or resumed
 	from   chunk.Offset
 	err    error
 	at     time.Time
@@ -177,7 +177,8 @@ func (h *Stream) mayBeSaved(s *catalog.Stream) bool {
 	return !s.Saved() && s.Epoch < h.promised && (config.Store != nil || config.Bucket() != nil)
 }
 
-// First implements segstore.History. This node's catalog may be behind, so it does not matter where the parts seem to end.
+// First returns the stream's first offset in the bucket, or the highest possible offset if the stream is not saved.
+// It does not check where the catalog says that the uploads end, because this node's catalog may be behind.
 func (h *Stream) First() chunk.Offset {
 	if s := h.known(); s.Saved() {
 		return s.Stored.First
@@ -188,7 +189,8 @@ func (h *Stream) First() chunk.Offset {
 // Open implements segstore.History.
 func (h *Stream) Open() segstore.Cursor { return &cursor{stream: h} }
 
-// Saved implements replication.History.
+// Saved returns the range of the stream that the bucket holds, for local retention. ok is false if the stream is not
+// saved.
 func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	s := h.known()
 	if !s.Saved() {
@@ -213,8 +215,9 @@ func firm(s *catalog.Stream, b *catalog.Bucket) bool {
 	return b.Halt == "" && s.Stored.Halt == "" && compared && !flawed && !unlisted
 }
 
-// Empty reports whether the bucket has no part of a saved stream. A log that starts later is then older
-// than its saving. While saving is halted that is not known, because the catalog may have lost changes.
+// Empty reports whether the bucket has no part of a saved stream. If the log of such a stream starts later than the
+// catalog says, the earlier messages were deleted before saving began. Empty is false while saving is halted, because
+// the catalog may then have lost its record of some parts.
 func Empty(s *catalog.Stream, b *catalog.Bucket) bool {
 	return s.Stored.First == s.Stored.Next && s.Stored.Halt == "" && b != nil && b.Halt == ""
 }

@@ -160,7 +160,8 @@ func ParseClaim(key string) (catalog.Claim, bool) {
 	return c, c.Random != 0 && ClaimKey(c) == key
 }
 
-// fields reads the numbers between hyphens. A bad one reads as 0, so the key is not written the same way again.
+// fields reads the numbers between the hyphens of a key. A malformed number reads as 0. Formatting the result then
+// gives a different key, which shows that the key is invalid.
 type fields struct{ rest string }
 
 func fieldsOf(text string) *fields { return &fields{text} }

@@ -37,8 +37,9 @@ func (l *Log) agrees(s *catalog.Stream, next chunk.Offset, digest chunk.Digest) 
 	return next < l.First || next <= s.Origin.FirstOffset || found && own == digest
 }
 
-// Differs returns why a new leader must not add to a stream's objects, or "". o need only hold the
-// last recorded restore point, and the keys after it and after Stored.Next.
+// Differs returns why a new leader must not add to a stream's objects, or "". o need not be complete. It must hold
+// the restore points from the last recorded one on, and the parts after the recorded end of the uploads
+// (Stored.Next).
 func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	stored := &s.Stored
 	_, boundary := l.Digests[stored.Next]
@@ -154,9 +155,10 @@ func storedFrom(s *catalog.Stream, parts []Part, first chunk.Offset) catalog.Sto
 	return stored
 }
 
-// Straddler returns a recorded part that contradicts the log, and is the only one with the offsets
-// directly before the log's start. The log has lost its end, so those offsets are still the stream's.
-// A shorter copy of the part saves the history.
+// Straddler returns a recorded part that begins before the log and contradicts it further on, if no matching part
+// reaches the log's start. That happens when the log has lost its end. The part's messages before the log's start are
+// still valid, so the caller uploads a shortened copy. Otherwise there would be a gap, and all older messages would
+// be given up.
 func (o *Objects) Straddler(s *catalog.Stream, l *Log) (straddler Part, found bool) {
 	for _, p := range o.Parts {
 		switch {

@@ -20,8 +20,8 @@ import (
 // claimAttempts bounds the retries when a running cluster replaces its claim between our list and our read.
 const claimAttempts = 3
 
-// readClaim returns the newest claim's statement. Call it before any other list, which then has all that
-// the statement names. Errors: *Damage, ErrStore.
+// readClaim returns the newest claim's statement. Call it before listing other objects. An earlier list could lack
+// objects that the statement names, and they would seem to have vanished. Errors: *Damage, ErrStore.
 func (s *Source) readClaim(ctx context.Context) (statement *saving.Statement, _ error) {
 	for range claimAttempts {
 		l, err := s.list(ctx, layout.ClaimsPrefix)
@@ -60,7 +60,8 @@ func (st *State) loadClaim(ctx context.Context) error {
 	return err
 }
 
-// judgeManifests sets Complete. It returns a Damage if the wanted manifest has vanished.
+// judgeManifests sets st.Complete, the time up to which the saved definitions are known to be complete. It returns a
+// Damage if the claim names a manifest newer than last, and the restore may need that vanished manifest.
 func (st *State) judgeManifests(last layout.Manifest) error {
 	stated := st.claim.Manifest
 	st.Complete = last.Time
@@ -72,7 +73,8 @@ func (st *State) judgeManifests(last layout.Manifest) error {
 	return nil
 }
 
-// judge sets Complete, Deleted and what has vanished.
+// judge compares a stream's last restore point with the claim. It records in p up to which time the stream is
+// complete, whether it was deleted, and whether a restore point that the claim names has vanished.
 func (p *Plan) judge(claim *saving.Statement) {
 	stated, live := claim.Streams[p.Stream]
 	var last layout.RestorePoint

@@ -160,8 +160,8 @@ func lastIndex[T any](list []T, is func(T) bool) int {
 	return -1
 }
 
-// manifestLagMillis is how long manifests may have failed while restore points were written.
-// Otherwise a manifest names a new stream after the next bucket.interval.
+// manifestLagMillis is how long a new stream may have restore points before a manifest names it. That normally takes
+// one bucket.interval, but the uploads of manifests may have failed for a while.
 const manifestLagMillis = 10 * 60 * 1000
 
 // unnamed sorts the streams that existed by a time, and that a manifest does not name. Those that

@@ -30,8 +30,8 @@ const (
 	EarlierRestorePoint Basis = iota
 	// NewStream had no restore point yet. Its consumers begin at its first message.
 	NewStream
-	// LaterRestorePoint is the oldest restore point, because the earlier ones have expired and were
-	// deleted. Its state is moved back.
+	// LaterRestorePoint is the oldest restore point, because the earlier ones have expired and were deleted. It is
+	// newer than the wanted time, so the restore rewinds its stored offsets and sequences.
 	LaterRestorePoint
 	// NoRestorePoint leaves only the publishing ids in the parts, the uploaded files of chunks.
 	NoRestorePoint

@@ -25,7 +25,8 @@ type pass struct {
 	last, dropped *archive.Chunk
 }
 
-// Scan is archive.Scan for a stream in a bucket. Errors: *Damage, ErrStore, those of visit.
+// Scan reads and checks the planned objects, passes the wanted chunks to visit, and returns the stream's state.
+// Errors: *Damage, ErrStore, those of visit.
 func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	s := &pass{Plan: p, visit: visit, state: new(archive.Contents)}
 	p.Lost = nil

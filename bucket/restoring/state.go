@@ -109,8 +109,8 @@ func (s *Source) State(ctx context.Context, q Query) (*State, error) {
 	return st, err
 }
 
-// Outline is State for a reader of a few streams. It knows only what the manifest says, and its
-// plans list their own objects.
+// Outline is a cheaper form of State, for a caller that reads few streams. It lists only the manifests, so it misses
+// streams that the manifest does not name. Each stream's objects are listed when its Plan is made.
 func (s *Source) Outline(ctx context.Context, q Query) (*State, error) {
 	st, err := s.newState(ctx, q, layout.ManifestsPrefix)
 	if err != nil {
@@ -280,7 +280,8 @@ func (st *State) describe(ctx context.Context, streams []chunk.Incarnation) (fou
 	return found, nil
 }
 
-// add takes a stream that is newer than the manifest. It replaces its namesake, unless a restore of that has begun.
+// add adds a stream that was created after the manifest. It replaces an older stream of the same name, unless an
+// earlier run has begun to restore that one.
 func (st *State) add(stream Stream) {
 	f, vhost, name := st.Definitions, stream.VHost, stream.Name
 	if at := slices.IndexFunc(st.Streams, func(s Stream) bool { return s.VHost == vhost && s.Name == name }); at >= 0 {

@@ -60,7 +60,9 @@ func (l *lease) watch() {
 	l.began = time.Now()
 }
 
-// firstClaimWaitMax covers the first claim at the default interval. A trim or a deletion that must free a disk waits no longer.
+// firstClaimWaitMax bounds how long a trim or a deletion waits for the process's first claim, so that the messages
+// can be saved first. It is enough at the default interval. The wait is bounded because the operator may need to free
+// a disk.
 const firstClaimWaitMax = 2 * time.Minute
 
 // starting reports whether the process still expects its first claim, which takes up to one and a half intervals.

@@ -59,7 +59,7 @@ type job struct {
 	backlog        bool      // the last round has left full parts
 	paid           bool      // a full part was uploaded since the last restore point, which exempts the next from the budget
 	doomed         time.Time // since when a new limit waits for a round
-	warned         uint64    // termsOf the limits whose loss was logged since the last restore point, or 0
+	warned         uint64    // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
 	waiters        []chan<- error
 	running        bool
 	failures       int
@@ -261,8 +261,9 @@ func (j *job) obstacle(barred error) error {
 	return j.err
 }
 
-// expires reports whether Stored.First should rise now. A trim or a new limit may be a mistake, so it
-// first lets a round save what it deletes. Its timeout begins when the process is no longer starting.
+// expires reports whether the stream's first offset in the catalog should rise now, which deletes messages. A trim or
+// a new limit may be a mistake. So if one would delete unsaved messages, expires first gives a round up to
+// SaveTimeout to upload them. That time does not run while the process waits for its first claim.
 func (j *job) expires(now time.Time, barred error) bool {
 	stored := &j.stream.Stored
 	unsaved := j.progress.Expired > max(stored.First, stored.RestorePoint.Next) && j.terms != stored.RestorePoint.Terms

@@ -26,7 +26,8 @@ type Resume struct {
 	Dry bool `json:"dry"`
 	// Damaged are keys that `bucket verify --read` has named. They are read again before they are given up.
 	Damaged []string `json:"damaged,omitempty"`
-	// Accepted, unless nil, is the dry run that the operator has confirmed. No stream gives up more.
+	// Accepted, unless nil, is the dry run that the operator has confirmed. The resume discards no more of any stream
+	// than that run has shown.
 	Accepted []Change `json:"accepted,omitzero"`
 
 	// Ref, URL and Claims are what the metadata's leader has seen. Claims are the objects by which a
@@ -70,7 +71,8 @@ var ErrNotHere = errors.New("this node does not see the cluster's bucket")
 // resumeAttempts bounds the plans for a stream whose start keeps moving.
 const resumeAttempts = 5
 
-// BeginResume completes a request. Errors: *BusyError, ErrNotHere.
+// BeginResume fills in r with what the metadata's leader sees of the bucket. It returns a *BusyError while another
+// cluster may still be using the folder, and ErrNotHere if this node can't use the folder.
 func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 	view, err := s.readable(ctx)
 	if err != nil {
@@ -94,7 +96,8 @@ func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 	return nil
 }
 
-// sameStore checks that this node sees what the metadata's leader has seen. An empty folder would make it give everything up.
+// sameStore checks that this node reaches the same folder as the metadata's leader. If its settings led to an empty
+// folder, the resume would take all of its streams' saved messages for lost.
 func (s *Service) sameStore(ctx context.Context, r *Resume) (*catalog.State, error) {
 	view, err := s.config.current(ctx)
 	if err != nil {
@@ -243,8 +246,9 @@ func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation, acce
 	return s.config.do(ctx, &catalog.ResumeStream{Stream: i, Epoch: stream.Epoch, First: stream.Stored.First, Next: stream.Stored.Next, Stored: plan.Stored})
 }
 
-// planResume takes its restore point after the list, so the log has all that its own uploads have.
-// Unless dry is set, it may upload a part (a file of chunks); see shorten.
+// planResume compares a stream's listed objects with its log, and plans the resume. It reads the log's state only
+// after the listing, so that no upload from this log can seem to be ahead of it. Unless dry is set, it may upload a
+// shortened copy of a part (a file of chunks).
 func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects, folder objects.Store, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
 	log := s.config.Log(i)
 	if log == nil {

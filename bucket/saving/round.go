@@ -103,8 +103,8 @@ func (r *round) record(ctx context.Context, step catalog.StoreStep) error {
 	return r.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}})
 }
 
-// halt stops the stream's uploads. The catalog refuses that if another leader has caused the
-// difference between the log and the bucket.
+// halt records in the catalog that the stream's uploads must stop. The catalog refuses that if this leader's epoch is
+// over, because a newer leader's uploads may explain why the log and the bucket differ.
 func (r *round) halt(ctx context.Context, why string) error {
 	if err := r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Halt: why}); err != nil {
 		return err
@@ -143,8 +143,9 @@ func (r *round) begin(ctx context.Context) error {
 	return cmp.Or(r.record(ctx, step), errAgain)
 }
 
-// StartOf returns the step for a stream whose log starts later than the catalog says, and that has no recorded part.
-// The stream is older than its saving, unless a recovery of the cluster has made the catalog forget its parts.
+// StartOf returns the catalog change for a stream that has no recorded part, and whose log starts later than the
+// catalog says. Normally the earlier messages were deleted before saving began. But a recovery of the cluster may
+// also have made the catalog forget parts that the bucket still has.
 func (s *Service) StartOf(ctx context.Context, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
 	if now, exists := s.config.Metadata.View().Incarnation(stream.Incarnation); !exists || now.Stored != stream.Stored {
 		return catalog.StoreStep{}, nil // that change may have moved the log's start
@@ -192,7 +193,8 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 	return view, s, point, nil
 }
 
-// compare runs before a leader's first upload. The log may come from an old copy, whose offsets the bucket has for other messages.
+// compare checks the log against the bucket before a leader's first upload, and halts the uploads if they differ. A
+// log from an old copy of the data directory may have reused offsets under which the bucket holds other messages.
 func (r *round) compare(ctx context.Context) error {
 	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil || r.compared {
 		return err
@@ -301,8 +303,9 @@ func (r *round) put(ctx context.Context, key string, data []byte) error {
 	return r.config.folder(r.bucket).Put(ctx, key, data)
 }
 
-// description has the restore point's time. So a part that is uploaded again gets a new key, and a late deletion
-// of the old one can't take it.
+// description returns the stream's description for this round's files. It includes the restore point's time, so a
+// part that a later round uploads again gets another checksum and key. A delayed deletion of the old key then can't
+// remove the new part.
 func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
 	d.Time = time.UnixMilli(int64(r.restorePoint.Time)).UTC()

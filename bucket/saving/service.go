@@ -115,7 +115,7 @@ type Config struct {
 	Describe func(*catalog.Stream) *archive.Description
 	// Manifest returns the definitions and the saved streams, without a time.
 	Manifest func(*catalog.State) (*archive.Manifest, error)
-	// Lags joins Service.Lags of all nodes that answer before ctx ends.
+	// Lags returns how far each stream's uploads are behind, from all nodes that answer before ctx ends.
 	Lags func(ctx context.Context) []Lag
 	// Now returns the cluster's time. It only labels manifests and claims.
 	Now    func() chunk.Timestamp

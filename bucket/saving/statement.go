@@ -111,7 +111,8 @@ func (s *Service) Lags() (lags []Lag) {
 	return lags
 }
 
-// statement prepares the next claim. It keeps the held claim's entries that no leader reports.
+// statement prepares the content of the next claim. If a stream's leader does not report, the time up to which that
+// stream is complete is copied from the current claim.
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
 	defer cancel()

@@ -38,7 +38,8 @@ type Finding struct {
 // (files of chunks) is corrupt. `bucket resume` must then read the objects.
 const DamageHalt = "bucket verify has found a damaged part"
 
-// damagedKeyMark precedes the part's key at the end of such a reason. So no resume overlooks the part.
+// damagedKeyMark precedes the damaged part's key at the end of a halt's reason. The key is recorded there so that a
+// resume finds the part even if the operator does not name it.
 const damagedKeyMark = ", at the key "
 
 // pageTime is how long one page reads, so that no proxy ends the call.
@@ -156,8 +157,9 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 	return nil
 }
 
-// haltFor halts a stream, which keeps local retention from deleting the last good copy of a
-// damaged part. A finding would not last, because the next sweep reads no bytes.
+// haltFor halts a stream, which keeps local retention from deleting the last good copy of a damaged part. Recording
+// only a finding would not be enough: the next sweep replaces the findings, and misses the damage because it reads
+// only keys.
 func (s *Service) haltFor(ctx context.Context, key string) error {
 	part, isPart := layout.ParsePart(key)
 	if !isPart {
