@@ -128,8 +128,9 @@ func (o storedOffsets) text(reference string) string {
 	}
 }
 
-// retention names what goes after the promotion. A mirror keeps all that its source has, and RabbitMQ
-// never deletes its newest segment.
+// retention adds a finding for the messages that retention would delete right after the promotion, and reports
+// whether max-age is lifted to keep them. A mirror can exceed its limits because it keeps all that its source has,
+// and RabbitMQ never deletes its newest segment.
 func (a *streamAudit) retention() (lifts bool) {
 	at, g := qualifiedNameOf(a.stream), a.going
 	liftable := a.goingLifted.messages < g.messages

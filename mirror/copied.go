@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// digestLength is that of one reference in catalog.Mirror.References.
+	// digestLength is the length of the hash under which the catalog records one copied consumer name.
 	digestLength = 8
 	// recordTimeout bounds the pause in copying while the metadata has no majority.
 	recordTimeout = 2 * time.Second
@@ -66,7 +66,8 @@ func (c *copiedReferences) digests() string {
 	return list.String()
 }
 
-// recordReferences notes the references of offsets that are about to be stored. A failure only delays the record.
+// recordReferences records in the catalog the consumer names whose offsets are about to be copied. If that fails,
+// copying continues and a later call tries again.
 func (w *worker) recordReferences(ctx context.Context, changes []replication.TrackingChange) {
 	c := &w.copied
 	for _, change := range changes {

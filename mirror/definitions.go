@@ -45,7 +45,8 @@ type changes struct {
 	// bindings to anything but mirrors and exchanges.
 	file         definitions.File
 	mark, unmark []catalog.Item
-	// deletions are in the order of catalog.ItemKinds. They leave out what goes with a user or an exchange.
+	// deletions are sorted by kind, as catalog.ItemKinds lists the kinds. They omit the items that are deleted anyway
+	// together with their user or exchange.
 	deletions []catalog.Item
 	suspicion string // a sign that the source has lost its metadata
 	// leftOut has the source's queues that are no streams, and the streams that a failback leaves behind.
@@ -142,8 +143,9 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 	return list
 }
 
-// live names the virtual hosts with promoted streams (former mirrors that now take publishers), and
-// their users. Applications run there, and an operator may now take their rights away on the source.
+// live names the virtual hosts with promoted streams (former mirrors that now take publishers), and their users.
+// Applications already depend on these here. An operator may now revoke their rights on the source, and the feed must
+// not copy that change.
 type live struct{ vhosts, users map[string]bool }
 
 func liveOf(view *catalog.State, f *catalog.Feed) live {
@@ -159,7 +161,8 @@ func liveOf(view *catalog.State, f *catalog.Feed) live {
 	return l
 }
 
-// needs reports whether the feed must leave an item as it is. Routes follow the rules of their streams.
+// needs reports whether an item belongs to a live virtual host or user, so that the feed must not change it.
+// Exchanges and bindings are excepted, because what happens to them depends on the streams that they lead to.
 func (l live) needs(i catalog.Item) bool {
 	if i.VHost == "" {
 		return l.users[i.User()]
@@ -252,7 +255,8 @@ func whyWait(deletions []catalog.Item, suspicion string) string {
 	return suspicion
 }
 
-// itemsOf lists the definitions of a whole cluster as catalog.State.Items would after a complete import.
+// itemsOf lists the entries of a definitions file in the form in which the catalog would list them after a complete
+// import, so that the two lists can be compared.
 func itemsOf(file *definitions.File) (list []catalog.Item) {
 	add := func(kind catalog.ItemKind, vhost, name, part string) {
 		list = append(list, catalog.Item{Kind: kind, VHost: vhost, Name: name, Part: part})

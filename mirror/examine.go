@@ -181,7 +181,8 @@ func (p *promotion) compared(at time.Time) {
 	}
 }
 
-// report judges the findings. A rehearsal leaves out those that the demotion will end.
+// report returns the findings, each with its effect on the promotion. A rehearsal of a switchover omits those that
+// arise only because the source is still writable, since the real switchover makes it read-only first.
 func (p *promotion) report() *Promotion {
 	list := slices.DeleteFunc(slices.Clone(p.findingList), func(f Finding) bool {
 		return p.purpose == toRehearse && slices.Contains([]Kind{KindChanging, KindOffsets, KindPublisher, KindWritable}, f.Kind)
@@ -265,7 +266,8 @@ func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer aud
 	return auditAnswer{Findings: a.run(), At: a.there.at, Fresh: a.clients != nil, Trims: a.trims()}, err
 }
 
-// askSource gives an audit the source's definitions and clients. If it is forced, the last reading may do.
+// askSource reads the source's definitions and clients into an audit. If the source does not answer and the promotion
+// is forced, it uses the definitions that this node read last.
 func (s *Service) askSource(ctx context.Context, a *audit, forced bool) (err error) {
 	s.mu.Lock()
 	state := s.feed(a.feed)

@@ -182,8 +182,8 @@ func (a adoption) released(view *catalog.State) bool {
 	return !ok || idOf(now) != idOf(a.feed) || now.Released(a.stream.VHost, a.stream.Name)
 }
 
-// mirror finds or creates the mirror. A new one has no feed yet, so it gets its limits before any
-// message.
+// mirror finds or creates the mirror. A new mirror is not attached to the feed yet, so that the caller can set its
+// retention limits before any message is copied.
 func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.Stream, created bool, _ error) {
 	if a.released(view) {
 		return nil, false, errReleased

@@ -30,7 +30,8 @@ type Finding struct {
 	Text     string   `json:"text"`
 	// Accept is the flag with which a promotion goes on in spite of it.
 	Accept string `json:"accept,omitempty"`
-	// LiftHelps means that Request.LiftMaxAge would keep some of the messages.
+	// LiftHelps means that promoting with --lift-max-age would keep some of the messages that retention would
+	// otherwise delete.
 	LiftHelps bool `json:"lift_helps,omitempty"`
 }
 

@@ -31,7 +31,8 @@ type holePlan struct {
 
 const reusesOffsets = "; new messages reuse the offsets of those that were not copied, so restart the consumers"
 
-// planHole decides where a promoted stream continues. Without a new hole it keeps that of its source.
+// planHole decides where a promoted stream continues. If the promotion leaves no new hole, the stream still keeps the
+// holes of its source that it has reached.
 func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holePlan) {
 	holes, ok := s.Holes.Reached(q.Next), true
 	switch {
@@ -53,8 +54,9 @@ func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holeP
 	return plan
 }
 
-// undoesDemotion reports whether a stream's promotion only takes its demotion back. After a switch
-// the other site has given out further offsets, unless that switch itself says otherwise.
+// undoesDemotion reports whether a promotion only makes a demoted (read-only) original writable again, so that it
+// needs no hole. If a switchover demoted the stream, the other cluster may have used further offsets. The result is
+// then true only if that switchover is undoing itself (bySwitch).
 func undoesDemotion(s *catalog.Stream, bySwitch bool) bool {
 	return s.Mirror.Demoted && (bySwitch || !s.Mirror.Switched)
 }

@@ -46,7 +46,8 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 	})(r)
 }
 
-// inspect fills in a mirrorState's Inspection and Lift. It asks the source until asking ends.
+// inspect audits one mirror. It records in m the findings, and whether the promotion lifts max-age. The context
+// asking bounds only the requests to the source.
 func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error) {
 	in := m.Inspection
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}

@@ -30,10 +30,12 @@ const (
 	usersMax = 100
 	// dialsPerAddress lets a load balancer lead to each node in turn.
 	dialsPerAddress = 3
-	// idleFor is how long a connection stays without users. Learning its node can take seconds.
+	// idleFor is how long an unused connection stays open. It is worth keeping, because finding out which node a new
+	// connection leads to can take seconds.
 	idleFor = 20 * time.Second
-	// A silent connection is asked something after probeAfter, and given up after frozenAfter. A short
-	// heartbeat would let RabbitMQ close connections that it keeps waiting itself.
+	// The pool sends a request on a connection that has been silent for probeAfter, and closes the connection after
+	// frozenAfter. It does not use a short heartbeat for this, because RabbitMQ would then close connections that
+	// seem silent only because RabbitMQ itself is busy.
 	probeAfter  = 2 * time.Second
 	frozenAfter = 5 * time.Second
 )
@@ -132,7 +134,8 @@ func (p *pool) failed(conn *client.Conn, err error) error {
 	return rabbitFailed(err)
 }
 
-// rabbitFailed is sourceFailed for an error of the stream port.
+// rabbitFailed marks an error of RabbitMQ's stream port as a failure of the source. If access was refused, it adds
+// advice on the read permission.
 func rabbitFailed(err error) error {
 	if code := client.Code(err); code == wire.CodeAccessRefused || code == wire.CodeVirtualHostAccessFailure {
 		err = fmt.Errorf("%w (%w)", errNoRead, err)

@@ -19,13 +19,13 @@ type mirrorState struct {
 	Stream      chunk.Incarnation
 	Force       bool
 	NoHole      bool
-	Undo        bool // see holeRequest
+	Undo        bool // an aborted switchover is making its original stream writable again
 	Epoch       chunk.Epoch
 	Began       int64 // tells the worker from another one of its epoch
 	Next        chunk.Offset
 	Changes     uint64
 	Error       string
-	ContinuesAt chunk.Offset // see holePlan
+	ContinuesAt chunk.Offset // the offset of the first message published after the promotion
 	Warning     string
 	Lift        bool // the promotion lifts max-age
 	// Rewound and Ahead are those of the Outcome.
@@ -262,8 +262,8 @@ func (w *worker) planHole(m *mirrorState) *chunk.Holes {
 	return plan.Holes
 }
 
-// promote returns when the stream takes publishers. The catalog refuses if another leader could have
-// copied more.
+// promote makes the mirror writable, and returns when it accepts publishers. The catalog refuses the change if the
+// stream has had another leader meanwhile, because that one may have copied more messages.
 func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState, error) {
 	release, err := w.freeze(ctx)
 	if err != nil {

@@ -56,7 +56,7 @@ type fromRabbit struct {
 type goal struct {
 	end   chunk.Offset
 	at    time.Time
-	doubt error // see pool.doubt
+	doubt error // set if the end may come from a lagging replica instead of the leader
 }
 
 // errReconnect ends a subscription for the sake of a better connection.
@@ -74,8 +74,9 @@ func (f *fromRabbit) follow(ctx context.Context) error {
 	}
 }
 
-// followOnce copies over one connection. A stream that loses that without any progress may be what
-// breaks it. Such a stream gets a connection of its own until it has caught up.
+// followOnce copies messages over one connection. If that connection breaks before the stream has made any progress,
+// this stream may be the cause. It then gets a connection of its own until it has caught up, so that it can't
+// interrupt other streams.
 func (f *fromRabbit) followOnce(ctx context.Context) (err error) {
 	pool, began := f.source.rabbit, time.Now()
 	if f.conn, err = pool.leaderIn(ctx, f.stream.Name, f.lane); err != nil {
@@ -283,9 +284,9 @@ func updatesOf(items []osiris.Item) (list []tracking.SequenceUpdate) {
 	return list
 }
 
-// compare looks for the source's end, and makes it a goal. A subscription at "last" begins with
-// the last chunk of messages. If many tracking chunks (stored offsets) follow that, or it has
-// none, a second look begins where the worker is.
+// compare finds the source's end, and records it as a goal. It subscribes at "last", which begins with the last chunk
+// of messages. That misses the end if many tracking chunks (stored offsets) follow, or if there is no chunk of
+// messages. compare then subscribes again at the worker's own position.
 func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	began := time.Now()
 	end, exact, shared, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
@@ -335,7 +336,9 @@ func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	return f.followFirst(ctx)
 }
 
-// followFirst lets the mirror's limits delete what the source has deleted. The source must have continued the mirror.
+// followFirst records the source's first offset, so that the mirror's retention may delete what the source has
+// deleted. It does nothing until the source is known to continue the mirror's log, because an unrelated stream's
+// start must not delete messages here.
 func (f *fromRabbit) followFirst(ctx context.Context) error {
 	if now, ok := f.parts.Cluster.View().Incarnation(f.stream.Incarnation); !ok || !f.continues() || !limited(now) {
 		return nil

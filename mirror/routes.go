@@ -66,7 +66,8 @@ type Request struct {
 	Undo      bool     `json:"undo,omitempty"`       // give up an unfinished switchover
 	// LiftMaxAge takes max-age from the promoted streams in which it would delete messages at once.
 	LiftMaxAge bool `json:"lift_max_age,omitempty"`
-	// ShortenRetention accepts the findings of KindRetention, and Accept those of other kinds.
+	// ShortenRetention lets a promotion go on although retention will then delete unread messages. Accept lists the
+	// other kinds of findings that must not stop it.
 	ShortenRetention bool   `json:"shorten_retention,omitempty"`
 	Accept           []Kind `json:"accept,omitempty"`
 }
@@ -337,8 +338,9 @@ func (s *Service) acceptDeletions(r *admin.Request, feed string) error {
 // haltWithin covers the pause before the second attempt, after which a worker records its halt.
 const haltWithin = retryMax + time.Second
 
-// awaitHalts returns the selected mirrors once the catalog has their halts. A worker reports the
-// state one attempt before it records the halt. A mirror whose record does not come is unsettled.
+// awaitHalts returns the selected mirrors once the catalog has their halts. The wait is needed because a worker
+// reports a mirror as halted one attempt before it records that in the catalog. unsettled lists the mirrors whose
+// halt is still not recorded after haltWithin.
 func (s *Service) awaitHalts(r *admin.Request, q Request) (streams []*catalog.Stream, unsettled []Outcome, err error) {
 	for until := time.Now().Add(haltWithin); ; {
 		if streams, err = selected(r.View, q); err != nil {

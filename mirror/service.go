@@ -124,7 +124,8 @@ func (s *Service) newSource(f *catalog.Feed) (*source, error) {
 	return from, err
 }
 
-// taskOf returns what a worker depends on. The rest of a mirror's entry only describes its source.
+// taskOf returns the part of a mirror's catalog entry whose change requires a new worker. It clears the fields that
+// only describe the source.
 func taskOf(m catalog.Mirror) catalog.Mirror {
 	m.Home = ""
 	m.References = ""

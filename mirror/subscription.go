@@ -153,8 +153,8 @@ func (s *subscription) close(ctx context.Context, conn *client.Conn) {
 	unsubscribe(ctx, conn, s.consumer)
 }
 
-// unsubscribe closes a connection that does not answer. It ignores the end of ctx, because other
-// streams go on using the connection and its subscription ids.
+// unsubscribe ends a subscription, and closes the whole connection if RabbitMQ does not answer. It waits even after
+// ctx has ended, because other streams go on using the connection and may reuse the subscription's id.
 func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
 	if errors.Is(c.Close(context.WithoutCancel(ctx)), context.DeadlineExceeded) {
 		conn.Abort()
@@ -164,7 +164,7 @@ func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
 // sight is what one look at a stream has shown.
 type sight struct {
 	headers []chunk.Header
-	shared  bool // the connection may lead to a replica; see pool.doubt
+	shared  bool // the connection may lead to a lagging replica instead of the leader
 }
 
 // peek returns the headers of the first chunks at an offset, up to credit. RabbitMQ sends those that
