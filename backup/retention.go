@@ -13,7 +13,8 @@ func DescriptionOf(s *catalog.Stream) *archive.Description {
 	d := &archive.Description{
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
 	}
-	// Set needs archive.Version2, so it is omitted if the arguments imply the same limits.
+	// d.Set lists the limits that were set on the stream after its creation. It needs version 2 of the file format,
+	// which older releases can't read, so it is omitted if the arguments imply the same limits.
 	implied := catalog.Stream{Arguments: s.InForce(), Declared: new(s.AsDeclared())}
 	if set := s.Setting().Map(); !maps.Equal(set, implied.Setting().Map()) {
 		d.Set = set

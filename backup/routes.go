@@ -50,7 +50,8 @@ type Stream struct {
 	Restoring   bool              `json:"restoring"`
 	Mirror      bool              `json:"mirror,omitempty"`
 	Home        string            `json:"home,omitempty"` // the cluster that has a mirror's original
-	// Readable is always true. Release 0.2 also asks administrators for the read permission.
+	// Readable is always true. It remains for compatibility with release 0.2, in which even an administrator needed
+	// the read permission to save a stream.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
 	// SavedNext is the offset at which the stream's uploaded files of chunks end in the cluster's bucket.
@@ -81,7 +82,8 @@ type Begin struct {
 	Origin string `json:"origin"`
 }
 
-// Finish asks to open a restored stream. The commands of release 0.3 send none, and its nodes ignore it.
+// Finish is the body of the request that opens a restored stream to clients. The commands of release 0.3 send no
+// body, and nodes of that release ignore it.
 type Finish struct {
 	Skips chunk.Holes `json:"skips,omitempty"`
 }

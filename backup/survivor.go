@@ -135,8 +135,9 @@ func (l local) copyState(r *admin.Request) (any, error) {
 
 var errChanged = errors.New("the copy has changed while it was read")
 
-// unchanged is ownCopy for a copy that must still continue the tail in ?epoch= and ?lsn=. Within
-// one epoch a log only grows, so all calls of an export then see one history.
+// unchanged describes this node's copy like ownCopy. It fails with errChanged unless the log still ends in the epoch
+// ?epoch=, at or after ?lsn=. Within one epoch a log only grows, so this check ensures that all calls of an export
+// read the same messages.
 func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	epoch, errEpoch := strconv.ParseUint(r.Query("epoch"), 10, 64)
 	lsn, errLSN := strconv.ParseUint(r.Query("lsn"), 10, 64)
@@ -150,7 +151,7 @@ func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.C
 	return own, point, err
 }
 
-// copyRestorePoint is like restorePoint, but any replica can answer it.
+// copyRestorePoint answers with a restore point of this node's replica, which need not be the leader.
 func (l local) copyRestorePoint(r *admin.Request) (any, error) {
 	_, point, err := l.unchanged(r, true)
 	if err != nil {
@@ -159,8 +160,9 @@ func (l local) copyRestorePoint(r *admin.Request) (any, error) {
 	return l.answerRestorePoint(r, point), nil
 }
 
-// copyChunks is chunks for any replica, up to its tail. It passes over damage, and over what the
-// bucket lacks, so the batch may begin after ?from=. An empty batch means that nothing more can be read.
+// copyChunks answers with a batch of chunks from this node's replica, which need not be the leader. It reads up to
+// the log's end, whether that is committed or not. It passes over damage, and over what the bucket lacks, so the
+// batch may begin after ?from=. An empty batch means that nothing more can be read.
 func (l local) copyChunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {

@@ -31,13 +31,15 @@ type Mark struct {
 	Sequence  uint64
 }
 
-// Offset is a consumer's stored offset, or tracking.AtStart.
+// Offset is a consumer's stored offset. For a consumer that begins at offset 0 and has stored nothing yet, it holds
+// the marker tracking.AtStart.
 type Offset struct {
 	Reference string
 	Offset    chunk.Offset
 }
 
-// AtStart reports whether the consumer begins at offset 0, and so has no offset. That needs Version3.
+// AtStart reports whether the consumer begins at offset 0, and so has no offset. A file with such a record needs
+// version 3 of the format.
 func (o Offset) AtStart() bool { return o.Offset == tracking.AtStart }
 
 // Sequence is a publisher's last publishing id.
@@ -74,7 +76,8 @@ type Description struct {
 	Extent
 }
 
-// EndsBeforeHole reports whether the stream's next message must skip offsets. No chunk shows that.
+// EndsBeforeHole reports whether the stream's next message must skip offsets. Only the description can tell, because
+// a hole is recorded in the chunk after it, which does not exist yet.
 func (d *Description) EndsBeforeHole() bool { return d.Skips.Reached(d.Next).End() > d.Next }
 
 // Version returns the version that the stream's file needs.
@@ -216,8 +219,8 @@ func (c *Chunk) Size() int {
 	return size
 }
 
-// Unshared yields the chunk in parts, with each sub-batch in a part of its own. Release 0.2 can
-// store these, unless there is a hole. The last part has the marks.
+// Unshared yields the chunk in parts, with each sub-batch in a part of its own. Release 0.2 needs that form, although
+// it still can't store a chunk that follows a hole. The last part has the marks.
 func (c *Chunk) Unshared(yield func(Chunk) bool) {
 	for part, rest := c.CutUnshared(); ; part, rest = rest.CutUnshared() {
 		if rest.Entries == 0 {
