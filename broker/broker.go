@@ -40,7 +40,7 @@ type Broker struct {
 	properties     wire.Properties
 	stats          counters
 	warnings       pace.Limiter
-	losses         pace.Limiter  // see Client.Lost
+	losses         pace.Limiter  // rate-limits the log entries about lost messages
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	sharedBytes    atomic.Int64  // memory kept for chunks that clients get in pieces; see sharedPart
 	catchUps       catchUps
@@ -243,8 +243,9 @@ func (b *Broker) Close(ctx context.Context) error {
 	}
 }
 
-// Linger answers other nodes for a moment more, if they have stored offsets that this node's leaders
-// refused. Call it after the replicas have closed, and before the links do.
+// Linger keeps answering other nodes for a moment if this node's closing leaders have refused their offset stores, so
+// that those nodes can resend the stores. Call it after the replicas have closed, and before the links between the
+// nodes close.
 func (b *Broker) Linger(ctx context.Context) { b.server.Linger(ctx) }
 
 // SetAlarm blocks or unblocks publishers for a reason such as "memory". Consumers are not affected.
@@ -268,12 +269,13 @@ func (b *Broker) alarmChanged(on bool) {
 	}
 }
 
-// ServePeer carries out a request of another node's broker; see route.Server.Serve.
+// ServePeer carries out a request of another node's broker without blocking. It calls reply once, from any goroutine.
 func (b *Broker) ServePeer(node string, method Method, body []byte, reply func(Status, []byte)) {
 	b.server.Serve(node, method, body, reply)
 }
 
-// ServeRead carries out another node's MethodRead; see route.Server.Read.
+// ServeRead answers another node's request for committed chunks of a local replica. It does not block, and calls
+// reply once, from any goroutine.
 func (b *Broker) ServeRead(node string, body []byte, reply func(Status, *segstore.Chunk)) {
 	b.server.Read(node, body, reply)
 }

@@ -76,8 +76,8 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 }
 
-// relayFailed lets the consumers of a stream find that its route.Relay, through which they read,
-// has found no usable replica.
+// relayFailed is called when this node finds no replica from which to read a stream. It notifies the stream's
+// consumers as if the stream had changed, which makes them check for that failure.
 func (b *Broker) relayFailed(stream chunk.Incarnation) {
 	if now, exists := b.directory.View().Incarnation(stream); exists { // a deletion comes as a change
 		for _, uses := range b.users.of(stream) {
@@ -86,7 +86,8 @@ func (b *Broker) relayFailed(stream chunk.Incarnation) {
 	}
 }
 
-// streamUser is a connection's streamUses, or a Follower.
+// streamUser is notified when a stream changes. It is either a connection's table of publishers and subscriptions
+// (streamUses), or a consumer of another protocol (Follower).
 type streamUser interface {
 	streamChanged(before, after *catalog.Stream)
 }

@@ -50,8 +50,8 @@ type Session interface {
 	Describe(*Connection)
 	// RecheckAccess ends what the user may no longer do. It must not wait for the client.
 	RecheckAccess()
-	// RecheckService sends away the publishers and consumers that the node can't serve; see
-	// Client.Service. It must not wait for the client.
+	// RecheckService sends away the publishers and consumers whose stream the node can't serve, for example because
+	// it is cut off from the majority. It must not wait for the client.
 	RecheckService()
 	// Publishing returns the stream of each publisher.
 	Publishing() []chunk.Incarnation

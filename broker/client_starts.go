@@ -6,8 +6,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// StoreStart records where a consumer without a stored offset begins, and waits until that is committed.
-// While the cluster has a node of release 0.3, it is an ordinary store, and a start at 0 is left out.
+// StoreStart records where a consumer without a stored offset begins, and waits until that is committed. Nodes of
+// release 0.3 can't record a start. While the cluster has such a node, StoreStart stores the offset before start
+// instead, or nothing if start is 0.
 func (c *Client) StoreStart(stream *catalog.Stream, reference string, start chunk.Offset) error {
 	if c.broker.directory.View().Agreed() < catalog.Release04 {
 		if start > 0 {

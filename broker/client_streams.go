@@ -71,8 +71,8 @@ type catchUps struct {
 // AwaitElection waits a moment for the leader of a new stream.
 func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([]string{stream})) }
 
-// Messages counts the messages of a stream. It counts the offset gaps of a copy from RabbitMQ too, unless
-// this node's replica has them.
+// Messages counts the messages of a stream. A stream copied from RabbitMQ has unused offsets that only its log shows.
+// In the range that this node's replica lacks, these count as messages, so the result may be too high.
 func (c *Client) Messages(stream string) (uint64, error) {
 	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
 	if err != nil || bounds.First < 0 {
@@ -99,7 +99,8 @@ func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.L
 // another node's. The caller must release it.
 func (c *Client) OpenRelay(stream string) (*route.Relay, error) { return c.streams.openRelay(stream) }
 
-// FindStart is route.Router.FindStart, and waits a moment for a leader.
+// FindStart resolves the position that a consumer asks for, with the help of other nodes if necessary. While the
+// stream has no leader, it retries for a moment.
 func (c *Client) FindStart(relay *route.Relay, spec segstore.Spec) (route.Start, error) {
 	return awaitLeader(&c.streams, func() (route.Start, error) { return c.broker.router.FindStart(&c.waiter, relay, spec) })
 }
@@ -109,8 +110,8 @@ func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error
 	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
 }
 
-// StoredOffset asks a stream's leader for the offset stored under a consumer name (reference). The
-// value may be tracking.AtStart.
+// StoredOffset asks a stream's leader for the offset stored under a consumer name (reference). The result may be the
+// marker tracking.AtStart, which means that the consumer begins at offset 0 and has stored nothing yet.
 func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
 	known, err = awaitLeader(&c.streams, func() (known bool, err error) {
 		leader, err := c.streams.leader(stream)

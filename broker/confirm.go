@@ -52,7 +52,9 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 			c.failed(p, b, outcomes[i].err)
 			continue
 		}
-		wanted := c.wantsOutcomes(p) // before flow.told, which lets a stopping session close its publishers
+		// Ask before flow.told marks the batch as finished. After that a stopping session may close its publishers,
+		// and the confirm would seem unwanted.
+		wanted := c.wantsOutcomes(p)
 		ids := append(c.ids[:0], b.IDs...)
 		times.observe(now-b.Received, len(b.IDs))
 		p.flow.told(b)

@@ -21,8 +21,9 @@ const (
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
 	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
 	readersKept = 8
-	// Readers may keep 1/sharedPart of the node's connection memory for clients that get chunks in parts, because
-	// they need each sub-batch in a chunk of its own. Beyond it a reader fetches its chunk again for each turn.
+	// Some clients need each sub-batch in a chunk of its own, so they get a stored chunk in parts. Their readers may
+	// use 1/sharedPart of the node's connection memory to keep such chunks between turns. Beyond that limit, a reader
+	// fetches its chunk again for each turn.
 	sharedPart = 4
 	// overtakenEvery limits how often the log reports that retention deleted a subscription's unread messages.
 	overtakenEvery = time.Minute
@@ -39,7 +40,7 @@ type deliverer struct {
 	roundBytes  int
 	memory      *admission.Budget
 	sharedBytes *atomic.Int64                    // of the node; see sharedPart
-	admit       func(shared any, bytes int) bool // socket.Admit
+	admit       func(shared any, bytes int) bool // reserves the memory for a large delivery
 }
 
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
@@ -124,7 +125,9 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	case broken != nil:
 		d.uses.fail(sub, broken)
 	case stale && !d.groups.isStale():
-		d.out.resume(sub) // groups.watch could not resume it during its turn
+		// The node regained contact with the cluster during this turn. A subscription can't be resumed while its turn
+		// runs, so resume it now.
+		d.out.resume(sub)
 	}
 	return bytes, err
 }
@@ -163,9 +166,9 @@ func (d *deliverer) prepare(sub *subscription) error {
 	return err
 }
 
-// awaitsLastChunk reports whether a subscription must wait until the last committed chunk has been
-// looked up on disk. Applications read up to the committed chunk that their first delivery names. So it
-// must not be older than the subscription.
+// awaitsLastChunk reports whether a subscription must wait until the last committed chunk has been looked up on disk.
+// Each delivery names that chunk, and applications take the one in their first delivery as the stream's end. With a
+// value from before the subscription began, they would stop too early.
 func (d *deliverer) awaitsLastChunk(sub *subscription) bool {
 	last := &sub.use.last
 	if !d.handshake.deliverV2.Load() || max(last.Next, sub.reader.Offset()) >= sub.firstEnd {

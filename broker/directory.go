@@ -61,7 +61,7 @@ type (
 	Status   = route.Status
 )
 
-// MethodRead is the Method that Broker.ServeRead answers.
+// MethodRead is the request by which another node fetches committed chunks from this one.
 const MethodRead = route.MethodRead
 
 // ErrPeerBusy is the error of Peers for a full link.

@@ -102,7 +102,8 @@ func isFree(streams *locator, p *publisher) bool {
 	return err == nil && !inUse
 }
 
-// notify sends one MetadataUpdate. It drops the stream's other publishers too; see allPublishers.
+// notify sends one MetadataUpdate for a stream. It also drops the connection's other publishers on that stream,
+// because clients take the update to mean that all of them have ended.
 func (f *displacedPublishers) notify(name string) {
 	if stream, ok := f.streams.access.stream(name); !ok || !f.uses.drop(stream.Incarnation, allPublishers) {
 		f.uses.sendUpdate(name)

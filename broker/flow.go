@@ -143,8 +143,9 @@ func (f *flow) belowLimits(bytes int) bool {
 	return own < f.config.UnconfirmedBytes && all < most || own == 0 && all+int64(bytes) <= most+most/sparePart
 }
 
-// hasCapacity lets a closed publisher pass, because its batch fails at once. The client may be asking
-// for the new leader on this connection.
+// hasCapacity reports whether the limits and alarms allow p to publish so many bytes now. A closed publisher always
+// passes, because its batch fails at once. Blocking it would stop the reading of the connection, on which the client
+// may be asking for the new leader.
 func (f *flow) hasCapacity(p *publisher, bytes int) bool {
 	return f.belowLimits(bytes) && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
 }

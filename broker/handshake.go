@@ -98,7 +98,7 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	s.access.login.Begin(id, s.tokenExpired)
 	h.state, h.mechanism = tuning, q.Mechanism
-	h.frameMax = s.config.proposedFrameMax() // Open may come without Tune
+	h.frameMax = s.config.proposedFrameMax() // applies if the client sends Open without answering Tune
 	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
 	return nil
 }
@@ -117,7 +117,8 @@ func (s *session) renew(q *wire.SaslAuthenticate, id logins.Identity, arrived ti
 	return nil
 }
 
-// refuseLater answers a fixed time after the request arrived; see Client.DelayRefusal.
+// refuseLater returns an error that makes the session send a refusal a fixed time after the request arrived. The
+// delay slows down password guessing, and hides how long the check took.
 func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
 	s.broker.stats.count(code)
 	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, since: arrived}

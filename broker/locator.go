@@ -51,8 +51,8 @@ func (l *locator) openRelay(stream string) (*route.Relay, error) {
 	})
 }
 
-// openReader opens a reader at the position that the client asks for. If the replica that the
-// Relay reads has not reached it, the reader is a placeholder until deliverer.prepare replaces it.
+// openReader opens a reader at the position that the client asks for. If the replica that the Relay reads has not
+// reached it, the reader is a placeholder, which the writer goroutine replaces once the replica has caught up.
 func (l *locator) openReader(relay *route.Relay, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
 	var start route.Start
 	reader, err := awaitLeader(l, func() (_ *segstore.Reader, err error) {

@@ -27,7 +27,8 @@ func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Iden
 	})
 }
 
-// check counts a failed login. Its time does not count against the client's handshake.
+// check runs login, and counts a failure in the node's stats. It extends the handshake's deadline by the time that
+// login took, because that delay is not the client's fault.
 func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, error) {
 	began := time.Now()
 	id, err := login()
@@ -81,9 +82,9 @@ func (c *Client) Enter(vhost string) (err error) {
 	return nil
 }
 
-// Open ends the handshake after Enter, and shows the connection to operators. A heartbeat of 0 is
-// none. Call it before the answer, so that a client that is connected is also listed. The caller must
-// check MayStay afterwards, because RecheckAccess could not find it before.
+// Open ends the handshake after Enter, and shows the connection to operators. A heartbeat of 0 turns heartbeats off.
+// Call Open before answering the client, so that a connected client is always listed. Check MayStay afterwards: a
+// change of permissions closes only open connections, so one that came just before has missed this connection.
 func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
 	c.account.SetTenant(c.access.user(), c.access.vhost)
 	c.frames.ReserveLargeFrames(&c.waiter)

@@ -184,7 +184,8 @@ func (m *member) answered(correlation uint32) (stage memberStage, ok bool) {
 	return m.stage, true
 }
 
-// stopped ends the stage stopping. Until then reconcile leaves the member alone.
+// stopped moves the member from the stage stopping to waiting. reconcile ignores a stopping member, so the member
+// can't become active again before this call.
 func (m *member) stopped() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -24,8 +24,9 @@ func (s *session) publish(payload []byte) error {
 		s.refuseEntries(&frame, 0, wire.CodePublisherDoesNotExist)
 		return nil
 	case p.hasGap.Load():
-		// An error from here would overtake that of the refused batch. The MetadataUpdate after that
-		// one answers this frame too, like the batches in between.
+		// An earlier batch of this publisher was refused, so this frame must not be stored. Send no error, because it
+		// could reach the client before the earlier batch's. The MetadataUpdate that follows that error tells the
+		// client that all later frames have failed too.
 		p.errored.Add(uint64(frame.Count))
 		return nil
 	}
@@ -48,7 +49,9 @@ func (s *session) publish(payload []byte) error {
 	if frame.Accepted < frame.Count {
 		p.errored.Add(uint64(frame.Count - frame.Accepted))
 		s.refuseEntries(&frame, frame.Accepted, wire.CodePreconditionFailed)
-		if p.reference != "" { // a named publisher must end here; see route.LeavesGap
+		// A publisher with a deduplication name must end here. If it stored a later batch, the refused entries would
+		// count as duplicates when the client resends them.
+		if p.reference != "" {
 			p.hasGap.Store(true)
 			s.uses.drop(p.use.stream.Incarnation, allPublishers)
 		}

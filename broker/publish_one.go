@@ -66,7 +66,8 @@ func batchOf(message []byte, filter string) *replication.Batch {
 	return b
 }
 
-// oneMessage is the Sink of PublishOne. It counts and frees the batch even if nobody waits any more.
+// oneMessage receives the replica's answer for the batch of PublishOne. It counts and frees the batch even if the
+// caller has stopped waiting.
 type oneMessage struct {
 	flow  flow
 	stats *counters

@@ -27,10 +27,12 @@ type publisher struct {
 	flow      *flow   // counts its batches
 	out       *outbox // takes them back
 
-	closed                        atomic.Bool   // the id no longer means this publisher
-	displaced                     atomic.Bool   // a newer publisher has taken the reference over
-	hasGap                        atomic.Bool   // a batch was refused, so no later one may be stored; see route.LeavesGap
-	orphaned                      atomic.Bool   // the outcome of a batch is unknown; see streamUses.dropSoon
+	closed    atomic.Bool // the id no longer means this publisher
+	displaced atomic.Bool // a newer publisher has taken the reference over
+	// hasGap is set once a batch was refused. No later batch may be stored, or the refused one would count as a
+	// duplicate when the client resends it.
+	hasGap                        atomic.Bool
+	orphaned                      atomic.Bool   // the outcome of a batch is unknown, so the publisher will be dropped
 	published, confirmed, errored atomic.Uint64 // entries, for operators
 }
 

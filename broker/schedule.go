@@ -146,8 +146,8 @@ func (o *outbox) enqueueLocked(sub *subscription) bool {
 	return true
 }
 
-// next starts the next subscription's turn. It returns its credit, and the count of the stream's
-// advances for served.
+// next starts the next subscription's turn, and returns the subscription with its credit. seen counts the advances of
+// the stream's commit so far. Pass it to served, which uses it to detect a commit during the turn.
 func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,8 +14,9 @@ import (
 // This file tells clients that the node can't serve their stream. service.go has the rule.
 
 const (
-	// returnedStay is how long a node that is cut off from the majority keeps a new consumer. The consumer may
-	// have found the other nodes dead. But it may have come by chance, so it is sent away again in the end.
+	// returnedStay is how long a node that is cut off from the majority keeps a new consumer. The consumer may have
+	// come because all other nodes are dead, so the node serves it at first. But it may also have picked this node by
+	// chance while the others have newer messages, so the node sends it away after this time.
 	returnedStay = time.Minute
 	// sentAwayFor covers the pause of a library before it reconnects a consumer, up to 11 s in the
 	// official Go client.

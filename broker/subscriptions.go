@@ -28,7 +28,7 @@ type subscription struct {
 	timeline   int64   // the only one that it may read, or 0 for any
 	slot       slot
 	log        *connectionLog
-	staysUntil time.Time // see Client.StaysUntil
+	staysUntil time.Time // the earliest time at which the node may send the consumer away
 
 	// Guarded by outbox.mu; see schedule.go.
 	phase  phase

@@ -103,7 +103,8 @@ func (us *streamUses) allSubscriptions() []*subscription {
 	return slices.Collect(maps.Values(us.subscriptions))
 }
 
-// readTo returns how far the connection has read a stream, for the statistic wire.StatReadTo.
+// readTo returns the offset up to which the connection's slowest subscription has read a stream, or -1 if there is no
+// subscription. Clients get it as the statistic read_to.
 func (us *streamUses) readTo(stream chunk.Incarnation) int64 {
 	lowest := int64(-1)
 	for _, sub := range us.allSubscriptions() {

@@ -174,10 +174,10 @@ func (us *streamUses) dropForbidden(a *access) {
 	}
 }
 
-// streamChanged follows a stream's change in the catalog. Publishers and the use of offsets belong
-// to one epoch. They are dropped only once the next leader is known, so that the client finds it.
-// The change may arrive late, and then spares what already belongs to the new epoch. Subscriptions
-// survive elections and moves, and end only if the node finds no replica to read from.
+// streamChanged follows a stream's change in the catalog. Publishers and the use of offsets belong to one epoch. They
+// are dropped only once the next leader is known, so that the client finds it. This call may come after the client
+// has declared publishers with the new leader, so it drops only those of older epochs. Subscriptions survive
+// elections and moves, and end only if the node finds no replica to read from.
 func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 	// A snapshot can skip a deletion, and show the stream undeleted under another name.
 	if after == nil || before != nil && before.Name != after.Name {

@@ -35,7 +35,8 @@ type Account struct {
 const (
 	// LargeBytes is the size above which memory is always reserved first.
 	LargeBytes = 128 << 10
-	// TightBytes is that size while memory is tight. Connections then read and write as little at a time.
+	// TightBytes replaces LargeBytes while memory is tight. Connections then also limit each read and write to this
+	// size.
 	TightBytes = 16 << 10
 )
 

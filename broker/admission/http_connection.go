@@ -40,7 +40,8 @@ func (c *httpConnection) before(other *httpConnection) bool {
 	return a != 0 && (b == 0 || a < b)
 }
 
-// requestBytesMax is the most that a request counts as. Handlers of larger bodies look after their memory.
+// requestBytesMax is the most memory that one request is charged to its connection. A handler that accepts a larger
+// body must bound that memory itself.
 const requestBytesMax = 2 * HeaderBytesMax
 
 // Read charges the account for the request.

@@ -36,9 +36,9 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 	})
 }
 
-// ReserveForList waits for the memory of a large answer to a user's request. It fails when the
-// request's context ends. The caller reports progress, and releases the claim, which is the
-// reservation. The claim is nil without an HTTPGuard.
+// ReserveForList waits until it can reserve memory for a large answer to a user's request, or fails when ctx ends.
+// The caller calls Progress on the returned reservation as the client reads, and Release at the end. The reservation
+// is nil if the request came through a listener whose connections are not counted.
 //
 // Each answer takes at least a quarter of the memory pool, because a handler knows only a part of its
 // needs at first.

@@ -70,8 +70,8 @@ func (p *memoryPool) laneOf(a *Account, bytes int64) lane {
 	return l
 }
 
-// share is memory that several claims use, such as one chunk that many consumers send. It counts
-// once, for the lane of the first.
+// share is memory that several claims use, such as one chunk that many consumers send. It is counted only once, in
+// the lane of the claim that reserved it first.
 type share struct {
 	bytes   int64
 	lane    lane

@@ -40,7 +40,8 @@ func (a *Account) ClaimForRequests(granted chan struct{}) *Claim {
 	return &Claim{pool: a.budget.requests, account: a, granted: granted}
 }
 
-// ClaimForAnswers is ClaimForRequests for large deliveries. A nil Account needs none.
+// ClaimForAnswers is like ClaimForRequests, but draws on the memory for large deliveries. It returns nil for a nil
+// Account, whose memory is not counted.
 func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
 	if a == nil {
 		return nil
@@ -118,8 +119,8 @@ func (c *Claim) Progress() {
 	c.excused.Store(false)
 }
 
-// Excuse records that the memory waits for the node, and not for the client. The pool does not close
-// the connection for it until the next Progress, unless the client does not read.
+// Excuse records that the node, not the client, is the reason why the memory is still held. Until the next Progress,
+// the pool does not close this connection to free the memory, unless the client stops reading its socket.
 func (c *Claim) Excuse() {
 	if c != nil {
 		c.excused.Store(true)

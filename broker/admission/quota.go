@@ -231,8 +231,9 @@ func CheckStreams(view *catalog.State, vhost, name string, more, perNodeMax int)
 		ErrQuota, vhost, view.StreamCountIn(vhost), most, catalog.MaxQueues)
 }
 
-// CheckSuperStream returns the limit that refuses a new super stream or another exchange, if any.
-// They may have no partitions, so their number needs its own bound.
+// CheckSuperStream returns the limit that refuses a new super stream or another exchange, if any. An exchange without
+// partitions adds no stream, so the limit on streams would never refuse it. The number of exchanges therefore has a
+// bound of its own.
 func CheckSuperStream(view *catalog.State, vhost, name string, partitions []catalog.Partition, perNodeMax int) error {
 	if _, exists := view.Exchange(vhost, name); exists {
 		return nil

@@ -6,8 +6,9 @@ import (
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
-// unconfirmedMax bounds the messages of a connection that wait for their confirm. The limit on
-// bytes does not count those that are committed, and wait only for an earlier message.
+// unconfirmedMax bounds the messages of a connection that wait for their confirm. The limit on unconfirmed bytes is
+// not enough: it stops counting a message at its commit, but the confirm may still have to wait for an earlier
+// message.
 const unconfirmedMax = 1 << 17
 
 // confirmStateBytes is the memory charged for each unconfirmed message.

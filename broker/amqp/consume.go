@@ -304,8 +304,8 @@ func (s *session) requeueAll(ch *channel, requeue bool) error {
 	return s.settle(ch, settlement{multiple: true, requeue: true})
 }
 
-// endConsumers ends consumers at the client's wish. It waits for the connection's stored offsets,
-// because a successor may ask another node where to go on.
+// endConsumers ends consumers at the client's request. It then waits until the offsets that the connection has stored
+// reach their leaders. Otherwise a consumer that takes over through another node could resume from an older offset.
 func (s *session) endConsumers(consumers ...*consumer) {
 	for _, c := range consumers {
 		if s.out.end(c, nil) {

@@ -174,7 +174,8 @@ func (s *session) deleteExchange(q *amqp091.ExchangeDelete) error {
 	return unlessMissing(s.change(func(r declare.Rules) (catalog.Body, error) { return r.DeleteExchange(q.Exchange, q.IfUnused) }))
 }
 
-// binding returns the binding of a queue. Without a name and a key, both are the channel's last queue.
+// binding returns the binding of a queue. An empty queue name stands for the queue that the channel declared last. If
+// the key is empty too, that queue's name is also the key.
 func (ch *channel) binding(exchange, queue, key string, arguments amqp091.Table) declare.Binding {
 	if queue == "" {
 		queue, key = ch.lastQueue, cmp.Or(key, ch.lastQueue)

@@ -23,7 +23,7 @@ const (
 type deliverer struct {
 	client *broker.Client
 	socket *socket.Writer
-	admit  func(shared any, bytes int) bool // socket.Admit
+	admit  func(shared any, bytes int) bool // reserves the memory for a large delivery
 	out    *outbox                          // decides whose turn it is; see schedule.go
 	stores *offsetStore
 	memory *readerMemory
@@ -107,7 +107,8 @@ func (d *deliverer) serve(c *consumer, credit int) (err error) {
 	return err
 }
 
-// forgetMessage clears what points into the last message. It would keep the whole chunk in memory.
+// forgetMessage clears the fields that point into the last message, because they would keep the message's whole chunk
+// in memory.
 func (d *deliverer) forgetMessage() {
 	d.method = amqp091.BasicDeliver{}
 	d.message.Exchange = nil

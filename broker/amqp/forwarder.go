@@ -20,15 +20,15 @@ import (
 const (
 	// holdMax is how long a batch waits for a leader before it fails. It covers several elections.
 	holdMax = 30 * time.Second
-	// answersWait is how long a forwarder waits for the answers of a former leader. One that is alive
-	// has usually answered before its successor is known.
+	// answersWait is how long a forwarder waits for the answers of a former leader. The wait is short because a
+	// former leader that still runs has usually answered before its successor is known.
 	answersWait = time.Second
-	// probeEvery is how often a forwarder checks whether a silent leader has an alarm (too little
-	// memory or disk space), which blocks publishers. Two such periods are shorter than the time for
-	// which the leader's node keeps a batch during an alarm.
+	// probeEvery is how often a forwarder checks whether a silent leader has an alarm (too little memory or disk
+	// space), which blocks publishers. Finding the alarm can take two periods, which must be less than the time after
+	// which the leader's node gives up a blocked batch.
 	probeEvery = 20 * time.Second
-	// holdBytes is the stack of the goroutine that holds batches. It counts as unconfirmed, which bounds
-	// the number of these goroutines.
+	// holdBytes is the stack size of the goroutine that holds batches. It is added to the connection's unconfirmed
+	// bytes, so the limit on those also bounds the number of these goroutines.
 	holdBytes = 8 << 10
 	// The pause between two attempts to reach a leader doubles from the first to the last.
 	retryFirst, retryLast = 5 * time.Millisecond, 100 * time.Millisecond
@@ -102,7 +102,9 @@ func (f *forwarder) send(p *pendingBatch) {
 	p.number = f.sent
 	stream, _ := f.client.Directory().View().Incarnation(f.stream)
 	if f.sent == 1 && stream != nil && string(stream.Leader.Node) == f.client.Config().NodeName {
-		_ = f.renew() // a local leader answers at once, which saves the goroutine; hold repeats a failure
+		// A local leader answers at once, so declaring here avoids starting the goroutine of hold. If the declaration
+		// fails, hold tries it again.
+		_ = f.renew()
 	}
 	f.mu.Lock()
 	direct := !f.holding && f.assignLocked(p, stream)
@@ -144,8 +146,9 @@ func (f *forwarder) setProbeLocked(l *lease) {
 	}
 }
 
-// probe ends a lease whose batches wait on another node for an alarm. That node then returns them,
-// and the forwarder holds them. They would otherwise time out there, with an unknown outcome.
+// probe checks whether a silent leader's node has an alarm, by declaring a trial publisher there. If it has, probe
+// ends the lease, so that the node returns the waiting batches and the forwarder can hold them. They would otherwise
+// time out on that node, with an unknown outcome.
 func (f *forwarder) probe(l *lease) {
 	f.mu.Lock()
 	silent := !l.heard && l.inFlight > 0 && !l.ended && !f.closed
@@ -236,7 +239,8 @@ func (f *forwarder) passHeld() (more bool) {
 	}
 }
 
-// postpone lets the held batches wait longer. An alarm blocks publishers for as long as it lasts.
+// postpone extends the deadline of the held batches. They must not time out during an alarm, because an alarm should
+// block publishers and not fail their messages.
 func (f *forwarder) postpone(until time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -282,8 +286,8 @@ func (f *forwarder) renew() error {
 	return err
 }
 
-// retire ends a lease, and reports whether all its batches are answered. Those that come back later
-// are still held, until there is a new lease.
+// retire ends a lease, and reports whether all its batches are answered. If the old leader returns an unwritten batch
+// later, the forwarder still holds it for resending, unless a new lease has begun by then.
 func (f *forwarder) retire(old *lease) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -291,8 +295,9 @@ func (f *forwarder) retire(old *lease) bool {
 	return old.inFlight == 0
 }
 
-// isUnanswered reports whether a leader that refuses messages has kept batches for answersWait. It
-// returns them at once, unless its disk hangs. Call it repeatedly while the leader refuses.
+// isUnanswered reports whether a leader that refuses messages has kept batches for answersWait. Such a leader
+// normally returns its batches at once, so a delay suggests that its disk hangs. Call it repeatedly while the leader
+// refuses.
 func (f *forwarder) isUnanswered() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -336,14 +341,18 @@ func (p *pendingBatch) Confirmed(*replication.Batch) {
 	p.finish(nil)
 }
 
-// Failed implements replication.Sink. ErrDisplaced says that the forwarder has just closed the lease.
+// Failed receives the leader's error for the batch, and fails the batch unless it can be resent.
+// replication.ErrDisplaced here means that the forwarder has just closed the lease itself, so it is treated like the
+// loss of the leader.
 func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 	if held := p.answered(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
 		p.finish(err)
 	}
 }
 
-// answered takes a leader's answer. It holds the batch again if that keeps the order, and stores nothing twice.
+// answered records a leader's answer, and reports whether the batch is held for resending. That needs a leader that
+// has gone without writing the batch, so that nothing is stored twice. There must also be no newer lease, whose
+// batches would have overtaken this one.
 func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 	f, l := p.forwarder, p.lease
 	f.mu.Lock()

@@ -70,8 +70,8 @@ func (s *session) dropIncoming(ch *channel) {
 	incomings.Put(m)
 }
 
-// reserve waits for the memory that a message needs, if that is much and the connection has reserved none.
-// It makes the present frame invalid.
+// reserve waits for the memory of a large message, unless the connection already has a reservation. The caller must
+// not use the bytes of the current frame afterwards, because the read buffer may have changed.
 func (s *session) reserve(m *incoming, bytes int) (err error) {
 	if !s.client.Account().Large(bytes) || s.frames.Reserved() {
 		return nil

@@ -239,7 +239,8 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 	return true
 }
 
-// settledLocked gives credit back to the connection. If it had none, all consumers may be waiting.
+// settledLocked subtracts count from the connection's unsettled deliveries. If those were at their limit, any
+// consumer may have stopped for that reason, so it queues all of them again.
 func (o *outbox) settledLocked(count int) {
 	spent := o.unsettled >= unsettledMax
 	o.unsettled -= count

@@ -182,9 +182,10 @@ func (s *session) RecheckAccess() {
 	}
 }
 
-// RecheckService implements broker.Session. It sends the client away if this node can't serve one of its
-// streams. AMQP can't move one publisher or consumer, so the whole connection closes. Each first gets
-// RequestTimeout, in which the node may recover, and in which the connection's other streams go on.
+// RecheckService implements broker.Session. It sends the client away if this node can't serve one of its streams.
+// AMQP can't move one publisher or consumer, so the whole connection closes. The affected publisher or consumer first
+// gets stream.request_timeout as a grace period, because the node may recover. The connection's other streams keep
+// working meanwhile.
 func (s *session) RecheckService() {
 	timeout := s.client.Config().RequestTimeout
 	for _, c := range s.out.consumersOf(nil) {

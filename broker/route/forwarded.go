@@ -8,7 +8,8 @@ import (
 	"github.com/millrace/millrace/replication"
 )
 
-// forwardedBatch is a batch of another node's client. As the batch's Sink it answers that node.
+// forwardedBatch is a batch of another node's client. It receives the replica's confirm or error, and passes it on to
+// that node.
 type forwardedBatch struct {
 	node      string
 	publisher *localPublisher

@@ -224,9 +224,9 @@ func (sender *offsetSender) answered(receipt tracking.Receipt, batches ...tracki
 	wait.Signal(sender.wake)
 }
 
-// await waits until the stores that were made before the call are taken or dropped. stream and
-// reference select them as in tracking.Outbox.Waiting. Unless waitIfStuck is set, it gives up as soon as
-// their leader does not answer. It reports whether none is left.
+// await waits until the offset stores made before the call have reached a leader or were dropped, and reports whether
+// none is left. Stream 0 selects all streams, and an empty reference all consumer names. Unless waitIfStuck is set,
+// await gives up as soon as the leader does not answer.
 func (sender *offsetSender) await(stream chunk.Incarnation, reference string, waitIfStuck bool, limit time.Duration, cancel <-chan struct{}) bool {
 	if sender.held.Load() == 0 {
 		return true
@@ -265,8 +265,8 @@ func (t *Target) StoreOffset(reference string, offset chunk.Offset) error {
 	return offsets.put(t.waiter, t.Stream, reference, offset)
 }
 
-// Storer returns the Target for a stream's stored offsets. Unlike Leader, it succeeds during an
-// election.
+// Storer returns the destination for a stream's offset stores, which is normally its leader. During an election it
+// returns a Target without a replica, and the node holds the stores for the next leader.
 func (r *Router) Storer(w *wait.Waiter, vhost, name string) (Target, error) {
 	t, err := r.Leader(w, vhost, name)
 	if errors.Is(err, ErrUnavailable) && t.Stream != nil && !t.Stream.Restoring() {
@@ -275,8 +275,9 @@ func (r *Router) Storer(w *wait.Waiter, vhost, name string) (Target, error) {
 	return t, err
 }
 
-// StreamChanged takes note of elections, for the offsets that clients store during them. A leader
-// whose node is down is not worth asking.
+// StreamChanged reacts to a stream's change in the catalog. It reconsiders which replica the local consumers read.
+// When an election begins, it also records the former leader, which can tell whether a delayed offset store has been
+// superseded. It skips that if the leader's node is down and so could not answer.
 func (r *Router) StreamChanged(before, after *catalog.Stream) {
 	if before == nil {
 		return

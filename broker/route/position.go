@@ -119,7 +119,7 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 		return Start{Spec: spec, Ahead: true}, nil
 	case local && spec.Kind == segstore.AtTimestamp:
 		if searchErr == nil {
-			spec.Offset = searched // see Relay.Attach
+			spec.Offset = searched // all earlier chunks are older, so the reader searches on from here
 		}
 		return Start{Spec: spec, Ahead: true}, nil
 	case local && spec.Kind == segstore.Last:
@@ -128,8 +128,9 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	return here, err // "next" is refused, since only the leader knows it
 }
 
-// reached reports whether a subscription can stop waiting for its position. A corrupt chunk on the way
-// there ends the wait too, so that Attach reports it. So does a time that another node can't find.
+// reached reports whether a subscription can stop waiting for its position. It also returns true if the search meets
+// a corrupt chunk, or fails while the stream is read from another node. The caller then tries to open the reader,
+// which reports any error.
 func reached(relay *Relay, spec segstore.Spec) bool {
 	ok, err := holds(relay, spec)
 	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !relay.source.Load().isLocal()

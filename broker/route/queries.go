@@ -92,7 +92,8 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 	})
 }
 
-// StoreFirst gives a reference a value unless it has one, and waits for the commit. It needs metadata version 5.
+// StoreFirst stores an offset under a consumer name unless that name already has one, and waits for the commit. All
+// nodes must support metadata version 5 (release 0.4).
 func (t *Target) StoreFirst(reference string, value chunk.Offset) error {
 	one := stored{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, reference: reference}
 	if t.peer != nil {

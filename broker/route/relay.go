@@ -147,8 +147,9 @@ func (r *Relay) Count(from, to chunk.Offset) uint64 {
 	return uint64(to-from) - stream.Holes.Between(from, to)
 }
 
-// Watch calls wake whenever a Reader at the end may get more. wake must not block. A caller that gives a
-// Reader a Wake must watch, because the Relay wakes a crowd of Readers this way, in place of Reader.Wake.
+// Watch calls wake whenever a Reader at the end may get more chunks. wake must not block. A caller that sets a
+// Reader's own Wake callback must call Watch too: when many Readers wait, the Relay calls only its watchers, and
+// skips the Readers' callbacks.
 func (r *Relay) Watch(wake func()) (cancel func()) {
 	change := func(edit func([]*func()) []*func()) {
 		r.all.mu.Lock()
@@ -170,9 +171,9 @@ func (r *Relay) notify() {
 	}
 }
 
-// Attach implements Log. A source on another node can't find a time without waiting, so FindStart
-// turns every start into an offset first. If no node can tell it, FindStart gives the time an Offset
-// before which all chunks are older, and the Reader searches from there.
+// Attach opens a Reader at a position. It never waits for another node, so it can't look up a timestamp there.
+// Callers therefore first resolve the position to an offset with Router.FindStart. If no node could resolve a
+// timestamp, spec.Offset is a lower bound, and the Reader skips older chunks from there on.
 func (r *Relay) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	c := &cursor{relay: r, resets: r.resets.Load()}
 	s := r.source.Load()

@@ -41,7 +41,7 @@ type block struct {
 	data   *segstore.Chunk // nil once it is dropped
 	chunks []byte          // inside data
 
-	// For blockMemory.
+	// blockMemory, which bounds the memory of all blocks, uses these fields to choose which one to evict.
 	charged    int64
 	list       *list.List
 	place      *list.Element
@@ -91,7 +91,7 @@ func (b *block) await(c *cursor, q *segstore.Demand) {
 	b.waiters[c] = q.Wake
 }
 
-// wake tells the Readers that wait for a block. With all, it tells the Relay's other Readers too.
+// wake wakes the Readers that wait for this block. If all is set, it wakes the Relay's other Readers too.
 func (b *block) wake(all bool) {
 	rs := b.relay.all
 	if all || b.atTail || len(b.waiters) >= crowdMin {

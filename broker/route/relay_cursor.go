@@ -12,7 +12,7 @@ import (
 // source): the local one, or another node's in fetched blocks of chunks. It implements segstore.Cursor.
 type cursor struct {
 	relay  *Relay
-	resets uint64 // Relay.resets when the cursor was opened
+	resets uint64 // how many forced recoveries had ended the Relay's Readers when the cursor was opened
 	// at is the offset to read next, and given is the Reader's offset. They differ before a start that is
 	// not committed, and after offsets that retention has deleted.
 	at, given chunk.Offset
@@ -25,7 +25,8 @@ type cursor struct {
 	last   chunk.Header                 // of the chunk that reader has just given out, or zero
 	detour time.Time                    // until then it reads other nodes, to get past a corrupt chunk; or zero
 
-	// For other nodes. The cursor does not keep its block in memory while its Reader is idle.
+	// These fields apply while the cursor reads from another node. The cursor does not keep its block in memory while
+	// its Reader is idle.
 	block    *block    // the block that it reads or waits for
 	entered  time.Time // when it first took that block
 	position int       // in the block's chunks
@@ -35,8 +36,9 @@ type cursor struct {
 	ahead    int    // how many blocks it can use beyond blocksAhead
 }
 
-// attach starts the cursor in the local replica. It returns nothing if that lacks an offset which another
-// source has shown, because it would move the start to its own end.
+// attach starts the cursor in the local replica. It returns nil, nil if the wanted offset is committed elsewhere but
+// this replica has not reached it. The replica would start the Reader at its own end, and so deliver messages from
+// before that offset.
 func (c *cursor) attach(s *source, spec segstore.Spec) (*segstore.Reader, error) {
 	_, next := s.replica.Committed()
 	if spec.Kind == segstore.AtOffset && next < spec.Offset && spec.Offset <= chunk.Offset(c.relay.next.Load()) {
@@ -143,8 +145,8 @@ func (c *cursor) readsLocally() bool {
 	return c.source.isLocal() && c.detour.IsZero() && c.resets == c.relay.resets.Load()
 }
 
-// fromReplica uses the replica's own commit. Another node's could cover chunks that this log must
-// still truncate and fetch again.
+// fromReplica reads the next chunk from the local replica, up to that replica's own commit. Another node's commit is
+// not safe to use, because it could cover local chunks that must still be truncated and fetched again.
 func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err error) {
 	if c.reader == nil {
 		replica := c.source.replica

@@ -21,7 +21,7 @@ type upstream struct {
 	node string
 
 	watches  map[chunk.Incarnation]bool // the changes that are not sent yet
-	watching bool                       // a methodWatch is under way
+	watching bool                       // a request that subscribes to commits, or unsubscribes, is under way
 
 	tails, others ring.Queue[*block] // wait to be asked for; they may have been dropped
 	tailsInRow    int
@@ -89,8 +89,8 @@ func (u *upstream) sendWatches() {
 	}
 }
 
-// assign queues a block for the node that the Relay reads (its source), or else for the first node
-// in the order of candidatesOf that has not failed it.
+// assign queues a block for the node that the Relay reads (its source), or else for the best-ranked node on which a
+// read of this block has not failed yet.
 func (b *block) assign() {
 	r := b.relay
 	b.state = queued
@@ -327,7 +327,8 @@ func (f *fetch) settle(chunks []byte, found contents, err error) {
 	}
 }
 
-// retry follows a failed read. A node that lags, or that can't read this part of its log, stays the source.
+// retry queues the block again after a failed read, usually for another node. Most errors also make the Relay look
+// for a new source. A node that only lags, or can't read this part of its log, stays the source for the other blocks.
 func (b *block) retry(cause error) {
 	r := b.relay
 	b.state = queued

@@ -11,7 +11,7 @@ import (
 
 // This file has the bodies of the requests by which a node reads another node's replica. format.go describes them.
 
-// readRequest is the body of MethodRead.
+// readRequest asks another node for a stream's committed chunks from an offset on (MethodRead).
 type readRequest struct {
 	stream chunk.Incarnation
 	offset chunk.Offset
@@ -111,7 +111,7 @@ func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found 
 	return found, nil
 }
 
-// watchChange is one stream in methodWatch.
+// watchChange subscribes to one stream's commits on another node, or unsubscribes (methodWatch).
 type watchChange struct {
 	stream chunk.Incarnation
 	on     bool
@@ -129,7 +129,7 @@ func decodeWatches(body []byte) (list []watchChange, err error) {
 	return list, endOf(&r)
 }
 
-// progress is one stream in methodAdvanced.
+// progress tells a subscribed node how far one stream is committed (methodAdvanced).
 type progress struct {
 	stream     chunk.Incarnation
 	readable   bool

@@ -12,8 +12,8 @@ import (
 
 // This file answers the reads of other nodes' Relays, which fetch chunks for the consumers connected there.
 
-// Read carries out MethodRead without blocking. It calls answer once, from any goroutine. The body is
-// the block's Data. answer must retain the block if it needs that afterwards.
+// Read serves another node's request for committed chunks, without blocking. It calls answer once, from any
+// goroutine. The body is the block's Data. answer must retain the block if it needs that afterwards.
 func (s *Server) Read(node string, body []byte, answer func(Status, *segstore.Chunk)) {
 	q, err := decodeRead(body)
 	if err == nil && s.router.context.Err() != nil {

@@ -110,8 +110,9 @@ func (r *Relay) remoteCandidates() []candidate {
 	return slices.DeleteFunc(r.candidates(stream), func(c candidate) bool { return c.node == r.all.config.Node })
 }
 
-// followRecovery forgets all that a forced recovery may have taken back. Only the Readers of the replica
-// from which the stream continues go on.
+// followRecovery reacts to a forced recovery, which continues a stream from one surviving replica and may discard
+// committed messages. The fetched blocks and the known commit may include such messages, so it drops both. It also
+// ends the Relay's Readers, which may be past the new end, unless they read the surviving replica on this node.
 func (r *Relay) followRecovery(stream *catalog.Stream) {
 	if stream.Recovered == r.search.recovered {
 		return
@@ -170,9 +171,9 @@ func (r *Relay) replaceSource(s *source) {
 			r.next.Store(max(r.next.Load(), uint64(next)))
 		}
 	}
-	keepCommit() // so that Committed does not fall
+	keepCommit() // keeps the Relay's commit from falling if the new source lags
 	r.source.Store(s)
-	keepCommit() // so that it covers what Readers have taken meanwhile
+	keepCommit() // again, because Readers may have read further in the old source meanwhile
 	if old != nil {
 		old.unwatch()
 	}

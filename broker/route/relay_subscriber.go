@@ -21,8 +21,8 @@ type subscribers struct {
 	byNode map[string]*subscriber
 }
 
-// subscriber is one other node, with the streams that it watches. Its goroutine has one methodAdvanced under
-// way at a time, so commits that come meanwhile share the next.
+// subscriber is one other node, with the streams that it watches. Its goroutine has one notification under way at a
+// time, so the commits that happen meanwhile are reported together in the next one.
 type subscriber struct {
 	config *Config
 	node   string
@@ -63,7 +63,7 @@ func (all *subscribers) remove(node string) {
 	}
 }
 
-// watch carries out methodWatch.
+// watch handles another node's request to subscribe to the commits of some streams, or to unsubscribe.
 func (s *Server) watch(node string, body []byte) error {
 	list, err := decodeWatches(body)
 	if err != nil || s.router.config.Peers == nil {
@@ -201,8 +201,8 @@ func (sub *subscriber) send(ctx context.Context, body []byte) error {
 	}
 }
 
-// progressOf returns how far a replica has committed. A corrupt chunk at its end leaves last at 0,
-// because the chunks before may be of use.
+// progressOf returns how far a replica has committed. If a corrupt chunk keeps it from finding the last chunk, it
+// reports last as 0. The replica still counts as readable, because other nodes can use the chunks before the damage.
 func progressOf(stream chunk.Incarnation, replica Replica) progress {
 	last, err := startOffset(replica, segstore.Spec{Kind: segstore.Last})
 	_, next := replica.Committed() // read last, so that it covers the chunk found

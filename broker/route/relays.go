@@ -22,7 +22,7 @@ type relays struct {
 	context context.Context
 
 	withinRack, acrossRacks atomic.Uint64 // bytes received
-	searches                chan struct{} // holds a token for each running diskSearch
+	searches                chan struct{} // holds a token for each running search in a local replica's files
 
 	mu        sync.Mutex // guards the fields below; see unlock
 	byStream  map[chunk.Incarnation]*Relay
@@ -134,7 +134,7 @@ func (rs *relays) peerGone(node string) {
 	}
 }
 
-// advanced takes the body of methodAdvanced.
+// advanced handles another node's notification that streams have new commits.
 func (rs *relays) advanced(node string, body []byte) error {
 	list, err := decodeProgress(body)
 	if err != nil || rs.config.Peers == nil || node == rs.config.Node {

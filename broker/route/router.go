@@ -60,8 +60,8 @@ func New(ctx context.Context, config Config) *Router {
 	}
 }
 
-// Target is a replica of a stream, as one connection uses it. Either replica or peer is set,
-// except in the result of Storer.
+// Target is a replica of a stream, as one connection uses it. Either replica or peer is set. Only a Target for
+// storing offsets during an election has neither, because there is no leader yet.
 type Target struct {
 	Stream *catalog.Stream // as the catalog showed it when the Target was found
 
@@ -183,7 +183,8 @@ type Publisher interface {
 	Close()
 }
 
-// Declare opens a publisher with the leader. lost is called some time after it has become Lost.
+// Declare opens a publisher with the leader. If the leader is on another node and that node forgets the publisher, as
+// after a link failure, lost is called after a delay.
 func (t *Target) Declare(reference string, lost func()) (Publisher, error) {
 	if t.peer != nil {
 		return t.peer.publishers.declare(t, reference, lost)

@@ -106,8 +106,8 @@ func (r *Reader) PassOn(n int) {
 // NextSize returns the size that Next has refused.
 func (r *Reader) NextSize() uint32 { return binary.BigEndian.Uint32(r.splitter.Held()) }
 
-// JoinPublishes extends the Publish that Next has just returned, as wire.Splitter does. It never
-// waits for more bytes.
+// JoinPublishes extends the Publish frame that Next has just returned by the buffered Publish frames of the same
+// publisher that follow it, up to bytesMax. It never waits for more bytes.
 func (r *Reader) JoinPublishes(payload []byte, p *wire.Publish, bytesMax int) []byte {
 	return r.splitter.JoinPublishes(payload, p, bytesMax)
 }

@@ -17,7 +17,8 @@ type readerReservation struct {
 	inBuffer bool // the reserved memory is the Reader's buffer, which holds exactly one frame
 }
 
-// ReserveLargeFrames makes Next wait for the memory of a large frame before it reads that.
+// ReserveLargeFrames makes the Reader reserve memory for each large frame before it reads the frame, and wait if none
+// is free.
 func (r *Reader) ReserveLargeFrames(waiter *wait.Waiter) {
 	granted := make(chan struct{}, 1)
 	r.reservation = readerReservation{claim: r.Account.ClaimForRequests(granted), granted: granted, waiter: waiter}

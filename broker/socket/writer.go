@@ -54,8 +54,9 @@ func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, co
 	}
 }
 
-// Admit reserves the memory for a delivery if that is large, in place of the last one. It fits
-// segstore.Reader.Admit. If it returns false, the caller must drop what it had reserved memory for.
+// Admit reserves the memory for a large delivery; a small one needs no reservation. Log readers call it through their
+// Admit hook. The new reservation replaces the previous one even if Admit returns false, so the caller must then drop
+// the data that the previous one covered.
 func (w *Writer) Admit(shared any, bytes int) bool {
 	if !w.account.Large(bytes) {
 		return true
@@ -68,8 +69,9 @@ func (w *Writer) Admit(shared any, bytes int) bool {
 // Reserved reports whether Admit has reserved memory during the current consumer's turn to deliver.
 func (w *Writer) Reserved() bool { return w.reserved }
 
-// EndTurn gives reserved memory back, so no unflushed bytes may refer to it. It reports whether Admit has
-// failed during the turn. The Writer then stays in the queue, and the same consumer must have the next turn.
+// EndTurn ends one consumer's turn to deliver, and releases the reserved memory. Flush any bytes that refer to that
+// memory first. It reports whether Admit has failed during the turn. In that case the Writer keeps its place in the
+// queue for memory, and the same consumer must have the next turn.
 func (w *Writer) EndTurn() (starved bool) {
 	starved = w.starved
 	if !starved {

@@ -17,7 +17,7 @@ var ErrNoCertificate = errors.New("the client has shown no certificate that name
 type Client struct {
 	Origin
 	TLS *tls.ConnectionState // nil on a plain port
-	// CertificateLogin is one of CertificateLogins.
+	// CertificateLogin is the setting tls.login_from: the part of a client's certificate that names its user.
 	CertificateLogin string
 }
 
@@ -95,8 +95,8 @@ type lateError struct{ error }
 
 func (e lateError) Unwrap() []error { return []error{e.error, ErrLate} }
 
-// LoginBytesMax is the size that a frame with a login must be allowed to have. It is 0 if the node
-// takes no tokens.
+// LoginBytesMax is the frame size that a port must accept during the handshake, so that the largest OAuth token fits.
+// It is 0 if the node accepts no tokens.
 func (g *Guard) LoginBytesMax() int {
 	if g.config.Tokens == nil {
 		return 0
