@@ -28,7 +28,8 @@ const (
 	blockedHeld      = "connection_blocked"
 )
 
-// blockedMax bounds Cluster.Blocked, and so its JSON to about a megabyte.
+// blockedMax bounds the blocked streams that the cluster's status lists, which keeps the list's JSON to about a
+// megabyte.
 const blockedMax = 10_000
 
 // findBlocked fills in the cluster's blocked streams. Mirrors are left out, since they have no publishers.

@@ -25,7 +25,8 @@ const (
 	copiesPath  = "/peer/deleted-streams/copies"
 
 	copiesTimeout = 4 * time.Second
-	// copiesBytesMax fits a request for twice catalog.DeletedMax streams.
+	// copiesBytesMax bounds a request that asks a node about its copies. It fits twice as many deleted streams as the
+	// catalog keeps (catalog.DeletedMax).
 	copiesBytesMax = 1 << 20
 )
 
@@ -87,7 +88,8 @@ func (a *deletedAPI) list(r *Request) (any, error) {
 	return DeletedList{r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds()), r.View.BucketKeepMillis(), a.describe(r, list, false)}, nil
 }
 
-// describe asks the nodes for their copies. With hold, they keep them for an undelete.
+// describe returns the API's form of deleted streams, for which it asks the nodes which copies they still have. If
+// hold is set, the nodes keep those copies for a while, so that an undelete can use them.
 func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []DeletedStream {
 	answers := a.askNodes(r, list, hold)
 	streams := []DeletedStream{}

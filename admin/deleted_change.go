@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// metadataTimeout and copiesTimeout together stay well below the time for which nodes hold their copies
-	// for an undelete.
+	// metadataTimeout bounds the change of the metadata. Nodes hold their copies for an undelete only for
+	// hosting.HoldFor, so asking for the copies and changing the metadata must together take much less time.
 	metadataTimeout = hosting.HoldFor / 4
 	leadersTimeout  = 8 * time.Second
 	leadersPoll     = 10 * time.Millisecond
@@ -175,7 +175,8 @@ func (a *deletedAPI) awaitLeaders(ctx context.Context, streams []catalog.Deletio
 			return fmt.Errorf("%q is undeleted, but %w; millrace status shows the progress", s.Name, ErrNotLed)
 		}
 	}
-	_ = a.Cluster.AwaitLeaders(ctx) // waits for the elections; an error may concern any stream
+	// Wait for the elections. The error is ignored, because it may concern an unrelated stream.
+	_ = a.Cluster.AwaitLeaders(ctx)
 	return nil
 }
 

@@ -22,7 +22,8 @@ const (
 	EraseTimeout = time.Minute
 
 	erasePath = "/peer/deleted-streams/erase"
-	// eraseStreamsMax bounds the streams in one request, so that it stays well below copiesBytesMax.
+	// eraseStreamsMax bounds the streams in one request, so that its body stays well below the size that the other
+	// node accepts.
 	eraseStreamsMax = 10_000
 )
 
@@ -52,8 +53,8 @@ func goneSince(before, after *catalog.State) (gone []chunk.Incarnation) {
 	})
 }
 
-// erase has all nodes erase the streams that were permanently deleted during a request. A node without a replica may
-// have had one earlier.
+// erase has all nodes erase the streams that were permanently deleted during a request. It also asks the nodes
+// without a replica, because they may still have the files of an earlier one.
 func (a *deletedAPI) erase(r *Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), EraseTimeout)
 	defer cancel()

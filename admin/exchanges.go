@@ -54,7 +54,7 @@ func visibleExchanges(r *Request) (list []*catalog.Exchange, err error) {
 	return list, nil
 }
 
-// ReserveForBindings is Reserve for a list of the bindings of the given exchanges.
+// ReserveForBindings reserves the memory for an answer that lists all bindings of the given exchanges.
 func (r *Request) ReserveForBindings(exchanges []*catalog.Exchange) error {
 	count := 0
 	for _, x := range exchanges {

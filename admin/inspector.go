@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Streams is a cluster.Inspector. It uses only calls that the nodes of every release answer.
+// This file lets package cluster ask other nodes about their replicas (cluster.Inspector). It uses only calls that
+// the nodes of every release answer.
 
 // inspectSinglyMax is the number of streams up to which each gets its own requests. For more
 // streams, each node lists all its replicas.
@@ -74,5 +75,6 @@ func (s *Streams) Verify(ctx context.Context, stream *catalog.Stream, node proto
 	return err
 }
 
-// lastCopyTimeout bounds Verify. Nobody waits for it, and a log of many terabytes must pass.
+// lastCopyTimeout bounds Verify. It is long because no user waits for the result, and there must be time to read a
+// log of many terabytes.
 const lastCopyTimeout = 24 * wholeLogTimeout

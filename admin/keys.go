@@ -66,8 +66,8 @@ func (s *Seen) blameOddKeys() {
 	}
 }
 
-// compareAuthorities marks the nodes that accept more authorities than another one. A cluster may
-// have several for good, so their number alone shows no unfinished rotation.
+// compareAuthorities marks the nodes that accept more certificate authorities than some other node, which indicates
+// an unfinished rotation. Accepting several is not a sign by itself, because a cluster may do so permanently.
 func (s *Seen) compareAuthorities() {
 	for i := range s.Nodes {
 		keys := &s.Nodes[i].Keys

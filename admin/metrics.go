@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// This file has the metrics of the node as a whole. Only the members add series to them.
+// This file has the metrics of the node as a whole. Their number of series grows only with the number of nodes.
 // metrics_streams.go has those that grow with the number of streams.
 
 // readinessMetrics are served even while the node starts.
@@ -31,7 +31,7 @@ var readinessMetrics = []metric[Seen]{
 	}, "kind"),
 }
 
-// clusterMetrics come from the same Cluster as `millrace status`.
+// clusterMetrics come from the same report on the cluster that `millrace status` shows.
 var clusterMetrics = []metric[Cluster]{
 	scalar("nodes", "Members of the cluster.", func(c *Cluster) int { return len(c.Members) }),
 	scalar("nodes_down", "Members of the cluster that don't answer.", func(c *Cluster) int { return len(c.down()) }),

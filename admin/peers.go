@@ -175,8 +175,8 @@ func (p *Peers) send(ctx context.Context, node string, r *PeerRequest) (PeerResp
 	return response, err
 }
 
-// SendBulk sends a request with a large body to a node, which may be this one. It stops
-// waiting when that node goes down. All members must know catalog.Release02.
+// SendBulk sends a request with a large body to a node, which may be this one. It stops waiting when that node goes
+// down. All members must run release 0.2 or later.
 func (p *Peers) SendBulk(ctx context.Context, node string, r PeerRequest) (PeerResponse, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -94,7 +94,8 @@ type StreamEffect struct {
 	Shortened bool         `json:"shortened"`
 	// Goes is what the new limits of a stream delete at once, if they are lower. Only a dry run asks for it.
 	Goes Going `json:"goes"`
-	// GoesLater is what the new limits delete later; see Retention.GoesLater.
+	// GoesLater is what also exceeds the new limits, but stays until newer segments exist or the grace period after a
+	// restore ends.
 	GoesLater Going  `json:"goes_later,omitzero"`
 	Unknown   string `json:"unknown,omitempty"` // why Goes is missing, or may be too low
 }

@@ -61,7 +61,8 @@ type Health struct {
 	// Bucket is nil unless the node or its cluster has a bucket.
 	Bucket *BucketHealth `json:"bucket,omitempty"`
 
-	// GuestPassword means that guest still has its default password. Every node knows that, so none sends it.
+	// GuestPassword means that guest still has its default password. Each node reads that from its own catalog, so
+	// the field is not sent between nodes.
 	GuestPassword bool `json:"-"`
 	// Drained is in the catalog too.
 	Drained bool `json:"-"`

@@ -50,7 +50,8 @@ type Balance struct {
 	Leaders  []Move `json:"leaders"`
 	Replicas []Move `json:"replicas"`
 	Later    int    `json:"later"` // replica moves that the nodes can't take on yet
-	// Continues means that the cluster moves replicas until the nodes are even. Replicas is its plan.
+	// Continues means that the cluster keeps moving replicas after this call, until the nodes are balanced. Replicas
+	// then lists the planned moves.
 	Continues bool `json:"continues,omitempty"`
 }
 

@@ -215,8 +215,8 @@ func (r *Request) respond(result any, err error) error {
 	return nil
 }
 
-// writeResult writes a large list item by item. Any other result leaves in one piece, so that only its
-// text waits for a slow client. The connection is charged for that.
+// writeResult writes a large list item by item. It encodes any other result in one piece, so that only the JSON text,
+// and not the value, stays in memory while a slow client reads. That text counts against the connection's memory.
 func (r *Request) writeResult(result any) {
 	list, isList := result.(List)
 	pieceBytes := math.MaxInt

@@ -6,13 +6,14 @@ import (
 	"net/http"
 )
 
-// SessionHeader carries sessionSecrets.Token. The request that signs in sends the value SessionNew instead.
+// SessionHeader carries the token of a console session. The token is one of the session's two secrets, and a cookie
+// carries the other. The request that signs in has no token yet, and sends the value SessionNew instead.
 const (
 	SessionHeader = "X-Millrace-Session"
 	SessionNew    = "new"
 )
 
-// sessionSecretsOf returns the secrets of a request. ok is false if it claims no session.
+// sessionSecretsOf returns the token and the cookie that a request presents. ok is false if it presents no token.
 func sessionSecretsOf(req *http.Request) (s sessionSecrets, ok bool) {
 	s.Token = req.Header.Get(SessionHeader)
 	if cookie, err := req.Cookie(sessionCookieName(req)); err == nil {

@@ -48,8 +48,8 @@ func (c SuperConsumers) inMetrics() SuperConsumers { return c[:min(len(c), super
 
 const (
 	superReadersPath = "/peer/super-stream-readers"
-	// superReadersTimeout bounds a node's wait for its replicas. Its peer waits twice as long, which
-	// leaves the lagMeter its share of lagTimeout.
+	// superReadersTimeout bounds a node's wait for its replicas. The asking node waits twice as long for the answer.
+	// That leaves most of a scrape's time (lagTimeout) for measuring the lags.
 	superReadersTimeout = 400 * time.Millisecond
 	// superReadersMax bounds the references that are expected in each partition, because each
 	// adds series to every partition.
@@ -113,8 +113,8 @@ func allSuperStreams(view *catalog.State) (list []*catalog.SuperStream) {
 // concurrent use.
 type expectedReaders struct {
 	peers *Peers
-	// last has each node's last answer. It stands in for a node that is late or down, so that
-	// an alert does not start over.
+	// last has each node's last answer. It is reused if a node is late or down. Otherwise that node's consumers would
+	// vanish from the metrics, and the waiting period of an alert on their lag would start again.
 	last map[string][]superReaders
 }
 

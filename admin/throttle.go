@@ -19,8 +19,8 @@ const (
 	smallAnswerBytes = 1 << 20
 )
 
-// The memory that one item of a list needs while the answer is built and written. The management port's
-// form needs most.
+// The memory that one item of a list needs while the answer is built and written. The sizes are those for the
+// RabbitMQ-compatible management API, whose items are the largest.
 const (
 	StreamBytes   = 6 << 10
 	ClientBytes   = 2 << 10 // a connection, a publisher or a consumer

@@ -17,7 +17,8 @@ import (
 // readsAtOnce bounds the memory and the disk time that browsing takes from consumers.
 const readsAtOnce = 2
 
-// ifAllowed requires the permission that a consumer or a publisher needs. No tag replaces it.
+// ifAllowed runs next only if the user has the permission on the stream that a consumer or a publisher would need. A
+// user tag, even administrator, does not replace that permission.
 func ifAllowed(action catalog.Action, verb string, next admin.Handler) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		stream, err := r.Stream()

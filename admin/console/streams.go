@@ -30,7 +30,8 @@ type leaderStats struct {
 	Readers       []reader `json:"readers,omitempty"` // the stored offsets with the most lag first
 }
 
-// reader is a stored offset. Its fields have the meaning of those in admin.Reference.
+// reader is one consumer's stored offset with its lag. Its fields mean the same as in the HTTP API's list of stored
+// offsets (admin.Reference).
 type reader struct {
 	Reference       string `json:"reference"`
 	ReferenceBase64 []byte `json:"reference_base64,omitempty"`

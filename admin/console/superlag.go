@@ -26,9 +26,9 @@ func partitionStats(view *catalog.State, vhosts []*catalog.VHost, reports map[ch
 	return supers
 }
 
-// addUnstored adds a lag row for each consumer of a super stream that has no offset in a partition (see
-// admin.SuperConsumers). The partitions share readersMax such rows. StoredOffsets also counts the rows
-// that don't fit, so the browser can tell how many are missing.
+// addUnstored adds a lag row for each consumer of a super stream that has no offset in a partition, because all of
+// that partition counts as unread. The limit on such rows, readersMax, is divided among the partitions. Each
+// partition's StoredOffsets also counts the rows that don't fit, so the browser can tell how many are missing.
 func addUnstored(supers [][]*leaderStats, now time.Time) {
 	share := max(readersMax/max(len(slices.Concat(supers...)), 1), 1)
 	consumers := make([]admin.SuperConsumers, len(supers))

@@ -115,8 +115,9 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 		return p
 	}
 	p.parameters(f)
-	// The limits that are set on existing streams shield them from the policies. New streams come
-	// after the policies, so that they don't count as shortened.
+	// Existing streams come before the policies, because a limit set on a stream overrides a policy that would
+	// shorten its retention. New streams come after the policies. Otherwise a policy would seem to shorten their
+	// retention, and be skipped.
 	existing, missing := p.queues(f)
 	p.streams(existing)
 	p.policies(f)

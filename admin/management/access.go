@@ -54,7 +54,8 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 	if err := describe.Change.Check(); err != nil {
 		return nil, err
 	}
-	// Release 0.2 drops the metadata. During an upgrade, the call fails only if it asks for deletion protection.
+	// While the cluster has a node of release 0.2, it can't store a virtual host's metadata. The call then creates
+	// the virtual host without it, but fails if it asks for deletion protection.
 	tooOld := r.View.Permits(catalog.Command{Body: describe})
 	if protected := describe.Change.Protected; tooOld != nil && protected != nil && *protected {
 		return nil, tooOld

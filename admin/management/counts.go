@@ -74,8 +74,9 @@ const (
 	countPause = 100 * time.Millisecond
 )
 
-// counted fails a call that names its streams, unless it has all their counts. KEDA asks that
-// way, and would take a missing count for 0. A caller that chooses its columns gets what is known.
+// counted wraps a handler so that a call for named streams is retried, and in the end fails, while a message count is
+// unknown. The autoscaler KEDA makes such calls, and would take a missing count for 0. A call with ?columns= gets
+// whatever is known.
 func (c counts) counted(handle admin.Handler) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		named := r.PathValue("stream") != "" || r.Query("page") != "" && r.Query("name") != ""
