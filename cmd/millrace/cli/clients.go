@@ -37,8 +37,8 @@ func (c *clientFlags) excludes(cmd *cobra.Command, vhost string) bool {
 	return cmd.Flags().Changed("vhost") && vhost != c.vhost
 }
 
-// printClients is printList for a list that all nodes contribute to. It leaves out an entry whose
-// row is nil. After printing, it fails if some nodes are missing from the list.
+// printClients fetches and prints a list of clients to which all nodes contribute. It leaves out an entry whose row
+// is nil. After printing, it fails if some nodes are missing from the list.
 func printClients[T any](cmd *cobra.Command, c *clientFlags, of string, out *output.Listing, row func(T) []any) error {
 	var all admin.Across[T]
 	if err := c.Call(cmd.Context(), "GET", c.path(of), nil, &all); err != nil {

@@ -13,8 +13,8 @@ import (
 // another node, usually takes less than a second.
 const handoverPause = 100 * time.Millisecond
 
-// change is Call for a change of stored offsets or publishers' sequences. It waits up to --timeout
-// for a planned handover.
+// change sends an API request that changes stored offsets or publishers' sequences. While the stream's leader is
+// handing over, it retries for up to --timeout.
 func (c *confirmedCall) change(ctx context.Context, method, path string, body, into any) error {
 	return acrossHandover(ctx, c.Timeout, func() error { return c.Call(ctx, method, path, body, into) })
 }

@@ -135,8 +135,8 @@ func usesTLS(address string) bool {
 	return strings.HasPrefix(address, "https://") || strings.HasPrefix(address, mirror.RabbitScheme+"+tls://")
 }
 
-// checkTLS warns about TLS files if no address uses TLS. Release 0.3 accepted that, so it is an error
-// only with --all.
+// checkTLS warns about TLS files if no address uses TLS. Release 0.3 accepted such a command, so it must keep
+// working. Only with the newer flag --all is it an error.
 func (s *sourceFlags) checkTLS(t *terminal.Terminal) error {
 	if s.ca+s.cert+s.key == "" || slices.ContainsFunc(slices.Concat(s.feed.From, s.feed.FromHTTP), usesTLS) {
 		return nil
@@ -241,8 +241,9 @@ func printCreated(q *apiCall, feed *mirror.NewFeed, report *mirror.Report, delet
 	return waitingDeletions(report)
 }
 
-// printDefinitions lists what feeds of whole clusters have not copied or deleted, after the deleted
-// definitions. Formats for programs keep their one list, so there it goes to the standard error.
+// printDefinitions prints a table of the deleted definitions, followed by those that the mirroring of a whole cluster
+// has yet to delete or could not copy. With a format such as JSON or CSV, the table goes to standard error, so that
+// standard output stays one parsable list.
 func printDefinitions(q *apiCall, report *mirror.Report, deleted []mirror.Definition) error {
 	out, rows := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE")), 0
 	add := func(state string, list []mirror.Definition) {

@@ -135,7 +135,8 @@ func newLookup(t *terminal.Terminal, cmd *cobra.Command, args []string) (*lookup
 	return &lookup{&terminal.Terminal{Err: io.Discard, Getenv: t.Getenv}, cmd, args}, cancel
 }
 
-// ask returns what call finds in time. It doesn't wait while a failed call diagnoses the port.
+// ask returns the names that call finds, or nil once the command's context ends. call runs in its own goroutine,
+// because after a failure it probes the port to explain the error, and shell completion must not wait for that.
 func (l *lookup) ask(call func(context.Context, *vhostCall) []string) []string {
 	q, ctx := l.api(), l.cmd.Context()
 	if q == nil {

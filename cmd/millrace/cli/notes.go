@@ -76,7 +76,8 @@ func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
 		if gone := len(nodes) - len(left); gone != 1 {
 			return gone > 1
 		}
-		// Nodes before 0.4 never set SurvivesRemoval. They also drop a stream with an even number of copies,
+		// SurvivesRemoval is the node's word that a deleted stream outlasts the removal of one copy. Nodes before 0.4
+		// never set it, so count the copies too. Those nodes also drop a stream with an even number of copies,
 		// because its quorum would shrink.
 		return !s.SurvivesRemoval && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
 	})

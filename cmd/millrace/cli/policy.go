@@ -78,8 +78,8 @@ If a stream gets a lower limit, the command shows what would be deleted, and ask
 	return cmd
 }
 
-// keepOtherKeys copies from the policy that is replaced the working keys for which there is no flag.
-// Without its alternate exchange, messages would be dropped.
+// keepOtherKeys copies into the request those keys of the existing policy that have an effect but no flag. Otherwise
+// changing a limit would remove the policy's alternate exchange, and unroutable messages would be dropped.
 func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
 	var list []admin.Policy
 	if err := q.Call(cmd.Context(), "GET", admin.PoliciesPath, nil, &list); err != nil {
@@ -139,8 +139,8 @@ If those are lower, the command shows what would be deleted, and asks.`,
 	return cmd
 }
 
-// change makes a dry run first. It allows lower limits only if the dry run has shown some, so the
-// cluster refuses a change that has become harmful since.
+// change sets or deletes a policy, after a dry run. The real request permits shorter retention only if the dry run
+// has shown that it shortens some. So if a harmless change has become harmful in between, the cluster refuses it.
 func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done string) error {
 	for _, text := range append(args, q.vhost) {
 		if !utf8.ValidString(text) { // JSON would turn it into another text

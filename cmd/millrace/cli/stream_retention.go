@@ -304,7 +304,8 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 	return text
 }
 
-// reservation says what the limits may delete beyond r.Goes. It is "" if there is nothing.
+// reservation returns a note on what the limits may delete in addition to the reported messages, or "" if there is
+// nothing more.
 func reservation(r *admin.Retention) string {
 	beyond := func(u admin.Unit) bool { return !u.Goes && u.Verdict != "stays" }
 	switch {

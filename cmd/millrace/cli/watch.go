@@ -43,8 +43,8 @@ func addWatch(t *terminal.Terminal, cmd *cobra.Command) {
 	}
 }
 
-// watch repeats show until ctx ends. It outlasts an outage, but not a mistake that would only recur:
-// a node counts failed logins.
+// watch repeats show until ctx ends. It continues through an outage, but stops after a usage error or refused access.
+// Those would only recur, and the node would count each failed login.
 func watch(ctx context.Context, t *terminal.Terminal, title string, every time.Duration, show func() error) (final error) {
 	for {
 		t.Redraw(title+"   "+time.Now().Format(time.TimeOnly), func() bool {

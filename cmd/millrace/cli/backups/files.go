@@ -69,7 +69,8 @@ func (r interruptible) Read(p []byte) (int, error) {
 	return r.Reader.Read(p)
 }
 
-// scanFile is archive.Scan for a path.
+// scanFile checks the exported stream file at path, passes its chunks up to the time until to visit, and returns the
+// stream's state at that time.
 func scanFile(ctx context.Context, path string, until chunk.Timestamp, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, terminal.Usage("%s is not a regular file", path).

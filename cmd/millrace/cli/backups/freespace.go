@@ -172,8 +172,8 @@ func tooManyReferences(offsets, sequences int) error {
 		Suggest("raise the settings tracking.stored_offsets and tracking.publishers, and run the same command again")
 }
 
-// probe sends a request of the given size that changes nothing. The real calls deal with
-// all errors but a proxy's refusal.
+// probe sends a request of the given size that changes nothing. It fails only if a proxy refuses that size. It
+// ignores other errors, because the real calls will retry or report them.
 func (s *session) probe(ctx context.Context, bytes int) error {
 	if bytes <= probeBytesMin {
 		return nil

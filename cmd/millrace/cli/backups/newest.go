@@ -59,8 +59,8 @@ func (c *candidate) byName() map[key]archive.Entry {
 	return indexBy(c.streams, func(e archive.Entry) key { return key{e.VHost, e.Name} })
 }
 
-// replaces reports whether c carries on an older backup. It must have one of the same streams, or a
-// restored stream in the place of each.
+// replaces reports whether backup c is a successor of an older one. That is so if they share a stream with the same
+// id, or if c has a restored stream under the name of each older one.
 func (c *candidate) replaces(older *candidate) bool {
 	byName := c.byName()
 	restored := 0

@@ -103,8 +103,8 @@ func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.Fi
 	return slices.DeleteFunc(created, func(e definitions.Entry) bool { return leftOut[e.VHost] }), err
 }
 
-// restore creates the missing policies. They must come before the streams, whose declared limits
-// may be lower.
+// restore creates the missing policies. Call it before creating the streams. Without its policy a stream has only its
+// declared limits, which may be lower and would delete restored messages.
 func (g *retentionGuard) restore(ctx context.Context, s *session) error {
 	if len(g.missing.AllPolicies()) == 0 {
 		return nil

@@ -36,7 +36,8 @@ type rabbitScan struct {
 	dropping bool              // the chunks are newer than until
 }
 
-// scan is archive.Scan for the folder.
+// scan checks the folder's segments, passes their chunks up to the time until to visit, and returns the stream's
+// state at that time.
 func (f *rabbitFolder) scan(ctx context.Context, until chunk.Timestamp, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	s := &rabbitScan{until: until, visit: visit, next: f.segments[0].first}
 	f.notes = nil

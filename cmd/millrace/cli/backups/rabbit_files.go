@@ -154,7 +154,8 @@ func (r *segmentReader) next() (*osiris.Chunk, error) {
 	return c, nil
 }
 
-// failed explains an error of a read. No read goes beyond the size that the file had.
+// failed explains an error of a read. The reader never goes beyond the size that the file had when it was opened, so
+// an EOF means that the file has shrunk.
 func (r *segmentReader) failed(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return r.damaged(errors.New("the file has shrunk meanwhile"))
@@ -194,7 +195,7 @@ func (r *segmentReader) tornIfZero(otherwise error) error {
 // If the header of the following chunk is there, the length is damaged, and dropping the rest would
 // lose messages.
 func (r *segmentReader) tornIfLast(head []byte) error {
-	h, _ := chunk.DecodeClient(head) // StoredLength has accepted it
+	h, _ := chunk.DecodeClient(head) // can't fail: the caller has already checked this header
 	const offsetAt = 24
 	magic, next := head[0], binary.BigEndian.AppendUint64(nil, uint64(h.Next()))
 	found, err := r.search(osiris.HeaderLength, func(b []byte) bool {

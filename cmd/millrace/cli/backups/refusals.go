@@ -53,8 +53,8 @@ func (r *restore) emptyQueues() []definitions.Queue {
 	})
 }
 
-// tryStreams skips the streams that the cluster would refuse. It tries them apart from the
-// saved limits, because a limit may be below what existed.
+// tryStreams skips the streams that the cluster would refuse. Its dry run omits the backup's limits on virtual hosts.
+// A virtual host may have had more streams than its limit allowed, and all of them should be restored.
 func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Stream) error {
 	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: r.newQueues(existing)}, true)
 	r.refuse(refused...)

@@ -111,7 +111,7 @@ type clusterReport struct {
 	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"`     // that the backup lacks
 	Refused     []definitions.Entry `json:"refused,omitempty"`             // by the cluster
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
-	Stale       bool                `json:"stale_metadata,omitempty"`      // as in archive.Manifest
+	Stale       bool                `json:"stale_metadata,omitempty"`      // the metadata had no majority, so the newest streams may be missing
 	// Complete is the time up to which a bucket is known to have every change.
 	Complete time.Time              `json:"complete_until,omitzero"`
 	Ahead    []output.ConsumerAhead `json:"consumers_ahead,omitempty"`

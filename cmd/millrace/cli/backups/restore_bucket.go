@@ -186,8 +186,9 @@ func begunFrom(source *restoring.Source, request uint32, streams []backup.Stream
 	return begun
 }
 
-// chooseFolder finds the one folder that the user can mean. After a disaster the new cluster has a
-// folder beside the lost one's. Its own folder only makes sense for a past time or a deleted stream.
+// chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. After a disaster,
+// the bucket has folders of both the lost cluster and the new one. So the target cluster's own folder is chosen only
+// if the user names it, or asks for a past time or a deleted stream.
 func (r *restore) chooseFolder(url string, all []*restoring.Source, cluster *backup.Catalog, request uint32, byIncarnation bool) (*restoring.Source, error) {
 	if all[0].Named || byIncarnation {
 		return all[0], nil

@@ -85,11 +85,13 @@ type importJob struct {
 	need      need
 
 	stream *backup.Stream // set by create
-	// unsavedMax bounds the sent bytes that the cluster's own bucket lacks, or is 0. checkSpace sets it.
+	// unsavedMax bounds how many bytes the import may send ahead of the target cluster's uploads to its bucket. The
+	// check of the free disk space sets it, and 0 means no bound.
 	unsavedMax uint64
 }
 
-// chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
+// chooseSource finds out whether the path is a RabbitMQ stream's folder or an exported file. It refuses flags for
+// stream arguments with a file, because the file has its own.
 func (j *importJob) chooseSource(s *session, flags func() (map[string]string, error)) error {
 	arguments, errFlags := flags()
 	parsed, errArguments := catalog.ParseArguments(arguments)
@@ -419,8 +421,8 @@ func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, wan
 	return tooManyReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
 }
 
-// liveOffsets leaves out the offsets of deleted messages, which a cluster may drop at once; see
-// tracking.grace.
+// liveOffsets returns the stored offsets that point at messages which the stream still has. A cluster may drop the
+// others at once, so their absence after an import is no error.
 func liveOffsets(c *archive.Contents) map[archive.Offset]bool {
 	offsets := map[archive.Offset]bool{}
 	for _, o := range c.Offsets {

@@ -31,9 +31,10 @@ func (r *restore) noteAccess(created []definitions.Entry) {
 	}
 }
 
-// withholdPermissions leaves out the permissions whose topic permissions the cluster refuses. Only a
-// node of 0.3 or earlier would import them, and it names a topic permission by its user alone.
-// It returns the entries that the restore still creates.
+// withholdPermissions leaves out a user's permission if the cluster refuses that user's topic permission, because the
+// user could otherwise use any routing key. Newer nodes do that themselves, so this matters only for release 0.3 and
+// earlier, whose reports name a topic permission by its user alone. It returns the entries that the restore still
+// creates.
 func (r *restore) withholdPermissions(created, refused []definitions.Entry) (left []definitions.Entry) {
 	unlimited := map[key]bool{}
 	for _, e := range refused {

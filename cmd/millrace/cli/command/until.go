@@ -14,7 +14,7 @@ import (
 
 // Until is the value of --until.
 type Until struct {
-	At   chunk.Timestamp // archive.Forever without the flag
+	At   chunk.Timestamp // without the flag, the highest possible time, which keeps all messages
 	text string
 }
 

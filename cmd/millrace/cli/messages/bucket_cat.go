@@ -115,8 +115,9 @@ func (c *cat) find(ctx context.Context, url string, sources []*restoring.Source,
 		return state, []string{state.Streams[0].Name}, nil
 	}
 	missing := terminal.Fail(terminal.NotFound, "%s has no stream %q in %q", url, name, c.access.VHost)
-	// The manifest, the bucket's snapshot of the definitions, answers quickly. Only a list of all keys
-	// shows newer and deleted streams. At an earlier time, such a stream may have replaced the manifest's.
+	// Look first in the manifest, the bucket's snapshot of the definitions, because that is quick. Then list all
+	// keys, which also shows newer and deleted streams. For a past time, skip the quick attempt: the name may then
+	// have belonged to a stream that the manifest lacks.
 	attempts := []bool{false, true}
 	if c.bounds.Until != archive.Forever {
 		attempts = []bool{true}

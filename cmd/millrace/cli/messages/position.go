@@ -15,7 +15,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// spec parses --offset and --since. reader.start resolves --last.
+// spec turns --offset and --since into a start position. For --last it returns a placeholder, because that position
+// can be computed only after asking the broker.
 func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
 	switch {
 	case hasLast && o.since+o.offset != "", o.since != "" && o.offset != "":
@@ -43,7 +44,8 @@ func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
 		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
 	}
 	if ms, ok := command.ParseMoment(text); ok {
-		// Only a number can have the wrong unit, and 0 is the same in all. With -f, a future time makes sense.
+		// Catch a timestamp that is not in milliseconds. A date (which contains a T) and 0 can't have the wrong unit,
+		// so they pass. A future time is allowed, because -f can wait for it.
 		if err := usertext.CheckMoment(ms); err != nil && ms != 0 && !strings.Contains(text, "T") {
 			return wire.OffsetSpec{}, terminal.Usage("--offset %s: %w", text, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
 		}

@@ -345,7 +345,8 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, er
 			cancel(errMirror)
 		}
 	}).Stop()
-	// The watchdog times out first. It tracks confirms across all reconnections.
+	// The publisher gets twice the timeout to reconnect, so that the command's watchdog always fires first. The
+	// watchdog measures the time without confirms across all reconnections.
 	how := client.Recovery{Patience: 2 * p.access.Timeout}
 	pub, err := client.NewReliablePublisher(ctx, p.cfg, how, client.PublisherConfig{
 		Stream: stream, Reference: p.name,

@@ -26,7 +26,8 @@ type reader struct {
 	due  uint64 // the messages below this offset existed at the start
 	// sparse means that the last record may never be delivered, so the reader stops at a silence; see silence.go.
 	sparse bool
-	// notBefore is the time to start at. A broker treats a time in the future like "next".
+	// notBefore is the time to start at. The reader must skip earlier messages itself, because a broker treats a time
+	// in the future like "next".
 	notBefore int64
 	started   chan struct{} // closed when the first subscription has succeeded or failed
 	done      chan struct{}

@@ -90,7 +90,8 @@ var ErrStreamEmpty = errors.New("stream is empty")
 // ErrHandingOver means that the stream's leader is moving, and has changed nothing.
 var ErrHandingOver = errors.New("handing over")
 
-// handingOver03 is in the message by which release 0.3 says that. It sends no cause.
+// handingOver03 is the text by which a node of release 0.3 reports a leader's handover. The message must be matched,
+// because that release's errors have no cause field.
 const handingOver03 = "it is handing the stream over"
 
 // ErrMissing means that the node has nothing under a name that the user gave.
