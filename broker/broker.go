@@ -280,8 +280,9 @@ func (b *Broker) ServeRead(node string, body []byte, reply func(Status, *segstor
 	b.server.Read(node, body, reply)
 }
 
-// PeerGone ends the forwarded publishers and both nodes' subscriptions to each other's commits
-// after the link to a node broke. Call it before the first request of the next link.
+// PeerGone cleans up after the link to a node broke. It ends the publishers whose messages were
+// forwarded over that link to a stream's leader, and the notifications of newly committed messages
+// that each node sent for the other's consumers. Call it before the first request of the next link.
 func (b *Broker) PeerGone(node string) {
 	b.server.PeerGone(node)
 	b.router.PeerGone(node)

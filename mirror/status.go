@@ -137,7 +137,8 @@ type failure struct {
 	Lasting    bool
 }
 
-// unmirrored returns the notes about streams that still have no mirror.
+// unmirrored returns a status row for each stream that the source offers and that still has no
+// mirror here. The rows were noted when the source's streams were last listed, and give the reason.
 func (p *part) unmirrored(view *catalog.State) (rows []Mirror) {
 	for _, note := range p.Notes {
 		s, exists := view.Stream(note.VHost, note.Stream)

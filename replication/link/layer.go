@@ -70,7 +70,7 @@ func (l *Layer) Accept() (net.Conn, error) {
 }
 
 // Close ends Accept, Dial and all connections that were made or accepted. The port
-// stays open for the links, and raft's new connections are refused.
+// stays open, because the connections that replicate streams share it. It refuses raft's new ones.
 func (l *Layer) Close() error {
 	l.shut()
 	return nil

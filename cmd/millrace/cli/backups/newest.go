@@ -19,7 +19,7 @@ const deletedMeanwhile = "it was deleted during the backup"
 // choicesMax bounds the older backups that a refusal lists.
 const choicesMax = 5
 
-// candidate is a backup of a folder, without its definitions.
+// candidate is one of the backups in a folder, reduced to what is needed to choose among them.
 type candidate struct {
 	path    string
 	streams []archive.Entry

@@ -24,7 +24,8 @@ type reader struct {
 	spec wire.OffsetSpec
 	end  uint64 // stop once the record before this offset was printed; 0: no end
 	due  uint64 // the messages below this offset existed at the start
-	// sparse means that the last record may never be delivered, so the reader stops at a silence; see silence.go.
+	// sparse means that the last record may never be delivered, for example because a filter skips it.
+	// The reader then stops when nothing has arrived for a second and the node has read to the end.
 	sparse bool
 	// notBefore is the time to start at. The reader must skip earlier messages itself, because a broker treats a time
 	// in the future like "next".
