@@ -72,6 +72,11 @@ func (s *session) addPublisher(q *wire.DeclarePublisher) error {
 	if err := s.access.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return err
 	}
+	if stream, ok := s.access.stream(q.Stream); ok && s.broker.service(stream).PublishersMove {
+		// Don't wait for a leader, because the client will find it sooner through another node.
+		_, err := s.openPublisher(q)
+		return err
+	}
 	_, err := awaitStream(&s.streams, func() (*publisher, error) { return s.openPublisher(q) })
 	return err
 }

@@ -414,3 +414,18 @@ func TestCutOff_overAMQP(t *testing.T) {
 		returned.wantClose(amqp091.ConnectionForced, "no replica that follows")
 	})
 }
+
+// Waiting for an election is useless while the leader lives, and only this node can't reach it.
+func TestPublisher_isRefusedAtOnceBesideABrokenLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.openNamed(t, "p")
+		n.wire.cut()
+		n.suffers(0, broker.Obstacles{Unreached: []string{nodeName}, Stale: true})
+		asked := time.Now()
+		if code := p.declare(1, "", "s"); code != wire.CodeStreamNotAvailable || time.Since(asked) > 0 {
+			t.Errorf("got %v after %v, want a refusal at once", code, time.Since(asked))
+		}
+	})
+}
