@@ -90,7 +90,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 		return err
 	}
 	var last error
-	for {
+	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
 		s, err := r.connect(first, conn)
 		if err == nil {
 			r.present = s
@@ -99,7 +99,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 		if last == nil || first.Err() == nil {
 			last = err
 		}
-		if isPermanent(err) || refusal(err) == wire.CodePreconditionFailed || !pause(first, pauseFirst) {
+		if isPermanent(err) || refusal(err) == wire.CodePreconditionFailed || !pause(first, wait) {
 			return last
 		}
 		conn = nil

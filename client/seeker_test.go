@@ -159,3 +159,17 @@ func TestSeeker_dialsABalancerAgain(t *testing.T) {
 		other.Close()
 	})
 }
+
+// Behind a load balancer, the broker that refuses a publisher may only share the leader's address.
+func TestSeeker_asksARefusingBrokerOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		balancer := newFakeServer(t)
+		balancer.stream("s")
+		s := seeker{cfg: Config{Addr: balancer.addr()}.withDefaults(), stream: "s"}
+		var tried []string
+		_, err := s.connect(t.Context(), nil, where(&tried, balancer.addr()))
+		if Code(err) != wire.CodeStreamNotAvailable || len(tried) != 1 {
+			t.Errorf("got %v after %d attempts, want a refusal after one", err, len(tried))
+		}
+	})
+}
