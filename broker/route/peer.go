@@ -16,7 +16,7 @@ type Peers interface {
 	// Both report a full link as ErrPeerBusy. Any other error means that the node was not reached.
 	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
 	// AskInto is Ask for a large answer, which it reads into the buffer if it fits. After an error it may
-	// still write there.
+	// still write there. The time that the answer spends on a slow link does not count towards the deadline.
 	AskInto(node string, method Method, body, buffer []byte, deadline time.Time, done func(Status, []byte, error)) error
 }
 

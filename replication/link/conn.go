@@ -126,22 +126,36 @@ type input struct {
 	conn    *conn
 	timeout time.Duration
 	until   time.Time // the deadline of the current frame; zero between frames
+	arrived int       // bytes since that deadline was set
 }
 
-// slowestBytes is the lowest accepted rate within a frame, in bytes a second.
-const slowestBytes = 1 << 20
+const (
+	// A frame gets the timeout, and the time that it takes at expectedBytesPerSecond.
+	expectedBytesPerSecond = 1 << 20
+	// Every progressBytes of a frame renew the timeout, so a slow link stays up. It is the size of a TLS record.
+	progressBytes = 16 << 10
+)
+
+func frameDeadline(timeout time.Duration, bytes int) time.Time {
+	return time.Now().Add(timeout + time.Duration(bytes)*time.Second/expectedBytesPerSecond)
+}
 
 func (i *input) Read(p []byte) (int, error) {
 	now := time.Now()
-	until := i.until
-	if until.IsZero() {
-		until = now.Add(i.timeout)
+	until := now.Add(i.timeout)
+	if !i.until.IsZero() {
+		if i.arrived >= progressBytes && until.After(i.until) {
+			i.until = until
+			i.arrived = 0
+		}
+		until = i.until
 	}
 	if err := i.conn.net.SetReadDeadline(until); err != nil {
 		return 0, err
 	}
 	n, err := i.conn.net.Read(p)
 	if n > 0 {
+		i.arrived += n
 		i.conn.heard.Store(now.UnixNano())
 	}
 	return n, err
@@ -149,5 +163,6 @@ func (i *input) Read(p []byte) (int, error) {
 
 // allow sets the deadline for reading that many more bytes.
 func (i *input) allow(bytes int) {
-	i.until = time.Now().Add(i.timeout + time.Duration(bytes)*time.Second/slowestBytes)
+	i.until = frameDeadline(i.timeout, bytes)
+	i.arrived = 0
 }

@@ -68,6 +68,9 @@ type asks struct {
 	serving  map[uint64]*Request // sent by the peer
 	served   int                 // bytes of their bodies
 	capacity chan struct{}       // closed and replaced whenever an answer arrives
+	// receiving is set while an answer's body is read, and receivedAt is when the last body was complete.
+	receiving  bool
+	receivedAt time.Time
 }
 
 type ask struct {
@@ -90,6 +93,9 @@ func (l *Links) Ask(to protocol.NodeID, method uint16, body []byte, deadline tim
 
 // AskInto is like Ask, but reads an answer that fits into the given memory. It may still write there
 // after done has got an error.
+//
+// If into is not nil, the deadline bounds only the peer's work, and the peer enforces it. This node keeps waiting
+// while answers arrive, because repeating a request whose answer is on its way would fill a slow link.
 func (l *Links) AskInto(to protocol.NodeID, method uint16, body, into []byte, deadline time.Time, done func(Response, error)) error {
 	_, err := l.ask(to, method, body, into, deadline, done)
 	return err
@@ -174,12 +180,17 @@ func (c *conn) answered(ctl *control) error {
 	if a := c.asks.waiting[ctl.id]; a != nil {
 		into = a.into
 	}
+	c.asks.receiving = ctl.body > 0
 	c.mu.Unlock()
 	body, err := c.body(ctl.body, into)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
+	c.asks.receiving = false
+	if len(body) > 0 {
+		c.asks.receivedAt = time.Now()
+	}
 	a := c.asks.waiting[ctl.id]
 	if a == nil {
 		c.mu.Unlock()
@@ -252,8 +263,10 @@ func (c *conn) expire(now time.Time) {
 	var late []*Request
 	var given []func(Response, error)
 	c.mu.Lock()
+	answersArrive := c.asks.receiving || now.Sub(c.asks.receivedAt) < c.b.peer.links.config.HeartbeatTimeout
 	for _, a := range c.asks.waiting {
-		if a.done != nil && now.After(a.deadline) {
+		mayBeInTransit := a.into != nil && answersArrive
+		if a.done != nil && now.After(a.deadline) && !mayBeInTransit {
 			given = append(given, a.done)
 			a.into = nil
 			a.done = nil // it counts against the limits until the peer answers

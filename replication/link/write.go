@@ -1,7 +1,9 @@
 package link
 
 import (
+	"errors"
 	"net"
+	"os"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -24,7 +26,7 @@ func (c *conn) write() error {
 	every := time.NewTicker(c.b.peer.links.config.HeartbeatEvery)
 	defer every.Stop()
 	if c.cork != nil {
-		c.cork.put()
+		c.cork.put(c.b.peer.links.config.HeartbeatTimeout)
 	}
 	for {
 		select {
@@ -41,6 +43,11 @@ func (c *conn) write() error {
 			}
 			if !more {
 				break
+			}
+			select {
+			case <-every.C: // requests must also expire on a connection that is never idle
+				c.tick()
+			default:
 			}
 		}
 	}
@@ -77,7 +84,7 @@ func (c *conn) flush(w *writer) (bool, error) {
 	}
 	bytes := w.gather()
 	config := &c.b.peer.links.config
-	err := c.net.SetWriteDeadline(time.Now().Add(config.HeartbeatTimeout + time.Duration(bytes)*time.Second/slowestBytes))
+	err := c.net.SetWriteDeadline(frameDeadline(config.HeartbeatTimeout, bytes))
 	if err == nil {
 		err = c.put(w)
 	}
@@ -128,8 +135,7 @@ const stagedMax = 16 << 10
 func (c *conn) put(w *writer) error {
 	if c.plain {
 		w.unsent = w.runs
-		_, err := w.unsent.WriteTo(c.net)
-		return err
+		return writeAll(c.net, &w.unsent, c.b.peer.links.config.HeartbeatTimeout)
 	}
 	w.staged = w.staged[:0]
 	for _, p := range w.runs {
@@ -153,4 +159,19 @@ func (c *conn) put(w *writer) error {
 		}
 	}
 	return c.cork.Flush()
+}
+
+// writeAll extends the write deadline by the timeout for as long as the peer takes bytes. It must run
+// below TLS, which can't go on after a timeout.
+func writeAll(conn net.Conn, unsent *net.Buffers, timeout time.Duration) error {
+	for extended := false; ; extended = true {
+		// The first attempt proves no stall: the kernel wakes a writer only when much of its buffer is free.
+		n, err := unsent.WriteTo(conn)
+		if stalled := extended && n == 0; stalled || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+		if err := conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+			return err
+		}
+	}
 }
