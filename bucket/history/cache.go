@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/wait"
@@ -46,6 +47,7 @@ type cache struct {
 	began    time.Time
 	requests chan struct{} // a token for each request to the store
 	turn     chan struct{} // its token lets a load look for memory
+	received atomic.Uint64 // the bytes that all loads have downloaded
 
 	mu            sync.Mutex // guards the fields below, and those of part indexes, parts, blocks and requests
 	bytes         int64

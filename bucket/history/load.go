@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/backup/archive"
@@ -76,7 +77,10 @@ func (l *load) run() {
 	c, p := l.cache, l.part
 	err := enter(c.context, c.requests)
 	if err == nil {
-		d := &download{context: c.context, folder: p.index.folder, key: p.Key(), position: l.at.Position, end: l.at.Position, wanted: l.end}
+		d := &download{
+			context: c.context, folder: p.index.folder, key: p.Key(), received: &c.received,
+			position: l.at.Position, end: l.at.Position, wanted: l.end,
+		}
 		err = l.read(d)
 		l.publish()
 		d.close(l.bytes / 4)
@@ -259,10 +263,11 @@ func (l *load) publish() {
 
 // download reads an object from a position on. It first asks for the bytes up to wanted, and then for just those that are read.
 type download struct {
-	context context.Context
-	folder  objects.Store
-	key     string
-	wanted  int64
+	context  context.Context
+	folder   objects.Store
+	key      string
+	wanted   int64
+	received *atomic.Uint64
 
 	position, end int64 // end is that of the present request
 	body          io.ReadCloser
@@ -317,6 +322,7 @@ func (d *download) Read(b []byte) (int, error) {
 	d.silence.Reset(silenceMax)
 	n, err := d.body.Read(b)
 	d.silence.Stop()
+	d.received.Add(uint64(n))
 	return n, d.explain(err)
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// waitTimeout is how long a reader waits for a block. A node that reads the stream through this one (package
-	// route) waits longer than that.
+	// waitTimeout is how long a reader waits for a block while its attempts fail, or while the node receives
+	// nothing from the store. Any download counts, because the reader may be queued behind it.
 	waitTimeout = 20 * time.Second
 	// attemptsMin attempts must fail before the node reports a store error that may be temporary.
 	attemptsMin = 3
@@ -80,9 +80,10 @@ func (h *Stream) ask(w want, q *segstore.Demand, hint *part, bytes int64) *reque
 // persist tries until it has the block, or the catalog says that the offset is deleted, or it must give up.
 func (r *request) persist() (*block, error) {
 	service := r.stream.service
-	ctx, cancel := context.WithTimeoutCause(service.context, waitTimeout, errSilent)
+	ctx, cancel := wait.WithIdleTimeout(service.context, waitTimeout, errSilent, service.cache.received.Load)
 	defer cancel()
 	var last error
+	var failingSince time.Time
 	asked := false // set once another read of the metadata would tell nothing new
 	for attempt, pause := 1, pauseMin; ; attempt++ {
 		s := r.stream.known()
@@ -100,7 +101,7 @@ func (r *request) persist() (*block, error) {
 		case err == nil:
 		case (denied || unknown) && asked, errors.Is(err, errNoStore):
 			err = r.lack(err)
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, last != nil && time.Since(failingSince) >= waitTimeout:
 			err = cmp.Or(last, err)
 		default:
 			final = false
@@ -110,6 +111,9 @@ func (r *request) persist() (*block, error) {
 		}
 		if final {
 			return b, err
+		}
+		if last == nil {
+			failingSince = time.Now()
 		}
 		last = err
 		if denied || unknown { // the bucket's cleanup may have deleted what this node still takes for the stream's start

@@ -13,11 +13,13 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // s3Store is a whole bucket. It uses only what all stores agree on: single uploads with Content-MD5.
@@ -75,11 +77,22 @@ func explain(ctx context.Context, err error) error {
 	return err
 }
 
+// sentBytes counts an upload's progress, which the library reports by reading as many bytes.
+type sentBytes struct{ atomic.Uint64 }
+
+func (s *sentBytes) Read(p []byte) (int, error) {
+	s.Add(uint64(len(p)))
+	return len(p), nil
+}
+
+// Put times out only without progress. That timeout grows with the object, because socket buffers and
+// proxies may still hold much of it after the last write.
 func (s *s3Store) Put(ctx context.Context, key string, data []byte) error {
-	ctx, cancel := limited(ctx, len(data))
+	var sent sentBytes
+	ctx, cancel := wait.WithIdleTimeout(ctx, timeoutFor(len(data)), errSilent, sent.Load)
 	defer cancel()
 	_, err := s.core.Client.PutObject(ctx, s.bucket, key, bytes.NewReader(data), int64(len(data)),
-		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, SendContentMd5: true})
+		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, SendContentMd5: true, Progress: &sent})
 	return explain(ctx, err)
 }
 

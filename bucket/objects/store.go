@@ -60,7 +60,11 @@ var errSilent = errors.New("the store does not answer in time")
 
 // limited returns a context for a request that sends so many bytes.
 func limited(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, silenceMax+time.Duration(bytes/putBytesPerSecondMin)*time.Second, errSilent)
+	return context.WithTimeoutCause(ctx, timeoutFor(bytes), errSilent)
+}
+
+func timeoutFor(bytes int) time.Duration {
+	return silenceMax + time.Duration(bytes/putBytesPerSecondMin)*time.Second
 }
 
 // Within returns the part of a store whose keys begin with a folder's name and a slash.
