@@ -115,13 +115,17 @@ var (
 	errLimitsKept = errors.New("it keeps its limits until it is level with its source")
 )
 
+// adoptionTimeout bounds the creation of a mirror, and then its update. It does not cover the request for the
+// first offset, which downloads a chunk from RabbitMQ.
+const adoptionTimeout = 2 * sourceTimeout
+
 // run returns a row for the status report, without a state if the stream has its mirror.
 func (a adoption) run(ctx context.Context) Mirror {
 	row := Mirror{Feed: a.feed.Name, VHost: a.stream.VHost, Stream: a.stream.Name}
-	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
-	defer cancel()
 	mirror, created, err := a.mirror(ctx, a.parts.Cluster.View())
 	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, adoptionTimeout)
+		defer cancel()
 		mirror, err = a.follow(ctx, mirror, created)
 	}
 	switch {
@@ -207,6 +211,11 @@ func (a adoption) create(ctx context.Context, view *catalog.State) (*catalog.Str
 	if err != nil {
 		return nil, err
 	}
+	if a.released(a.parts.Cluster.View()) { // the download may have taken minutes
+		return nil, errReleased
+	}
+	ctx, cancel := context.WithTimeout(ctx, adoptionTimeout)
+	defer cancel()
 	if there, exists := view.Stream(a.stream.VHost, a.stream.Name); exists {
 		if err := a.setAside(ctx, view, there); err != nil {
 			return nil, fmt.Errorf("%w, and can't be renamed: %w", errNameTaken, err)

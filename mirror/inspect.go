@@ -200,7 +200,8 @@ func (p *pool) storedOffsets(ctx context.Context, stream string, known storedOff
 	defer p.release(conn)
 	there := storedOffsets{}
 	for reference := range known {
-		if offset, err := conn.QueryOffset(ctx, reference, stream); err == nil {
+		offset, err := whileReceiving(ctx, conn, func(ctx context.Context) (uint64, error) { return conn.QueryOffset(ctx, reference, stream) })
+		if err == nil {
 			there[reference] = chunk.Offset(offset)
 		} else if client.Code(err) != wire.CodeNoOffset {
 			return nil, p.failed(conn, err)

@@ -90,7 +90,7 @@ type advertised struct {
 }
 
 func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (leader advertised, _ error) {
-	m, err := conn.Metadata(ctx, stream)
+	m, err := whileReceiving(ctx, conn, func(ctx context.Context) (*wire.MetadataResponse, error) { return conn.Metadata(ctx, stream) })
 	if err != nil {
 		return leader, p.failed(conn, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -38,6 +39,10 @@ const (
 	// seem silent only because RabbitMQ itself is busy.
 	probeAfter  = 2 * time.Second
 	frozenAfter = 5 * time.Second
+	// A request waits for as long as its connection receives progressBytes in each sourceTimeout, which is far more than
+	// heartbeats and probes bring. requestTimeoutMax ends a request that a busy source never answers.
+	progressBytes     = 16 << 10
+	requestTimeoutMax = time.Hour
 )
 
 var errNoRead = errors.New("the feed's user may not read there; give it the read permission")
@@ -116,6 +121,23 @@ func newPool(f *catalog.Feed, vhost string, settings *tls.Config, memory *memory
 	}
 	return p, nil
 }
+
+// whileReceiving runs a request, and times it out only if the connection is idle. RabbitMQ's answer queues behind
+// the chunks in flight, which can take minutes on a slow link.
+func whileReceiving[T any](ctx context.Context, conn *client.Conn, request func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeoutMax) // replaces the connection's own timeout
+	defer cancel()
+	before := conn.Received()
+	ctx, stop := wait.WithIdleTimeout(ctx, sourceTimeout, errUnanswered, func() uint64 { return (conn.Received() - before) / progressBytes })
+	defer stop()
+	answer, err := request(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errUnanswered) {
+		err = errUnanswered
+	}
+	return answer, err
+}
+
+var errUnanswered = fmt.Errorf("no answer for %v: %w", sourceTimeout, context.DeadlineExceeded)
 
 // failed classifies the error of a request. A connection that has not answered is closed, because
 // it may be stuck, and its subscription ids are uncertain.

@@ -26,7 +26,8 @@ const (
 	writeBehindEvery = 2 * time.Second
 	// peekChunks bounds the chunks that one look at the source's end receives.
 	peekChunks = 16
-	// silentMax is how long a subscription may send nothing although the source has more.
+	// silentMax is how long a subscription may send nothing although the source has more. A slow link does not
+	// trip it, because the worker then waits in a comparison, whose answers queue behind the subscription's chunks.
 	silentMax = 30 * time.Second
 	// A worker submits a batch once it has batchBytesTarget bytes, so that decoding, appending and
 	// syncing overlap.
@@ -367,7 +368,7 @@ func (f *fromRabbit) hasStats() bool {
 
 // firstChunk returns the offset of the source's first chunk, or -1.
 func (f *fromRabbit) firstChunk(ctx context.Context) (int64, error) {
-	stats, err := f.conn.Stats(ctx, f.stream.Name)
+	stats, err := whileReceiving(ctx, f.conn, func(ctx context.Context) (map[string]int64, error) { return f.conn.Stats(ctx, f.stream.Name) })
 	if err != nil {
 		return -1, f.source.rabbit.failed(f.conn, err)
 	}

@@ -51,7 +51,7 @@ type subscription struct {
 
 func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, from chunk.Offset) (_ *subscription, err error) {
 	s := &subscription{memory: p.memory, arrived: make(chan struct{}, 1), window: firstCredit, credit: firstCredit}
-	s.consumer, err = conn.Subscribe(context.WithoutCancel(ctx), client.ConsumerConfig{
+	s.consumer, err = openConsumer(ctx, conn, client.ConsumerConfig{
 		Stream: stream, Offset: wire.FromOffset(uint64(from)), Properties: allChunks, Credit: firstCredit, ManualCredit: true,
 		DeliverRaw: s.deliver, Ended: s.end,
 	})
@@ -153,10 +153,16 @@ func (s *subscription) close(ctx context.Context, conn *client.Conn) {
 	unsubscribe(ctx, conn, s.consumer)
 }
 
+// openConsumer subscribes. Like unsubscribe, it waits even after ctx has ended.
+func openConsumer(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) (*client.Consumer, error) {
+	return whileReceiving(context.WithoutCancel(ctx), conn, func(ctx context.Context) (*client.Consumer, error) { return conn.Subscribe(ctx, config) })
+}
+
 // unsubscribe ends a subscription, and closes the whole connection if RabbitMQ does not answer. It waits even after
 // ctx has ended, because other streams go on using the connection and may reuse the subscription's id.
 func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
-	if errors.Is(c.Close(context.WithoutCancel(ctx)), context.DeadlineExceeded) {
+	_, err := whileReceiving(context.WithoutCancel(ctx), conn, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.Close(ctx) })
+	if errors.Is(err, context.DeadlineExceeded) {
 		conn.Abort()
 	}
 }
@@ -177,7 +183,7 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 			headers <- h
 		}
 	}
-	consumer, err := conn.Subscribe(context.WithoutCancel(ctx), config)
+	consumer, err := openConsumer(ctx, conn, config)
 	if err != nil {
 		return seen, p.failed(conn, err)
 	}
