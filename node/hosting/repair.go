@@ -65,8 +65,7 @@ const (
 	repairRetryMax = 10 * time.Minute
 	// repairsMax bounds the streams that are repaired at a time. One silent peer then does
 	// not hold up the others, and repairs leave bandwidth for publishers.
-	repairsMax     = 4
-	attemptTimeout = 10 * time.Minute
+	repairsMax = 4
 )
 
 // NewRepairer returns a Repairer that only collects reports of damage until Start.
@@ -163,8 +162,6 @@ func (r *Repairer) tryOnce(ctx context.Context, stream chunk.Incarnation) bool {
 	if s, ok := r.config.View().Incarnation(stream); !runs || !ok || len(r.config.holdersOf(s).nodes) == 0 {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
 	done, err := r.Repair(ctx, replica)
 	for _, file := range done.Repaired {
 		r.config.Log.Info("a damaged segment was fetched from another replica", "stream", stream.String(), "file", file)

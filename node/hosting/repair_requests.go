@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -23,6 +24,10 @@ const methodReadRange uint16 = RepairGroup<<8 + 1
 
 // rangeBytesMax bounds an answer. A single chunk may exceed it.
 const rangeBytesMax = 4 << 20
+
+// rangeTimeout bounds one read from one node. A repair as a whole has no deadline, because the next attempt
+// would fetch its segment from the start, and so never finish on a slow link.
+const rangeTimeout = 10 * time.Minute
 
 // methodBoundaries asks where the segments of a stream's log begin:
 //
@@ -72,7 +77,9 @@ func (p *holders) ReadRange(ctx context.Context, stream chunk.Incarnation, from,
 	body = be.AppendUint32(body, uint32(max))
 	var problems []error
 	for i, node := range p.nodes {
-		answer, err := p.ask(ctx, node, methodReadRange, body)
+		reading, cancel := context.WithTimeout(ctx, rangeTimeout)
+		answer, err := p.ask(reading, node, methodReadRange, body)
+		cancel()
 		if err == nil && len(answer) < 8 {
 			err = fmt.Errorf("node %s: answer of %d bytes", node, len(answer))
 		}

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
@@ -57,4 +59,26 @@ func TestHoldersOf_areTheOthers(t *testing.T) {
 	if got := n.holdersOf(s).nodes; !slices.Equal(got, []protocol.NodeID{"n1", "n3"}) {
 		t.Errorf("peers %v", got)
 	}
+}
+
+// Each read has its own timeout. So a silent node is passed over, and a slow one may take an hour for a segment.
+func TestHolders_timeOutEachRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		delays := map[protocol.NodeID]time.Duration{"silent": 24 * time.Hour, "slow": time.Minute}
+		p := &holders{nodes: []protocol.NodeID{"silent", "slow"}, ask: func(ctx context.Context, to protocol.NodeID, _ uint16, _ []byte) ([]byte, error) {
+			select {
+			case <-time.After(delays[to]):
+				return make([]byte, 8), nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+		for i := range 60 {
+			if _, _, err := p.ReadRange(ctx, 7, 5, 9, 100); err != nil {
+				t.Fatalf("read %d: %v", i, err)
+			}
+		}
+	})
 }
