@@ -40,6 +40,12 @@ duckdb() {
   integration cases/bucket '^TestCat_intoDuckDB$' DUCKDB="$PWD/build/duckdb/bin/duckdb"
 }
 
+move_from_3_13() {
+  local prefix=$PWD/build/rabbitmq-3.13
+  [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
+  mirrors "$prefix" '^TestMove_'
+}
+
 debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
@@ -65,6 +71,7 @@ step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^Te
 step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
+step move-rabbitmq-3.13 move_from_3_13 # needs micromamba
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 step bucket-seaweedfs seaweedfs # needs micromamba
 step bucket-amqp env CASES=all go -C integration/goclient test -run '^TestAMQP_historyThousandStarts$' -count 1 -v

@@ -34,7 +34,7 @@ type source struct {
 	filters       bool     // RabbitMQ has them since 3.13
 }
 
-func startSource(t *testing.T) *source {
+func startSource(t *testing.T, settings ...string) *source {
 	dir, port, tlsPort, httpsPort := t.TempDir(), freePort(), freePort(), freePort()
 	authority := must(link.NewAuthority("test", time.Now(), time.Hour))
 	pair := must(authority.IssueServer([]string{"127.0.0.1"}, time.Now(), time.Hour))
@@ -46,7 +46,8 @@ func startSource(t *testing.T) *source {
 	s.rabbit = startRabbit(t, "stream.listeners.tcp.1 = "+s.addr, "stream.listeners.ssl.1 = 127.0.0.1:"+tlsPort,
 		"stream.advertised_host = 127.0.0.1", "stream.advertised_tls_host = 127.0.0.1",
 		"ssl_options.certfile = "+cert, "ssl_options.keyfile = "+key, "ssl_options.verify = verify_none", "ssl_options.fail_if_no_peer_cert = false",
-		"management.ssl.ip = 127.0.0.1", "management.ssl.port = "+httpsPort, "management.ssl.certfile = "+cert, "management.ssl.keyfile = "+key)
+		"management.ssl.ip = 127.0.0.1", "management.ssl.port = "+httpsPort, "management.ssl.certfile = "+cert, "management.ssl.keyfile = "+key,
+		strings.Join(settings, "\n"))
 	s.plain = []string{"--from", "rabbitmq-stream://mover@" + s.addr, "--from-http", s.Endpoint}
 	s.secure = []string{"--from", "rabbitmq-stream+tls://mover@127.0.0.1:" + tlsPort, "--from-http", "https://127.0.0.1:" + httpsPort, "--from-ca", ca}
 	s.filters = !strings.HasPrefix(must(s.Overview()).RabbitMQVersion, "3.")
