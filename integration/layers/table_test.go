@@ -33,7 +33,7 @@ var layers = []layer{
 		reason: "a log must be recovered and inspected without leaders or clients"},
 	{path: "replication", may: []string{"segstore/...", "tracking", "internal/disks", "internal/fields", "internal/ring"},
 		reason: "replicas take their assignments as values, wherever those come from"},
-	{path: "cluster", may: []string{"segstore/chunk", "segstore/vfs", "replication/protocol", "internal/disks", "internal/fields", "internal/pace"},
+	{path: "cluster", may: []string{"segstore/chunk", "segstore/vfs", "replication/protocol", "internal/disks", "internal/fields", "internal/pace", "internal/wait"},
 		testsMay: []string{"replication/link"}, libraries: []string{"cluster/..."},
 		reason: "no message and no stored offset passes through the metadata"},
 	{path: "broker/admission", may: []string{"cluster/catalog", "internal/usertext", "internal/wait"}, libraries: []string{"broker/admission/tokens/..."},
