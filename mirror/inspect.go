@@ -84,7 +84,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 // lacks says what the last comparison has left uncopied.
 func (w *worker) lacks(a *streamAudit) {
 	switch m, at := w.status(), qualifiedNameOf(w.stream); {
-	case w.stream.Mirror.Switched:
+	case w.stream.Mirror.Demoted && w.stream.Mirror.Switched:
 		a.add(Noted, KindUnknown, at, "a switch has handed it to another site, so it lacks the messages which that site has taken")
 	case w.stream.Mirror.Demoted:
 		a.add(Noted, KindUnknown, at, "it was demoted here, so it continues without a hole; if another site has taken messages since, their offsets are used again")
