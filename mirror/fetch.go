@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,19 +50,32 @@ func (s *source) newFetcher(slow bool) *fetcher {
 		q.path = fmt.Sprintf("%sfetch?slow=%t&starts=%t&chunks=%t", backup.Path, slow, s.takesStarts(), s.memory.uncommitted.Load() < aheadBytes)
 		if slow {
 			q.hedgeAfter += backup.SlowFetchWait
+			q.detour = true
 		} else {
 			q.spares = 1 // a balancer may lead to another node
 		}
-		body, err := s.readAll(s.lasts, q)
-		if err != nil {
-			return nil, err
-		}
-		results, err := backup.DecodeFetchResults(body, len(requests))
-		if err != nil {
-			return nil, sourceFailed(err)
-		}
-		return results, nil
+		return s.sendFetch(q, len(requests))
 	}}
+}
+
+// sendFetch makes the call for count streams. A stream may be late only because the node that answers has no link
+// to its leader, so the next slow fetch goes to another node.
+func (s *source) sendFetch(q request, count int) (results []backup.FetchResult, _ error) {
+	err := s.do(s.lasts, q, func(res *http.Response) (err error) {
+		var body []byte
+		if err := readInto(&body)(res); err != nil {
+			return err
+		}
+		results, err = backup.DecodeFetchResults(body, count)
+		if slices.ContainsFunc(results, func(r backup.FetchResult) bool { return r.Status == backup.FetchLate }) {
+			return errLate
+		}
+		return err
+	})
+	if errors.Is(err, errLate) {
+		return results, nil
+	}
+	return results, err
 }
 
 // ask returns backup.FetchAlone if the source, or a proxy before it, refuses the call.

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"time"
@@ -25,6 +27,9 @@ type request struct {
 	// hedgeAfter and spares are those of a race among the source's nodes.
 	hedgeAfter time.Duration
 	spares     int
+	// detour starts the race after the node that last left a stream unanswered. Other requests follow only after a
+	// full answer, because a stream that no node can serve would lead them to dead nodes.
+	detour bool
 }
 
 // promptGet is a request that the source answers at once. The spare tries outlast an election there.
@@ -80,19 +85,30 @@ func readInto(body *[]byte) func(*http.Response) error {
 }
 
 // do asks one node of the source after the other, until one begins to answer. It calls read at most once.
+// read returns errLate if another node may give a fuller answer.
 func (s *source) do(ctx context.Context, q request, read func(*http.Response) error) error {
-	first := int(s.current.Load())
+	first := s.current.Load()
+	if q.detour {
+		first = s.detour.Load()
+	}
 	_, err := race[any]{tries: len(s.HTTP), spares: q.spares, timeout: q.hedgeAfter, try: func(ctx context.Context, n int, win func() bool) (any, error) {
-		at := (first + n) % len(s.HTTP)
+		at := (first + int64(n)) % int64(len(s.HTTP))
 		err := s.call(ctx, s.HTTP[at], q, func(res *http.Response) error {
 			if !win() {
 				return context.Canceled
 			}
-			s.current.Store(int64(at))
+			if !q.detour {
+				s.current.CompareAndSwap(first, at)
+			}
 			return read(res)
 		})
-		if errors.Is(err, errNotFound) && win() { // the other nodes would say the same
-			s.current.Store(int64(at))
+		switch {
+		case errors.Is(err, errLate):
+			s.detour.Store(at + 1)
+		case err == nil && q.detour:
+			s.current.Store(at)
+		case errors.Is(err, errNotFound) && win(): // the other nodes would say the same
+			s.current.Store(at)
 		}
 		return nil, err
 	}}.run(ctx)
@@ -102,8 +118,19 @@ func (s *source) do(ctx context.Context, q request, read func(*http.Response) er
 	return nil
 }
 
-// call makes one request to one node, and passes an answer with the status 200 to read.
+// call makes one request to one node, and passes an answer with the status 200 to read. If another node may do
+// better, it closes the connection, because a load balancer would lead it to the same node for ever.
 func (s *source) call(ctx context.Context, base string, q request, read func(*http.Response) error) error {
+	var conn net.Conn
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
+	err := s.roundTrip(httptrace.WithClientTrace(ctx, trace), base, q, read)
+	if status, _ := errors.AsType[statusError](err); status >= http.StatusInternalServerError || errors.Is(err, errLate) {
+		_ = conn.Close()
+	}
+	return err
+}
+
+func (s *source) roundTrip(ctx context.Context, base string, q request, read func(*http.Response) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	req, err := http.NewRequestWithContext(ctx, q.method, base+q.path, bytes.NewReader(q.body))
@@ -111,6 +138,7 @@ func (s *source) call(ctx context.Context, base string, q request, read func(*ht
 		return err
 	}
 	req.SetBasicAuth(s.User, s.Password)
+	req.Header["Idempotency-Key"] = nil // net/http then repeats a POST whose connection another call has just closed
 	if q.contentType != "" {
 		req.Header.Set("Content-Type", q.contentType)
 	}

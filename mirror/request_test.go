@@ -28,13 +28,42 @@ func sourceInMemory(t *testing.T, handler http.HandlerFunc) *source {
 		t.Fatal(err)
 	}
 	s.http.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return network.Dial(address) }}
-	server := &http.Server{Handler: handler}
+	connections := 0
+	server := &http.Server{Handler: handler, ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
+		connections++
+		return context.WithValue(ctx, connectionKey{}, connections)
+	}}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() {
 		s.close()
 		_ = server.Close()
 	})
 	return s
+}
+
+type connectionKey struct{}
+
+// connectionOf numbers the connections to a sourceInMemory from 1.
+func connectionOf(r *http.Request) int {
+	n, _ := r.Context().Value(connectionKey{}).(int)
+	return n
+}
+
+// Behind a load balancer, only a new connection leads to another node.
+func TestSource_redialsAfterANodesFailure(t *testing.T) {
+	for status, redials := range map[int]bool{http.StatusServiceUnavailable: true, http.StatusNotFound: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := sourceInMemory(t, func(w http.ResponseWriter, r *http.Request) {
+				if connectionOf(r) == 1 {
+					http.Error(w, "{}", status)
+				}
+			})
+			_, _ = s.get(t.Context(), "/")
+			if _, err := s.get(t.Context(), "/"); (err == nil) != redials {
+				t.Errorf("the request after a %d gets %v", status, err)
+			}
+		})
+	}
 }
 
 // Ten chunks arrive with pauses of 20 s. They are requested once, and those before a silence are kept.

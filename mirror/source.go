@@ -49,6 +49,7 @@ type shared struct {
 	site                 func() string
 	http                 *http.Client
 	current              atomic.Int64 // index of the URL that has answered last
+	detour               atomic.Int64 // index after the URL that last left a stream unanswered
 	calls, transfers     slots
 	fetcher, slowFetcher *fetcher
 	// takesStarts reports whether all nodes of this cluster know tracking.AtStart.
