@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,23 @@ type locator struct {
 	waiter  *wait.Waiter
 	config  *Config
 	context context.Context // ends when the broker closes
+	// obstacles is Broker.Obstacles.
+	obstacles func() *Obstacles
+}
+
+var errOutOfReach = fmt.Errorf("%w: this node reaches none of its replicas", route.ErrUnavailable)
+
+// outOfReach reports whether this node has had no link to any replica of a stream for some seconds. No election
+// helps then, so the node refuses at once and the client tries another one.
+func (l *locator) outOfReach(name string) bool {
+	unreached := l.obstacles().Unreached
+	if len(unreached) == 0 {
+		return false
+	}
+	stream, ok := l.access.stream(name)
+	return ok && !slices.ContainsFunc(stream.Replicas, func(r catalog.Replica) bool {
+		return !slices.Contains(unreached, string(r.Node)) || l.access.directory.Up(string(r.Node))
+	})
 }
 
 // inBackground returns a locator whose waits don't show as backpressure on the connection.
@@ -47,6 +65,9 @@ func (l *locator) storer(stream string) (route.Target, error) {
 // replica. The caller must release it.
 func (l *locator) openRelay(stream string) (*route.Relay, error) {
 	return awaitStream(l, func() (*route.Relay, error) {
+		if l.outOfReach(stream) {
+			return nil, errOutOfReach
+		}
 		return l.router.OpenRelay(l.waiter, l.access.vhost, stream, l.config.MetadataWait)
 	})
 }
@@ -77,7 +98,7 @@ func awaitLeader[T any](l *locator, try func() (T, error)) (T, error) {
 	until := time.Now().Add(l.config.MetadataWait)
 	for {
 		result, err := try()
-		if !route.Retry(err) || time.Now().After(until) {
+		if !route.Retry(err) || errors.Is(err, errOutOfReach) || time.Now().After(until) {
 			return result, err
 		}
 		if _, ended := wait.For(l.waiter, time.After(leaderPause), nil); ended != nil {
@@ -88,6 +109,9 @@ func awaitLeader[T any](l *locator, try func() (T, error)) (T, error) {
 
 // leader finds the leader of a stream in the connection's virtual host.
 func (l *locator) leader(stream string) (route.Target, error) {
+	if l.outOfReach(stream) {
+		return route.Target{}, errOutOfReach
+	}
 	return l.router.Leader(l.waiter, l.access.vhost, stream)
 }
 
@@ -133,6 +157,9 @@ func askAnyReplica[A any](l *locator, stream string, ask func(*route.Target) (A,
 }
 
 func askReplicas[A any](l *locator, stream string, ask func(*route.Target) (A, error)) (answer A, err error) {
+	if l.outOfReach(stream) {
+		return answer, errOutOfReach
+	}
 	targets, err := l.router.Readable(l.waiter, l.access.vhost, stream)
 	for i := range targets {
 		if answer, err = ask(&targets[i]); !errors.Is(err, route.ErrUnavailable) {

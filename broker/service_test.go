@@ -429,3 +429,30 @@ func TestPublisher_isRefusedAtOnceBesideABrokenLink(t *testing.T) {
 		}
 	})
 }
+
+// A node that has long reached no replica has nothing to wait for.
+func TestUnreached_refusesAtOnce(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		n, replicas := m.nodes["n4"], []string{"n1", "n2", "n3"}
+		p := n.openNamed(t, "p")
+		m.cut("n4", replicas...)
+		n.suffers(0, broker.Obstacles{Unreached: replicas})
+		for name, ask := range map[string]func() wire.ResponseCode{
+			"subscribe": func() wire.ResponseCode { return p.subscribe(1, "s", first, 1) },
+			"declare":   func() wire.ResponseCode { return p.declare(1, "", "s") },
+			"stats":     func() wire.ResponseCode { return codeIn(p.ask(&wire.StreamStats{Correlation: p.next(), Stream: "s"})) },
+			"offset": func() wire.ResponseCode {
+				return codeIn(p.ask(&wire.QueryOffset{Correlation: p.next(), Reference: "r", Stream: "s"}))
+			},
+		} {
+			asked := time.Now()
+			if code := ask(); code != wire.CodeStreamNotAvailable || time.Since(asked) > 0 {
+				t.Errorf("%s: got %v after %v, want a refusal at once", name, code, time.Since(asked))
+			}
+		}
+		m.heal()
+		if code := p.subscribe(1, "s", first, 1); code != wire.CodeOK {
+			t.Errorf("got %v although the links are back", code)
+		}
+	})
+}
