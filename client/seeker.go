@@ -89,10 +89,12 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 		if err == nil || isPermanent(err) {
 			return conn, err
 		}
-		if !s.reads && found.leader == entry.Server.AdvertisedAddr && refusal(err) == wire.CodeStreamNotAvailable {
-			return nil, err // the address may be a load balancer's, whose next connection leads to a better broker
+		// The leader's address may be a load balancer's, whose next connection leads to a better broker.
+		redial := found.leader == entry.Server.AdvertisedAddr && refusal(err) == wire.CodeStreamNotAvailable
+		if redial && !s.reads {
+			return nil, err
 		}
-		if errors.Is(err, errUnreachable) || time.Now().After(until) || !pause(ctx, leaderPause) {
+		if redial || errors.Is(err, errUnreachable) || time.Now().After(until) || !pause(ctx, leaderPause) {
 			break
 		}
 	}

@@ -173,3 +173,27 @@ func TestSeeker_asksARefusingBrokerOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestSeeker_redialsForARefusedConsumerAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		balancer := newFakeServer(t)
+		balancer.stream("s")
+		s := seeker{cfg: Config{Addr: balancer.addr()}.withDefaults(), stream: "s", reads: true}
+		var refusing *Conn
+		began := time.Now()
+		conn, err := s.connect(t.Context(), nil, func(_ context.Context, c *Conn) error {
+			if refusing != nil && c != refusing {
+				return nil
+			}
+			refusing = c
+			return &CodeError{Command: wire.KeySubscribe, Code: wire.CodeStreamNotAvailable}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if took := time.Since(began); took > 0 {
+			t.Errorf("it took %v", took)
+		}
+	})
+}
