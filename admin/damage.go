@@ -20,6 +20,9 @@ type copyReport struct {
 	repairable damageList // an intact replica is reachable
 	stranded   damageList // no intact replica is reachable
 	downRemedy string     // set if a node that is down must not be removed
+	// unlinked has the members that count as down, although they have reported their health.
+	unlinked   []string
+	brokenLink bool // all members run, but not all reach each other
 }
 
 // damageList names damaged streams, and has the remedy for the first one.
@@ -66,7 +69,34 @@ func (s *Seen) judgeCopies(view *catalog.State) {
 			j.judgeDamage(stream, &c.copies)
 		}
 	}
+	s.judgeLinks()
 	c.copies.downRemedy = j.downRemedy()
+}
+
+// judgeLinks tells broken links from nodes that have stopped.
+func (s *Seen) judgeLinks() {
+	report, down := &s.Cluster.copies, s.Cluster.down()
+	missed := len(down) > 0
+	for i := range s.Nodes {
+		h := &s.Nodes[i]
+		missed = missed || len(h.Unreached) > 0
+		if h.Silent == "" && slices.Contains(down, h.Node) {
+			report.unlinked = append(report.unlinked, h.Node)
+		}
+	}
+	report.brokenLink = missed && len(report.unlinked) == len(down)
+}
+
+// linkRemedy returns "" unless a broken link explains the missing nodes and replicas.
+func (c *Cluster) linkRemedy() string {
+	return when(c.copies.brokenLink, "all nodes run, so repair the network between them")
+}
+
+func (c *Cluster) downText() string {
+	unlinked := c.copies.unlinked
+	stopped := slices.DeleteFunc(c.down(), func(node string) bool { return slices.Contains(unlinked, node) })
+	return because("down", strings.Join(stopped, ", ")) + when(len(stopped) > 0 && len(unlinked) > 0, "; ") +
+		because("running, but cut off from the metadata's leader", strings.Join(unlinked, ", "))
 }
 
 func (j *copyJudge) up(node protocol.NodeID) bool { return !slices.Contains(j.down, string(node)) }

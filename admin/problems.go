@@ -316,12 +316,9 @@ var clusterConditions = []condition[Cluster]{{
 	remedy: "millrace user passwd guest, or add another administrator and delete guest",
 }, {
 	kind: "node_down", level: LevelWarning,
-	text: func(c *Cluster) string {
-		down := c.down()
-		return when(len(down) > 0, "down: "+strings.Join(down, ", "))
-	},
+	text:       (*Cluster).downText,
 	remedy:     "start the node, or use millrace cluster remove if it is gone for good",
-	particular: func(c *Cluster) string { return c.copies.downRemedy },
+	particular: func(c *Cluster) string { return cmp.Or(c.linkRemedy(), c.copies.downRemedy) },
 }, {
 	kind: "stream_damaged", level: LevelCritical,
 	text: func(c *Cluster) string {
@@ -345,7 +342,8 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.Seen && c.stranded.count > 0, "streams without a majority of good replicas: "+some(c.stranded.names, c.stranded.count))
 	},
-	remedy: "start the nodes that are down; if their data is lost for good, millrace stream recover --all says what may be lost, and asks",
+	remedy:     "start the nodes that are down; if their data is lost for good, millrace stream recover --all says what may be lost, and asks",
+	particular: (*Cluster).linkRemedy,
 }, {
 	kind: "stream_restoring", level: LevelWarning,
 	text: func(c *Cluster) string {
@@ -363,7 +361,8 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
 	},
-	remedy: "start the nodes that are down, or add one that has room and is not drained; millrace stream list and replica list STREAM show the progress",
+	remedy:     "start the nodes that are down, or add one that has room and is not drained; millrace stream list and replica list STREAM show the progress",
+	particular: (*Cluster).linkRemedy,
 }, {
 	kind: "follower_behind", level: LevelWarning,
 	text: func(c *Cluster) string {

@@ -2,7 +2,10 @@ package admin
 
 import (
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // TestProblems_ofOneNode: each condition is one problem with a kind of its own, and
@@ -49,5 +52,21 @@ func TestProblems_textsAfterLosingANode(t *testing.T) {
 	want := []string{"n2: its health is unknown: timeout", "under-replicated: 1 of 3 streams"}
 	if got := seen.withProblems().Problems; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// All nodes run, so no remedy may tell the operator to start or remove one.
+func TestProblems_ofABrokenLink(t *testing.T) {
+	for _, stale := range []bool{false, true} {
+		seen := Seen{
+			Nodes:   []Health{{Node: "n1"}, {Node: "n2", Stale: stale, Unreached: []string{"n3"}}},
+			Cluster: &Cluster{Seen: true, Streams: 1, UnderReplicated: 1, Members: []Member{{Node: "n2", State: StateOf(!stale)}}},
+		}
+		seen.judgeCopies(catalog.New())
+		for _, p := range Problems(&seen) {
+			if !strings.Contains(p.Remedy, "network") || strings.Contains(p.Remedy, "start") || strings.HasPrefix(p.Text, "down") {
+				t.Errorf("stale %t: %+v", stale, p)
+			}
+		}
 	}
 }
