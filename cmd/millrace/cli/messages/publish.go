@@ -476,6 +476,9 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 		b = terminal.Fail(terminal.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
 	case errors.Is(err, client.ErrMessagesLost):
 		b = terminal.Fail(terminal.Failed, "%w", err).Because("it was restored, recovered or promoted by force")
+		if !p.resume {
+			b.Suggest("millrace consume "+command.InVHost(p.stream, p.access.VHost)+" --last 10    see which lines it has kept", "then publish the lines after them again")
+		}
 	case errors.Is(err, client.ErrTakenOver):
 		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:
