@@ -124,8 +124,10 @@ func (c *Cluster) WatchStale(ctx context.Context, changed func(stale bool)) {
 		switch {
 		case !c.hearsLeader():
 			peer := c.findPeer(ctx, c.presence.Nodes(true), func(r reach) bool { return r.HearsLeader })
-			if contrary++; stale == (peer != "") {
+			if looksStale := peer != ""; looksStale == stale {
 				contrary = 0
+			} else {
+				contrary++
 			}
 		case stale && c.catchesUp(ctx):
 			contrary = staleChecks
