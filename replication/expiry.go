@@ -3,6 +3,7 @@ package replication
 import (
 	"slices"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -12,7 +13,7 @@ import (
 func (p *pacing) observeExpiry() []tracking.Reference {
 	c := p.core
 	all := slices.DeleteFunc(p.pending.References(c.run.log.Tracking()), func(r tracking.Reference) bool { return reservedForMirror(r.Ref) })
-	if p.accepts() {
+	if p.accepts() && !c.stream.Settings.Restoring { // a restore lists the offset gaps only when it finishes
 		p.expiry.Observe(all, c.first(c.run.log), c.stream.Settings.Holes, c.monotonic)
 	}
 	return all
@@ -22,6 +23,14 @@ func (p *pacing) observeExpiry() []tracking.Reference {
 func (p *pacing) observeStart() {
 	if c := p.core; p.accepts() && c.first(c.run.log) != p.expiry.First() {
 		p.observeExpiry()
+	}
+}
+
+// recountExpiry starts the count again if offsets that it took for deleted messages turn out to be an
+// offset gap. A mirror gets its gaps through the metadata, so its stored offsets may arrive first.
+func (p *pacing) recountExpiry(before, now chunk.Holes) {
+	if first := p.expiry.First(); now.Between(0, first) > before.Between(0, first) {
+		p.expiry = tracking.Expiry{}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -42,6 +43,25 @@ func TestHoles_surviveCrashes(t *testing.T) {
 		}
 		if len(crashes) < 10 {
 			t.Errorf("only %d crash states were checked", len(crashes))
+		}
+	})
+}
+
+// A mirror's stored offsets may arrive before the metadata brings its offset gaps.
+func TestHoles_learnedLateAreNotExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
+			f.stream.Settings.Mirror = true
+			f.stream.Settings.Log.FirstOffset = 1003
+		})
+		f.must(f.store.Journal().Raise(journal.Format3))
+		f.lead(1)
+		f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 1003, Offsets: []TrackingChange{{Reference: "c", Offset: 4}}}))
+		f.tracked()
+		f.stream.Settings.Holes = chunk.Holes{{From: 10, To: 1000}}
+		f.replica.SetSettings(f.stream.Settings)
+		if got := f.tracked().Progress["c"].Expired; got != 8 {
+			t.Errorf("%d messages count as expired, want 8", got)
 		}
 	})
 }

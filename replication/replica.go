@@ -315,6 +315,7 @@ func (s *Settings) deletes() bool { return s.retains() || s.boundsLocally() }
 // configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {
 	promoted := r.core.stream.Settings.Mirror && !s.Mirror
+	r.pacing.recountExpiry(r.core.stream.Settings.Holes, s.Holes)
 	r.core.stream.Settings = s
 	r.core.setStamp()
 	if promoted {

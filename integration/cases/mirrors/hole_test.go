@@ -178,3 +178,20 @@ func TestHole_besideRelease03(t *testing.T) {
 	publish(t, mixed.Connect(), "busy", "own", 2)
 	same(t, "the end", describe(mixed, "busy").NextOffset, afterHole+2)
 }
+
+// A mirror begins after its source's offset gap, and copies a stored offset from before the gap.
+func TestMirror_countsNoGapAsExpired(t *testing.T) {
+	t.Parallel()
+	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	mirrorOfThree(a, "orders")
+	promoteOne(a, "old --force")
+	a.Run("tracking set orders worker 1")
+	publish(t, a.Connect(), "orders", "", 1)
+	a.Run("stream trim orders --all --yes")
+	b.Run("mirror create dr", wayTo(a).flag)
+	awaitOffset(b, "worker", 1)
+	rig.Eventually(t, "two messages count as expired", func() bool {
+		return rig.GetJSON[admin.Reference](t, b.Node, "/api/v1/streams/%2F/orders/tracking/worker").ExpiredTotal == 2
+	})
+}
