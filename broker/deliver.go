@@ -114,7 +114,9 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		d.stats.filterSent.Add(uint64(used))
 		d.stats.filterSkipped.Add(uint64(skipped))
 	}
-	sub.readTo.Store(int64(reader.Offset()))
+	if !sub.start.Ahead { // a placeholder has read nothing
+		sub.readTo.Store(int64(reader.Offset()))
+	}
 	reader.KeepShared(d.sharedBytes, d.memory.Max()/sharedPart)
 	if used == credit || d.socket.Tight() || d.uses.subscriptionCount() > readersKept {
 		reader.Rest()

@@ -35,10 +35,14 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 	if len(q.Reference) > referenceMax {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
-	offset, known, err := leader.QueryOffset(cmp.Or(q.Reference, emptyReference))
+	reference := cmp.Or(q.Reference, emptyReference)
+	offset, known, err := leader.QueryOffset(reference)
+	var hidden string
 	if offset == tracking.AtStart && !s.handshake.extended {
 		known = false
+		hidden = reference
 	}
+	s.uses.noteHiddenStart(leader.Stream.Incarnation, hidden)
 	if err == nil && !known {
 		return nil, route.ErrNoOffset
 	}

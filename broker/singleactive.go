@@ -100,7 +100,7 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 	if from.Type == wire.OffsetNone {
 		from = m.spec
 	}
-	reader, at, err := s.streams.openReader(m.sub.relay, specOf(from))
+	reader, at, err := s.openReader(m.sub, m.group.Name, from)
 	if err != nil {
 		m.fail(err)
 	} else if !m.activate(reader, at) {

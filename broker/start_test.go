@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,4 +97,59 @@ func TestSubscribe_onlyOnItsTimeline(t *testing.T) {
 			t.Errorf("timeline %s: %s, want %s", row.timeline, code, row.want)
 		}
 	}
+}
+
+// An application finds no offset after a rewind to the start, and asks for the stream's end.
+func TestSubscribe_obeysARewindToTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, operator := serveGroup(t, nil)
+		next := wire.OffsetSpec{Type: wire.OffsetNext}
+		query := func(p *peer, reference string, want wire.ResponseCode) {
+			p.wantCode(p.ask(&wire.QueryOffset{Correlation: p.next(), Reference: reference, Stream: "s"}), want)
+		}
+		operator.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: wire.StoredAtStart})
+		query(operator, "app", wire.CodeNoOffset)
+
+		p := h.open(t)
+		p.subscribe(0, "s", next, 10, "name", "app")
+		p.wantMessages(0, "0", "1", "2")
+		p.subscribe(1, "s", wire.OffsetSpec{Type: wire.OffsetLast}, 10, "name", "app")
+		p.wantMessages(1, "2")
+		p.subscribe(2, "s", wire.FromOffset(2), 10, "name", "app")
+		p.wantMessages(2, "2")
+		p.join(3, "s")
+		p.answers(p.wantUpdate(3, true), next)
+		p.wantMessages(3, "0", "1", "2")
+
+		// The latest query stands in for a missing name, once.
+		query(p, "app", wire.CodeNoOffset)
+		p.subscribe(4, "s", next, 10, "name", "other")
+		p.subscribe(5, "s", next, 10)
+		p.wantMessages(5, "0", "1", "2")
+		p.subscribe(6, "s", next, 10)
+		query(p, "app", wire.CodeNoOffset)
+		query(p, "other", wire.CodeNoOffset)
+		p.subscribe(7, "s", next, 10)
+
+		// The first store ends the rewind.
+		p.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 0})
+		query(p, "app", wire.CodeOK)
+		p.subscribe(8, "s", next, 10, "name", "app")
+		p.wantSilence()
+	})
+}
+
+// A filtered consumer stores read_to, so a subscription that waits for its replica must report no progress.
+func TestSubscribe_hasReadNothingWhileItsReplicaLags(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(4, 8)
+		m.append(6, 8, "n2", "n3")
+		p := m.nodes["n2"].open(t)
+		p.subscribe(0, "s", wire.FromOffset(7), 100)
+		time.Sleep(20 * time.Millisecond) // its first turn
+		answer := p.ask(&wire.StreamStats{Correlation: p.next(), Stream: "s"}).(*wire.StreamStatsResponse)
+		if stats := slices.Collect(answer.Stats.All()); !slices.Contains(stats, wire.Stat{Name: wire.StatReadTo}) {
+			t.Errorf("read_to is not 0 in %v", stats)
+		}
+	})
 }

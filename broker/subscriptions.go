@@ -149,7 +149,8 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 		err = s.admit(sub, q)
 	}
 	if err == nil && sub.member == nil {
-		sub.reader, sub.start, err = s.streams.openReader(relay, specOf(q.Offset))
+		name, _ := q.Properties.Get(propertyName)
+		sub.reader, sub.start, err = s.openReader(sub, name, q.Offset)
 	}
 	if err != nil {
 		s.uses.cancel(use)

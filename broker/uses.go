@@ -22,6 +22,7 @@ type streamUse struct {
 	publishers    int
 	subscriptions int
 	offsetsEpoch  chunk.Epoch // in which an offset was last stored or queried; 0 if never
+	hiddenStart   string      // see noteHiddenStart
 	reserved      int         // calls of reserve that await their attach or cancel
 	unwatch       func()      // ends the wake-ups for the stream's commits
 
