@@ -159,5 +159,8 @@ func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
 	if r.Warning != "" {
 		fmt.Fprintln(w, r.Warning)
 	}
+	if len(r.GivenUp) > 0 {
+		fmt.Fprintln(w, output.NewerStreams)
+	}
 	return cmp.Or(err, showConsumerAdvice(w, r.Streams, r.Ahead))
 }

@@ -100,20 +100,26 @@ func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
 	if !q.request.Force || len(rows) == 0 {
 		return nil
 	}
-	var rewound int
+	var rewound []string
 	var ahead []output.ConsumerAhead
 	for _, row := range rows {
-		rewound += len(row.Rewound)
+		for _, name := range row.Rewound {
+			rewound = append(rewound, output.ConsumerIn(row.VHost, row.Stream, name))
+		}
 		ahead = append(ahead, row.ConsumersAhead...)
 	}
 	verb := "rewound"
 	if q.request.DryRun {
 		verb = "would be rewound"
 	}
-	if rewound > 0 {
-		fmt.Fprintf(q.prose(), "%s %s to the last point that all running mirrors had reached\n", output.Plural(rewound, "stored offset"), verb)
+	if len(rewound) > 0 {
+		fmt.Fprintf(q.prose(), "%s %s to the last point that all running mirrors had reached: %s\n",
+			output.Plural(len(rewound), "stored offset"), verb, output.ListConsumers(rewound))
+		fmt.Fprintln(q.prose(), output.StartAtFirst)
 	}
 	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers)
+	fmt.Fprintln(q.prose(), output.NewerConsumers)
+	fmt.Fprintln(q.prose(), output.NewerStreams)
 	return output.PrintAhead(q.prose(), ahead)
 }
 

@@ -156,6 +156,7 @@ func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) err
 func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead) error {
 	if slices.ContainsFunc(streams, isShortened) {
 		fmt.Fprintln(w, output.StopConsumers)
+		fmt.Fprintln(w, output.NewerConsumers)
 	}
 	return output.PrintAhead(w, ahead)
 }

@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 func (o operator) publish(stream string, messages int) {
@@ -138,6 +140,53 @@ func TestRestore_namesConsumersAhead(t *testing.T) {
 	}
 }
 
+func TestRestore_namesConsumersOfNewerStreams(t *testing.T) {
+	t.Parallel()
+	o, folder := operator{t, harness.Start(t)}, t.TempDir()
+	o.run("stream create invoices")
+	o.run("backup", folder)
+	o.run("stream delete invoices --now --yes")
+	o.run("stream create orders")
+	o.publish("orders", 10)
+	o.run("tracking set orders worker 4")
+	o.rewindWorker(o.report("restore --only invoices", folder))
+}
+
+// A restore warns of the consumers that it can't protect. A copy concerns none.
+func TestRestore_advisesOnConsumers(t *testing.T) {
+	t.Parallel()
+	o, folder := operator{t, harness.Start(t)}, t.TempDir()
+	o.startPipeline()
+	o.run("tracking set orders rewound first")
+	o.run("backup", folder)
+	copying := start(t, o.HTTP, "restore --only orders --as copy", folder)
+	copying.Finish().Want(0)
+	same(t, "advice for a copy", strings.Contains(copying.Err(), "consumer"), false)
+	o.Node = harness.Start(t)
+	for _, advice := range []string{"start it before the publishers", "reuses its offsets", `at next: "rewound" of "orders"`} {
+		o.expect(0, advice, "restore --dry-run", folder)
+	}
+}
+
+// A stream is saved when it begins after an offset gap, and its consumer is before the gap.
+func TestRestore_countsNoGapAsExpired(t *testing.T) {
+	t.Parallel()
+	o := operator{t, harness.Start(t)}
+	o.startPipeline()
+	restore := func() {
+		folder := t.TempDir()
+		o.run("backup", folder)
+		o.run("stream delete orders --now --yes")
+		o.run("restore --only orders", folder)
+	}
+	restore()
+	o.publish("orders", 3)
+	o.run("stream trim orders --all --yes")
+	restore()
+	r := rig.GetJSON[admin.Reference](t, o.Node, "/api/v1/streams/%2F/orders/tracking/worker")
+	same(t, "expired messages, now and in total", []uint64{r.Expired, r.ExpiredTotal}, []uint64{8, 8})
+}
+
 // The last node lacks five invoices that a consumer has read.
 func TestRecover_reusesNoOffset(t *testing.T) {
 	t.Parallel()
@@ -170,5 +219,6 @@ func TestRecover_reusesNoOffset(t *testing.T) {
 		same(t, "the gap of "+s.Stream, []uint64{s.Next, s.ContinuesAt}, []uint64{now.Messages - 8, now.NextOffset - 8})
 	}
 	declined.Want(0, "messages from offset 10 on may be lost\n")
+	declined.Want(0, "start it before the publishers")
 	o.rewindWorker(recovered)
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
-	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -247,8 +246,8 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	}
 	access, err := r.tryAccess(ctx, cluster.Definitions)
 	r.report.Definitions = slices.Concat(access, policies, supers)
-	if err == nil && slices.ContainsFunc(unfinished(r.jobs), func(j *importJob) bool { return j.report.StoredOffsets > 0 }) {
-		r.note("%s", output.StopConsumers)
+	if err == nil {
+		r.adviseConsumers()
 	}
 	return err
 }

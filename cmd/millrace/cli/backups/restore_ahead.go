@@ -43,15 +43,40 @@ func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.S
 			list = append(list, output.Ahead(job.vhost, job.name, name))
 		}
 	}
-	// Streams that have survived are newer than all restored ones. A copy under another name replaces nothing.
+	// Streams that have survived are newer than all restored ones.
 	survivors := map[key]bool{}
-	for _, name := range r.saved {
-		if existing[name] != nil && !restored[name] {
+	for name, stream := range existing {
+		if stream != nil && !restored[name] {
 			survivors[name] = true
 		}
 	}
-	if len(survivors) == 0 || r.chosen.as != "" || r.chosen.intoVHost != "" {
+	if len(survivors) == 0 || r.makesCopies() {
 		return list
 	}
 	return append(list, r.ConsumersAhead(ctx, func(vhost, stream string) bool { return survivors[key{vhost, stream}] })...)
+}
+
+// makesCopies reports whether the streams get other names, and so replace nothing.
+func (r *restore) makesCopies() bool { return r.chosen.as != "" || r.chosen.intoVHost != "" }
+
+// adviseConsumers says what the operator must do so that no consumer skips a message.
+func (r *restore) adviseConsumers() {
+	jobs := unfinished(r.jobs)
+	if r.makesCopies() || len(jobs)+len(r.empties) == 0 {
+		return
+	}
+	r.note("%s", output.StopConsumers)
+	r.note("%s", output.NewerConsumers)
+	if r.chosen.isEverything() {
+		r.note("%s", output.NewerStreams)
+	}
+	var atStart []string
+	for _, job := range jobs {
+		for _, name := range job.atStart {
+			atStart = append(atStart, output.ConsumerIn(job.vhost, job.name, name))
+		}
+	}
+	if len(atStart) > 0 {
+		r.note("%s: %s", output.StartAtFirst, output.ListConsumers(atStart))
+	}
 }

@@ -79,6 +79,7 @@ type importJob struct {
 
 	// check sets these.
 	consumers []string // that have read some of the messages
+	atStart   []string // the consumers that begin at offset 0
 	begin     backup.Begin
 	end       backup.Finish
 	report    *streamReport
@@ -176,7 +177,9 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.report = reportOf(wouldImport, contents)
 	j.planGap(contents.Skips)
 	for _, o := range contents.Offsets {
-		if !o.AtStart() && o.Offset >= contents.First {
+		if o.AtStart() {
+			j.atStart = append(j.atStart, o.Reference)
+		} else if o.Offset >= contents.First {
 			j.consumers = append(j.consumers, o.Reference)
 		}
 	}

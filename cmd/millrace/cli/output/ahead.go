@@ -14,6 +14,32 @@ import (
 // StopConsumers is the advice of every command that may move stored offsets back.
 const StopConsumers = "stop running consumers first, unless they use Millrace's Go client; they resume from memory, and may skip work whose results are lost"
 
+// The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
+const (
+	// NewerConsumers is the advice of every command that may lose stored offsets.
+	NewerConsumers = "a consumer whose name is newer than the surviving data has no stored offset; " +
+		"if it then starts at next, start it before the publishers, or set its offset with millrace tracking set"
+	// NewerStreams is the advice of every command after which whole streams may be missing.
+	NewerStreams = "a stream that is lost, or newer than the surviving data, reuses its offsets when it is declared again; " +
+		"restart its consumers, and reset the offsets that they keep elsewhere"
+)
+
+// StartAtFirst covers the consumers whose rewind to offset 0 the broker can't enforce.
+const StartAtFirst = "a consumer at offset 0 finds no stored offset, and must then start at first, unless it subscribes under its name at next"
+
+// ConsumerIn names a consumer for ListConsumers.
+func ConsumerIn(vhost, stream, reference string) string {
+	return fmt.Sprintf("%q of %q in %q", reference, stream, vhost)
+}
+
+// ListConsumers joins the first names, and counts the rest.
+func ListConsumers(names []string) string {
+	if more := len(names) - aheadShownMax; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:aheadShownMax], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
 // aheadShownMax bounds the consumers in a text. JSON has all.
 const aheadShownMax = 20
 
