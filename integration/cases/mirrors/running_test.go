@@ -192,10 +192,12 @@ func TestRunning_rewindWhileConnected(t *testing.T) {
 	p := startPrograms(site)
 	p.want("abc", "abc")
 	conn := site.Connect()
-	rig.Eventually(t, "the group stores its offset", func() bool {
-		offset, _ := conn.QueryOffset(t.Context(), "group", "s")
-		return offset == 2
-	})
+	for _, name := range []string{"group", "command"} {
+		rig.Eventually(t, name+" stores its offset", func() bool {
+			offset, _ := conn.QueryOffset(t.Context(), name, "s")
+			return offset == 2
+		})
+	}
 	storeFirstOffset(site)
 	site.Run("mirror promote old --force")
 	p.publish("d")

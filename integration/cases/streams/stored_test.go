@@ -319,3 +319,22 @@ func filesTouch(d *rig.TrackingNode, when string) {
 		}
 	}
 }
+
+// A consumer that follows a quiet stream stores its position, so a kill repeats nothing.
+func TestConsume_storesWhileIdle(t *testing.T) {
+	t.Parallel()
+	s := rig.Site{T: t, Node: harness.Start(t)}
+	s.Run("stream create orders")
+	s.StartCommand(t, nil, "consume", "orders", "-f", "--offset", "first", "--name", "all")
+	s.StartCommand(t, nil, "consume", "orders", "-f", "--offset", "first", "--name", "eu", "--filter", "eu")
+	conn := s.Connect()
+	for offset, region := range []string{"eu", "us"} {
+		s.StartCommand(t, strings.NewReader("line\n"), "publish", "orders", "--filter", region).Finish().Want(0)
+		for _, name := range []string{"all", "eu"} {
+			rig.Eventually(t, name+" has stored its position", func() bool {
+				stored, err := conn.QueryOffset(t.Context(), name, "orders")
+				return err == nil && stored == uint64(offset)
+			})
+		}
+	}
+}

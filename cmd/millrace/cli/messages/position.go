@@ -129,6 +129,9 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 			return spec, err
 		}
 	}
+	if spec.Type == wire.OffsetAt {
+		r.begin = spec.Offset
+	}
 	if until := r.o.end.offset; until != noLimit.offset {
 		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
 			return spec, errNothing
@@ -201,7 +204,7 @@ func (r *reader) beforeEnd(ctx context.Context, conn *client.Conn, stats map[str
 func (r *reader) noteOutside(offset uint64, first int64, next uint64) {
 	switch oldest := min(uint64(first), next); {
 	case offset > next, offset == next && r.o.name == "" && !r.o.follow:
-		r.out.note("offset %d is beyond the end of %s, whose next message gets offset %d", offset, r.name, next)
+		r.out.note("offset %d is beyond the end of %s, which has no message from offset %d on", offset, r.name, next)
 	case offset < oldest:
 		r.out.note("offsets %d to %d of %s are deleted", offset, oldest-1, r.name)
 	}

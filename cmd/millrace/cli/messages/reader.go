@@ -41,6 +41,8 @@ type reader struct {
 	arrived bool       // since the last call of wasSilent
 	stored  uint64     // the last stored offset + 1
 	last    uint64     // the last printed offset + 1
+	begin   uint64     // the offset that it started at, if known
+	skipped uint64     // the end of the chunks that the filter has skipped
 	lastAt  time.Time
 	failed  error
 	ended   bool
@@ -99,6 +101,7 @@ func (r *reader) waitingFor() (counter uint64, what string) {
 func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 	tick := time.NewTicker(silenceEvery)
 	defer tick.Stop()
+	caughtUp := false // once it is, a silence is only a quiet stream
 	for {
 		select {
 		case <-r.done:
@@ -114,14 +117,16 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 			}
 			return err
 		case <-tick.C:
-			switch {
-			case !r.wasSilent() || !r.hasAllDue(ctx):
-				tick.Reset(silenceEvery) // both may have waited
-			case r.sparse:
-				return r.finish(ctx)
-			default:
-				tick.Stop() // from now on a silence is only a quiet stream
+			if r.wasSilent() {
+				if !caughtUp || r.storesSkips() {
+					caughtUp = r.hasAllDue(ctx)
+				}
+				if caughtUp && r.sparse {
+					return r.finish(ctx)
+				}
+				r.store()
 			}
+			tick.Reset(silenceEvery) // those calls may have waited
 		}
 	}
 }
@@ -131,7 +136,7 @@ func (r *reader) lost(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	gone := errors.Is(err, client.ErrStreamReplaced) || client.Code(err) == wire.CodeStreamDoesNotExist
-	if r.o.name == "" || r.last == r.stored || gone {
+	if r.o.name == "" || r.last <= r.stored || gone {
 		return err
 	}
 	return terminal.Explain(r.o.access.Problem(err, r.name)).
@@ -146,7 +151,7 @@ const lastStoreWithin = 2 * time.Second
 func (r *reader) finish(ctx context.Context) error {
 	r.mu.Lock()
 	r.ended = true
-	last, failed := r.last, r.failed
+	last, failed := max(r.last, r.skipped), r.failed
 	r.mu.Unlock()
 	if failed != nil || r.o.name == "" || last == 0 {
 		return failed
@@ -157,8 +162,9 @@ func (r *reader) finish(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
 	defer cancel()
+	r.store()
 	from := r.from.Load()
-	err := from.StoreOffset(r.o.name, last-1)
+	err := from.Err()
 	if err == nil {
 		err = from.AwaitStored(ctx)
 	}
@@ -169,7 +175,7 @@ func (r *reader) finish(ctx context.Context) error {
 	return nil
 }
 
-// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first.
+// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first. A silence stores it too.
 const (
 	storeRecords = 1000
 	storeEvery   = 5 * time.Second
@@ -193,19 +199,40 @@ func (r *reader) deliver(d *client.Delivery) {
 		r.stop(err)
 		return
 	}
-	if r.o.name != "" && r.last > r.stored && (r.last-r.stored >= storeRecords || time.Since(r.lastAt) > storeEvery) {
-		r.stored, r.lastAt = r.last, time.Now()
-		if from := r.from.Load(); from != nil {
-			_ = from.StoreOffset(r.o.name, r.last-1) // wait reports the consumer's failure
+	if r.last >= r.stored+storeRecords || time.Since(r.lastAt) > storeEvery {
+		r.storeLocked()
+	}
+}
+
+// store stores a named reader's position if it has advanced.
+func (r *reader) store() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.storeLocked()
+}
+
+func (r *reader) storeLocked() {
+	from := r.from.Load()
+	if r.o.name == "" || from == nil || r.failed != nil {
+		return
+	}
+	// Both are stored, because after a rewind the consumer ignores an offset beyond its last delivery.
+	for _, next := range []uint64{r.last, r.skipped} {
+		if next > r.stored {
+			r.stored = next
+			r.lastAt = time.Now()
+			_ = from.StoreOffset(r.o.name, next-1) // wait reports the consumer's failure
 		}
 	}
 }
 
 // rewound forgets what was printed, so that the old position is not stored.
-func (r *reader) rewound(wire.OffsetSpec) {
+func (r *reader) rewound(from wire.OffsetSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last = 0
+	r.begin = from.Offset
+	r.skipped = 0
 	r.stored = 0
 	r.due = 0
 	const event = "%s was restored, recovered or promoted by force"

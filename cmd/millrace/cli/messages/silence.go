@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -24,7 +25,7 @@ func (r *reader) wasSilent() bool {
 }
 
 // hasAllDue reports whether the node has sent all messages that existed at the start. If a broker doesn't
-// report its progress, silence counts as yes.
+// report its progress, silence counts as yes. It also notes what the filter has skipped.
 func (r *reader) hasAllDue(ctx context.Context) bool {
 	conn := r.from.Load().Conn()
 	if conn == nil {
@@ -41,8 +42,29 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 
 	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
 	defer r.mu.Unlock()
+	// A lost connection may have dropped deliveries. Nodes before 0.5, which have no timelines, may report
+	// too much while a subscription waits for its replica.
+	_, exact := stats[wire.StatTimeline]
+	if r.storesSkips() && conn.Err() == nil && exact {
+		r.skipTo(min(readTo, uint64(stats[wire.StatCommittedOffset]+1), cmp.Or(r.end, readTo)))
+	}
 	hasAll := !told || readTo >= r.due
 	r.readTo.Store(max(r.readTo.Load(), readTo))
 	r.behind.Store(!hasAll && !r.arrived)
 	return hasAll && (told || !r.arrived)
+}
+
+// storesSkips reports whether the stored offset must pass the chunks that a filter skips. They would
+// otherwise count as lag, and later as expired.
+func (r *reader) storesSkips() bool { return r.o.name != "" && len(r.o.filters) > 0 }
+
+// skipTo notes that all chunks below next were delivered or skipped. The caller holds mu.
+func (r *reader) skipTo(next uint64) {
+	select {
+	case <-r.out.full: // --count has left delivered messages unprinted
+	default:
+		if !r.ended && next > r.begin && r.notBefore <= time.Now().UnixMilli() {
+			r.skipped = max(r.skipped, next)
+		}
+	}
 }
