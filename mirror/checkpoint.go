@@ -68,7 +68,8 @@ func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time
 // settled reports whether no watermark can improve the checkpoint.
 func (c *checkpoint) settled() bool {
 	_, marked := c.stored[completeKey]
-	return len(c.latest.offsets) == 0 || marked && len(c.stored) == 1
+	onlyMark := marked && len(c.stored) == 1
+	return len(c.latest.offsets) == 0 || onlyMark
 }
 
 // advance moves the checkpoint to the newest offsets that the watermark has passed.
