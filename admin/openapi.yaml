@@ -2128,7 +2128,7 @@ components:
       additionalProperties: false
       description: |
         Either offset, the last message that counts as read, or at, the message to be
-        read next. No offset comes before 0, so to name that message removes the stored offset.
+        read next. No offset comes before 0, so naming that message stores a mark for the start.
       properties:
         offset: {type: integer}
         at: {type: string, enum: [first, last, next, time]}

@@ -211,9 +211,10 @@ func trackingSet(t *terminal.Terminal) *cobra.Command {
 
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
-offset before it is stored. There is none before offset 0, so the command then removes the
-stored offset, and the consumer must start at first when it finds none. If the reference has
-an offset already, you must type its name, or give --yes.`,
+offset before it is stored. There is none before offset 0, so the command then stores a mark
+for the start. A stream client finds no offset there, and must start at first, unless it
+subscribes under its name at next. If the reference has an offset already, you must
+type its name, or give --yes.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "goes on at 12001",
 			"millrace tracking set orders billing first", "reads everything again",
@@ -286,7 +287,7 @@ func parsePlace(text string) (admin.SetOffset, error) {
 
 // move performs a set or copy. It does a dry run first, and asks before overwriting an offset.
 func (c *confirmedCall) move(ctx context.Context, method, path string, body func(dry bool) any) error {
-	var m admin.MovedOffset
+	var m offsetMove
 	if err := c.Call(ctx, method, path, body(true), &m); err != nil {
 		return err
 	}
@@ -296,29 +297,34 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 				return err
 			}
 		}
-		m = admin.MovedOffset{}
+		m = offsetMove{}
 		if err := c.change(ctx, method, path, body(false), &m); err != nil {
 			return err
 		}
 	}
-	return output.PrintOne(c.Terminal.Out, c.format, m, func(w io.Writer) error {
+	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, moveReport(&m))
 		return err
 	})
 }
 
-// withoutOffset says what follows from a removed offset.
-const withoutOffset = "reads offset 0 if it starts at first when it finds no offset"
+// offsetMove is the result of a set or copy in one stream. Removed means a move to the start, unless deleted is set.
+type offsetMove struct {
+	admin.MovedOffset
+	deleted bool // the reference is gone
+}
 
 // moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
-func moveWarning(m *admin.MovedOffset) string {
+func moveWarning(m *offsetMove) string {
 	switch {
 	case m.FromStart && !m.Removed:
 		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Reference, output.Count(m.Value))
 	case m.Before == nil || *m.Before == m.Value && !m.Removed:
 		return ""
+	case m.deleted:
+		return terminal.Sprintf("This removes the offset %s of %s.", output.Count(*m.Before), m.Reference)
 	case m.Removed:
-		return terminal.Sprintf("This removes the offset %s of %s, because no offset comes before 0. The consumer %s.", output.Count(*m.Before), m.Reference, withoutOffset)
+		return terminal.Sprintf("This moves %s from offset %s to the start.", m.Reference, output.Count(*m.Before))
 	}
 	warning := terminal.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
 	if m.Value > *m.Before {
@@ -327,7 +333,7 @@ func moveWarning(m *admin.MovedOffset) string {
 	return warning
 }
 
-func moveReport(m *admin.MovedOffset) string {
+func moveReport(m *offsetMove) string {
 	from := "nothing"
 	if m.Before != nil {
 		from = output.Count(*m.Before)
@@ -337,10 +343,12 @@ func moveReport(m *admin.MovedOffset) string {
 	switch {
 	case !m.Removed:
 		return terminal.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
+	case !m.deleted:
+		return terminal.Sprintf("%s %s from %s to the start; %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.StartAtFirst)
 	case m.Before == nil:
-		return terminal.Sprintf("%s has no offset and needs none: it %s", m.Reference, withoutOffset)
+		return terminal.Sprintf("%s has no offset", m.Reference)
 	}
-	return terminal.Sprintf("%s the offset %s of %s: it %s", did(m.DryRun, "removed", "would remove"), from, m.Reference, withoutOffset)
+	return terminal.Sprintf("%s the offset %s of %s", did(m.DryRun, "removed", "would remove"), from, m.Reference)
 }
 
 func did(dry bool, done, would string) string {

@@ -74,18 +74,18 @@ func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kin
 // A partitionMove is a set or copy in one partition.
 type partitionMove struct {
 	Stream string `json:"stream"`
-	admin.MovedOffset
+	offsetMove
 }
 
 // A mover makes or tries the move in one partition.
-type mover func(p *admin.Stream, dry bool) (admin.MovedOffset, error)
+type mover func(p *admin.Stream, dry bool) (offsetMove, error)
 
 func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, reference string, to admin.SetOffset) error {
 	if to.Offset != nil {
 		return terminal.Usage("%q is a super stream, and each of its partitions has its own offsets", super.Name).
 			Suggest("first, last, next or @TIME, or the name of one partition")
 	}
-	return c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m admin.MovedOffset, err error) {
+	return c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
 		to.DryRun = dry
 		err = c.change(ctx, "PUT", c.referencePath(p.Name, reference, ""), to, &m)
 		if errors.Is(err, remote.ErrStreamEmpty) {
@@ -100,7 +100,7 @@ func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream,
 	if err != nil {
 		return err
 	}
-	return c.moveSuper(ctx, super, to, func(p *admin.Stream, dry bool) (m admin.MovedOffset, err error) {
+	return c.moveSuper(ctx, super, to, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
 		if !slices.ContainsFunc(source, func(l readerLag) bool { return l.Stream == p.Name }) {
 			return c.removeOffset(ctx, p, to, dry)
 		}
@@ -110,8 +110,9 @@ func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream,
 }
 
 // removeOffset removes the consumer's offset in a partition for which a set or copy has no offset to store.
-func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (admin.MovedOffset, error) {
-	m, path := admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, c.referencePath(p.Name, reference, "")
+func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (offsetMove, error) {
+	m := offsetMove{MovedOffset: admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, deleted: true}
+	path := c.referencePath(p.Name, reference, "")
 	var r admin.Reference
 	err := c.change(ctx, "GET", path, nil, &r)
 	if isMissing(err) {
@@ -149,14 +150,14 @@ func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream,
 		}
 		for i, p := range partitions {
 			var err error
-			if moves[i].MovedOffset, err = move(&p, false); err != nil {
+			if moves[i].offsetMove, err = move(&p, false); err != nil {
 				return c.stoppedAt(p.Name, i, err)
 			}
 		}
 	}
 	return output.PrintOne(c.Terminal.Out, c.format, superMove{super.Name, moves}, func(w io.Writer) error {
 		for _, m := range moves {
-			if _, err := fmt.Fprintln(w, terminal.Sprintf("%s:", m.Stream), moveReport(&m.MovedOffset)); err != nil {
+			if _, err := fmt.Fprintln(w, terminal.Sprintf("%s:", m.Stream), moveReport(&m.offsetMove)); err != nil {
 				return err
 			}
 		}
