@@ -238,9 +238,13 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 				t.Errorf("no limit is low enough to delete a message, but: %+v", report)
 			}
 			promoted := map[[2]string]bool{}
+			rewound := map[aspect]bool{}
 			for _, o := range report.Streams {
 				promoted[[2]string{o.VHost, o.Stream}] = o.Error == ""
 				promoted[[2]string{o.VHost, ""}] = true
+				for _, name := range o.Rewound {
+					rewound[aspect{mirror.KindOffsets, o.VHost, o.Stream, [3]string{name}}] = true
+				}
 			}
 			for _, a := range slices.Concat(slices.Collect(maps.Keys(there)), slices.Collect(maps.Keys(here))) {
 				stream, permission := a.stream, aspect{a.kind, a.vhost, "", [3]string{a.words[0]}}
@@ -249,6 +253,7 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 				}
 				switch {
 				case there[a] == here[a] || d.touched[subjectOf(a)].After(report.ComparedAt):
+				case rewound[a]: // the report names it with its stream
 				case a.kind != mirror.KindLeftOut && !promoted[[2]string{a.vhost, stream}]: // the stream itself must be named
 				case a.words[1] == "topic permission" && (there[permission] == "" || here[permission] == ""): // and so must the permission
 				case slices.ContainsFunc(report.Findings, func(f mirror.Finding) bool { return names(f, a) }):
