@@ -198,6 +198,53 @@ func TestRelay_betweenReplicasThatLag(t *testing.T) {
 	})
 }
 
+// A leader may report a new replica as behind until after its move has ended. The consumers on its node stay,
+// although each of the other replicas has failed a moment ago.
+func TestRelay_retriesFailedSourcesBeforeItIsStuck(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(3, 8)
+		n := m.nodes["n4"]
+		m.cut("n4", "n2")
+		c := n.consume()
+		c.wantAll()
+		for _, source := range []string{"n3", "n1"} {
+			n.wantSource(source)
+			m.cut("n4", source)
+			time.Sleep(10 * hop)
+		}
+		m.heal()
+		time.Sleep(time.Second)
+		n.wantSource("n2")
+
+		m.addReplica("n4")
+		m.behind("n4")
+		m.removeReplica("n2")
+		time.Sleep(10 * hop)
+		m.behind("n4")
+		m.append(1, 8)
+		c.wantAll()
+		n.wantSource("n1", "n3")
+		m.behind()
+		n.wantSource("n4")
+	})
+}
+
+// A replica that accepts the relay but fails each read does not keep consumers on a node that is behind.
+func TestRelay_isStuckIfTheRetryFails(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(3, 8)
+		c := m.nodes["n2"].consume()
+		c.wantAll()
+		m.cut("n2", "n3")
+		m.locked(func() { m.nodes["n1"].garbles = true })
+		m.append(1, 8, "n2")
+		m.behind("n2")
+		time.Sleep(time.Second)
+		m.behind("n2")
+		c.stream.await(wire.KeyMetadataUpdate)
+	})
+}
+
 // A consumer asks for a time while its node's replica lags and no other node answers. It gets no older chunk
 // from the source that it finds later.
 func TestRelay_findsATimeAtTheNextSource(t *testing.T) {

@@ -19,6 +19,7 @@ type search struct {
 	attempt   string
 	attempted time.Time
 	failures  map[string]failure
+	cleared   time.Time   // when clearFailures last emptied failures
 	orphaned  time.Time   // when the last source went
 	behind    time.Time   // since when the source lags behind its leader, or zero
 	recovered chunk.Epoch // the epoch of the last forced recovery that the catalog showed
@@ -67,6 +68,10 @@ func (r *Relay) review() {
 		r.search.behind = time.Time{}
 	} else if r.search.behind.IsZero() {
 		r.search.behind = now
+		if r.search.clearFailures(now) {
+			r.review()
+			return
+		}
 	}
 	orphan := r.source.Load() == nil
 	switch {
@@ -84,6 +89,18 @@ func (r *Relay) review() {
 			}
 		})
 	}
+}
+
+// clearFailures lets a Relay whose source is behind retry the replicas that have failed recently, because it would
+// otherwise count as stuck although they may be back. It does so at most once in shunFor, so that a replica which
+// keeps failing can't make the Relay flap. It reports whether it has cleared any failure.
+func (s *search) clearFailures(now time.Time) bool {
+	if len(s.failures) == 0 || now.Sub(s.cleared) < shunFor {
+		return false
+	}
+	clear(s.failures)
+	s.cleared = now
+	return true
 }
 
 func (r *Relay) candidates(stream *catalog.Stream) []candidate {
