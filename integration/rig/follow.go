@@ -46,9 +46,7 @@ func (f *Follower) CatchUp() {
 	f.t.Helper()
 	_, confirmed := f.stream.Ledger.Counts()
 	Retry(f.t, UsableWithin, func() error {
-		if len(f.ended) > 0 {
-			f.t.Fatalf("the subscription on %s has ended: %v", f.node.Name, <-f.ended)
-		}
+		f.failIfEnded()
 		if next := f.next.Load(); next < confirmed {
 			return fmt.Errorf("the consumer on %s has %d of %d messages", f.node.Name, next, confirmed)
 		}
@@ -56,10 +54,11 @@ func (f *Follower) CatchUp() {
 	})
 }
 
-// Source waits until the Follower's node lists it with a source, and returns that.
+// Source waits until the Follower's node lists it with a source, and returns that. It fails if the subscription ends.
 func (f *Follower) Source() (source string) {
 	f.t.Helper()
 	Eventually(f.t, f.node.Name+" lists the consumer's source", func() bool {
+		f.failIfEnded()
 		for _, c := range GetJSON[admin.Across[admin.Consumer]](f.t, f.node, "/api/v1/consumers?node="+f.node.Name).Items {
 			if c.Stream == f.stream.Name {
 				source = c.Source
@@ -68,6 +67,13 @@ func (f *Follower) Source() (source string) {
 		return source != ""
 	})
 	return source
+}
+
+func (f *Follower) failIfEnded() {
+	f.t.Helper()
+	if len(f.ended) > 0 {
+		f.t.Fatalf("the subscription on %s has ended: %v", f.node.Name, <-f.ended)
+	}
 }
 
 // Finish catches up and unsubscribes. The Follower must have got each message once and in order.
