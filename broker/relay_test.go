@@ -240,8 +240,12 @@ func TestRelay_isStuckIfTheRetryFails(t *testing.T) {
 		m.append(1, 8, "n2")
 		m.behind("n2")
 		time.Sleep(time.Second)
+		reported := time.Now()
 		m.behind("n2")
 		c.stream.await(wire.KeyMetadataUpdate)
+		if took := time.Since(reported); took > 0 {
+			t.Errorf("the consumer is sent away after %s, want at once", took)
+		}
 	})
 }
 
