@@ -166,9 +166,12 @@ func references(d *rig.TrackingNode) {
 	if len(list) != rig.TrackingReferences {
 		d.T.Errorf("%d references, want %d", len(list), rig.TrackingReferences)
 	}
+	readable := max(d.Stored+1, uint64(describe(d).FirstOffset))
+	lag := d.Id - readable
+	expired := readable - (d.Stored + 1)
 	for _, r := range list {
-		if r.Value != d.Stored || r.Lag == nil || *r.Lag != d.Id-1-d.Stored || r.LagMS == nil {
-			d.T.Errorf("%+v, want value %d and lag %d", r, d.Stored, d.Id-1-d.Stored)
+		if r.Value != d.Stored || r.Lag == nil || *r.Lag != lag || r.Expired != expired || r.LagMS == nil {
+			d.T.Errorf("%+v, want value %d, lag %d and %d expired", r, d.Stored, lag, expired)
 		}
 	}
 }
