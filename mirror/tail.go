@@ -164,6 +164,7 @@ func lastChunk(replica *replication.Replica) (*fingerprint, error) {
 		return nil, err
 	}
 	defer reader.Close()
+	reader.VerifyAll() // so that the data of a large chunk is in memory too
 	view, ok, err := reader.Next(commit)
 	if err != nil || !ok {
 		return nil, err

@@ -68,7 +68,8 @@ func TestSwitch_toAndFromRelease04(t *testing.T) {
 	a.Run("stream create s")
 	for _, next := range []uint64{10, 20} {
 		addUser(a, "mover", rig.SourcePassword, "administrator")
-		a.Publish(t, "s", slices.Repeat([][]byte{make([]byte, 500_000)}, 10)...)
+		a.Publish(t, "s", slices.Repeat([][]byte{make([]byte, 500_000)}, 9)...)
+		a.Publish(t, "s", []byte("small")) // a mirror of 0.4 may fail to resume after a large chunk
 		a.Run("tracking set s c --yes", fmt.Sprint(next-1))
 		b.Run("mirror create dr", from(a))
 		b.Await("s", mirror.Level, next)
@@ -77,4 +78,25 @@ func TestSwitch_toAndFromRelease04(t *testing.T) {
 		same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
 		a, b = b, a
 	}
+}
+
+// The old site compares its last chunk with the new source's. For a large chunk that was written lately
+// and has left the cache, a reader gets only a position in the file by default.
+func TestSwitch_backAfterALargeChunk(t *testing.T) {
+	t.Parallel()
+	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
+	large := [][]byte{make([]byte, 1_000_000)}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	addUser(b, "mover", rig.SourcePassword, "administrator")
+	a.Run("stream create s")
+	a.Publish(t, "s", slices.Repeat(large, 3)...)
+	b.Run("mirror create dr", from(a))
+	b.Await("s", mirror.Level, 3)
+	b.Run("mirror switch dr")
+	b.Publish(t, "s", large...)
+
+	a.Run("stream create fills-the-cache")
+	a.Publish(t, "fills-the-cache", slices.Repeat(large, 70)...)
+	a.Run("mirror create dr", from(b))
+	a.Await("s", mirror.Level, 4)
 }
