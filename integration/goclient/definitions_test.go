@@ -27,8 +27,8 @@ func bindAndPublish(t *testing.T, binding, publishing *harness.Node, stream stri
 }
 
 // A binding holds on every node once it is confirmed, and a dead node delays declarations only once.
+// The test compares two durations, so it does not run in parallel with others.
 func TestDefinitions_holdOnEveryNode(t *testing.T) {
-	t.Parallel()
 	c, network := harness.StartPartitionable(t, 3, withAMQP)
 	network.Link.SetRoundTrip(2 * time.Millisecond)
 	for _, a := range c.Nodes {
