@@ -55,6 +55,7 @@ func (w *Workload) Finish() {
 		n.Kill()
 		w.readDisk(n, settled)
 	}
+	w.recordParts() // the nodes went on uploading and evicting after Stop
 }
 
 // await retries until the attempt succeeds or the timeout expires, and records how long that took.

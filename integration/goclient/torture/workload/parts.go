@@ -10,19 +10,28 @@ import (
 
 // WatchParts records each part in the bucket's folder. The sweep leaves every part there for longer than a pause.
 func (w *Workload) WatchParts(folder string) {
+	w.bucket = folder
+	w.seenParts = map[string]bool{}
 	w.running.Go(func() {
-		seen := map[string]bool{}
 		for more := true; more; {
 			more = w.sleep(time.Second)
-			files, _ := filepath.Glob(filepath.Join(folder, "*", layout.PartsPrefix, "*", "*")) // the pattern is valid
-			for _, file := range files {
-				incarnation := filepath.Base(filepath.Dir(file))
-				stream, known := w.names.Load(incarnation)
-				if p, ok := layout.ParsePart(layout.PartsPrefix + incarnation + "/" + filepath.Base(file)); ok && known && !seen[file] {
-					seen[file] = true
-					w.recorder.Record(history.Event{Part: &history.Part{Stream: stream.(string), First: uint64(p.First), Next: uint64(p.Next)}})
-				}
-			}
+			w.recordParts()
 		}
 	})
+}
+
+// recordParts records the parts that are new since its last call.
+func (w *Workload) recordParts() {
+	if w.bucket == "" {
+		return
+	}
+	files, _ := filepath.Glob(filepath.Join(w.bucket, "*", layout.PartsPrefix, "*", "*")) // the pattern is valid
+	for _, file := range files {
+		incarnation := filepath.Base(filepath.Dir(file))
+		stream, known := w.names.Load(incarnation)
+		if p, ok := layout.ParsePart(layout.PartsPrefix + incarnation + "/" + filepath.Base(file)); ok && known && !w.seenParts[file] {
+			w.seenParts[file] = true
+			w.recorder.Record(history.Event{Part: &history.Part{Stream: stream.(string), First: uint64(p.First), Next: uint64(p.Next)}})
+		}
+	}
 }

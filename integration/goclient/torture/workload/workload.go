@@ -120,6 +120,9 @@ type Workload struct {
 	// succeeded holds the start of each client's last successful operation. Clients that take turns
 	// share a name.
 	succeeded map[string]*atomic.Int64
+
+	bucket    string          // the folder that WatchParts lists, or ""
+	seenParts map[string]bool // by file
 }
 
 // node is a copy of a node's addresses, because a restart writes to the harness.Node.
