@@ -67,7 +67,10 @@ func (w *Proposals) Changed(changes []catalog.Change) bool {
 		switch {
 		case x.Kind != catalog.StreamChanged:
 		case x.Stream == nil:
-			delete(w.settled, x.Before.Incarnation)
+			// If this node's catalog lags, the stream may already be undeleted and led here in a later epoch.
+			if w.settled[x.Before.Incarnation].epoch <= x.Before.Epoch {
+				delete(w.settled, x.Before.Incarnation)
+			}
 		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r catalog.Replica) bool { return r.LeavingVoter() || r.Demoted() }):
 			at := w.settled[x.Stream.Incarnation]
 			w.Add(x.Stream.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: w.node, Epoch: at.epoch, Config: at.version})

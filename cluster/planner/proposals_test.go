@@ -89,3 +89,25 @@ func TestVoterChanges_whoIsThere(t *testing.T) {
 		t.Errorf("n2 is to go while n3 is gone: %d changes, %d later", changes, len(later))
 	}
 }
+
+// An election reaches a replica directly. So a node whose catalog lags can lead an undeleted stream
+// before it applies the deletion. The leader says only once that its voters are settled.
+func TestProposals_keepASettlementThatIsNewerThanADeletion(t *testing.T) {
+	w := NewProposals("n1")
+	w.Add(1, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: 15, Config: 7})
+	w.Take()
+	undeleted := &catalog.Stream{
+		Incarnation: 1, Epoch: 15, ConfigVersion: 7, Leader: catalog.Leader{Node: "n1"},
+		Replicas: []catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true, Leaving: true}},
+	}
+	w.Changed([]catalog.Change{
+		{Kind: catalog.StreamChanged, Before: &catalog.Stream{Incarnation: 1, Epoch: 14}},
+		{Kind: catalog.StreamChanged, Stream: undeleted},
+	})
+	if got := w.Take(); len(got) != 1 || got[0].settlement != (settlement{15, 7}) {
+		t.Errorf("got %+v, want the settlement of epoch 15, without which n2 never leaves", got)
+	}
+	if w.Changed([]catalog.Change{{Kind: catalog.StreamChanged, Before: undeleted}}); len(w.settled) > 0 {
+		t.Error("a later deletion leaves the settlement in memory")
+	}
+}
