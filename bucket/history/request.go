@@ -94,7 +94,7 @@ func (r *request) persist() (*block, error) {
 		if service.context.Err() != nil {
 			return nil, context.Cause(service.context)
 		}
-		denied := errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, errDamaged)
+		denied := errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, objects.ErrArchived) || errors.Is(err, errDamaged)
 		unknown := errors.Is(err, errUnknown)
 		final := true
 		switch {

@@ -69,7 +69,7 @@ func detach[T any](ctx context.Context, f *folder, bytes int, call func() (T, er
 
 func (f *folder) path(key string) (string, error) {
 	if first, _, _ := strings.Cut(key, "/"); !fs.ValidPath(key) || key == "." || first == uploadsDir {
-		return "", errors.New("a folder can't hold this key")
+		return "", permanent{errors.New("a folder can't hold this key")}
 	}
 	return filepath.Join(f.root, key), nil
 }
@@ -80,7 +80,7 @@ func (f *folder) absent(err error) error {
 		return err
 	}
 	if _, err := os.Stat(f.root); err != nil {
-		return fmt.Errorf("the folder %s does not exist; create or mount it", f.root)
+		return permanent{fmt.Errorf("the folder %s does not exist; create or mount it", f.root)}
 	}
 	return ErrNotFound
 }
@@ -258,7 +258,7 @@ func (f *folder) List(ctx context.Context, prefix, after string, limit int) iter
 		n := 0
 		dir := prefix[:strings.LastIndex(prefix, "/")+1]
 		if dir != "" && !fs.ValidPath(strings.TrimSuffix(dir, "/")) {
-			yield(Object{}, errors.New("a folder can't hold this prefix"))
+			yield(Object{}, permanent{errors.New("a folder can't hold this prefix")})
 			return
 		}
 		f.walk(ctx, dir, prefix, after, func(o Object, err error) bool {

@@ -143,7 +143,7 @@ func TestS3_badAnswers(t *testing.T) {
 	}{
 		{"503", objectstest.Down, list},
 		{"does not send the range", edit(func(r *http.Request) { r.Header.Del("Range") }, same), get},
-		{"connection broke", edit(asked, func(b string) string { return b[:2] }), get},
+		{"connection broke", edit(asked, func(string) string { return "" }), get},
 		{"in their order", edit(asked, strings.NewReplacer("prod/0", "prod/9").Replace), list},
 		{"list", edit(asked, func(b string) string { return b[:len(b)/2] }), list},
 		{"InternalError", func(w http.ResponseWriter, r *http.Request, store http.Handler) { // S3 may send status 200 before a copy fails

@@ -73,7 +73,8 @@ func (l Location) String() string {
 
 // Client is an open store.
 type Client struct {
-	Checked
+	Store
+	*Counts
 	Location Location
 	s3       *s3Store // nil for a folder
 }
@@ -84,15 +85,16 @@ func Open(c Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("bucket.url: %w", err)
 	}
-	client := &Client{Location: location}
+	checked := new(Checked)
+	client := &Client{Store: Retrying(checked), Counts: &checked.Counts, Location: location}
 	if location.Bucket == "" {
-		client.Store = newFolder(location.Path)
+		checked.Store = newFolder(location.Path)
 		return client, nil
 	}
 	if client.s3, err = openS3(c, location.Bucket); err != nil {
 		return nil, err
 	}
-	client.Store = Within(client.s3, location.Path)
+	checked.Store = Within(client.s3, location.Path)
 	return client, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"iter"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -67,14 +68,30 @@ func explain(ctx context.Context, err error) error {
 		return context.Cause(ctx)
 	case answer.Code == minio.NoSuchKey:
 		return ErrNotFound
+	case answer.Code == "InvalidObjectState":
+		return ErrArchived
 	case answer.Code != "":
-		return fmt.Errorf("the store answers %s: %.300q", answer.Code, answer.Message)
+		err = fmt.Errorf("the store answers %s: %.300q", answer.Code, answer.Message)
+		if !transient(&answer) {
+			return permanent{err}
+		}
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w; see bucket.ca", err)
+		return permanent{fmt.Errorf("%w; see bucket.ca", err)}
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the connection broke before the answer")
 	}
 	return err
+}
+
+// transient reports whether another attempt may get a better answer. S3 may send status 200 before a copy fails.
+func transient(answer *minio.ErrorResponse) bool {
+	switch answer.StatusCode {
+	case http.StatusOK, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
+		return true
+	case http.StatusBadRequest:
+		return slices.Contains([]string{"RequestTimeout", "IncompleteBody", "BadDigest", "ThrottlingException", "KMS.ThrottlingException"}, answer.Code)
+	}
+	return answer.StatusCode >= http.StatusInternalServerError
 }
 
 // sentBytes counts an upload's progress, which the library reports by reading as many bytes.
@@ -151,7 +168,7 @@ func (s *s3Store) Get(ctx context.Context, key string, from, length int64) (io.R
 	w.timer.Stop()
 	result := watchedBody{body, w}
 	if ranged && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", from)) {
-		return nil, errors.Join(errors.New("the store does not send the range that was asked for"), result.Close())
+		return nil, errors.Join(permanent{errors.New("the store does not send the range that was asked for")}, result.Close())
 	}
 	return result, nil
 }
@@ -190,7 +207,7 @@ func (s *s3Store) List(ctx context.Context, prefix, after string, limit int) ite
 			// Consoles and some stores keep an empty object for each folder.
 			if folder := strings.HasSuffix(o.Key, "/") && o.Size == 0; !folder {
 				n++
-				if !yield(Object{o.Key, o.Size, o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"}, nil) || n == limit {
+				if !yield(Object{Key: o.Key, Size: o.Size}, nil) || n == limit {
 					return
 				}
 			}

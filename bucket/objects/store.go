@@ -1,7 +1,7 @@
 // Package objects reads and writes the objects of an S3 bucket or a folder.
 //
-// It knows nothing about their keys or content, and repeats no request. Every request ends when
-// the store stays silent for too long. Read Store and Open first.
+// It knows nothing about their keys or content. A failed request is repeated a few times (retry.go), and
+// every request ends when the store stays silent for too long. Read Store and Open first.
 package objects
 
 import (
@@ -22,14 +22,14 @@ type Store interface {
 	// not change data afterwards.
 	Put(ctx context.Context, key string, data []byte) error
 	// Get reads length bytes from a position, or fewer at the object's end. Length ToEnd reads the rest.
-	// Only the true end gives io.EOF. Errors: ErrNotFound.
+	// Only the true end gives io.EOF. Errors: ErrNotFound, ErrArchived.
 	Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error)
 	// List yields the objects with a prefix whose keys are above after, in the order of their bytes. It stops
 	// after limit objects, unless that is 0. A list without an error is complete.
 	List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error]
 	// Delete succeeds for a missing object too.
 	Delete(ctx context.Context, key string) error
-	// Copy gives an object a second key. Errors: ErrNotFound.
+	// Copy gives an object a second key. Errors: ErrNotFound, ErrArchived.
 	Copy(ctx context.Context, from, to string) error
 }
 
@@ -46,6 +46,9 @@ const ToEnd = -1
 
 // ErrNotFound means that the store has answered, and has no such object. A missing bucket or folder is another error.
 var ErrNotFound = errors.New("no such object")
+
+// ErrArchived means that the object exists, but is in a storage class that can't be read at once.
+var ErrArchived = errors.New("the object is archived; restore it in the store, or move it to a storage class that can be read")
 
 const (
 	// silenceMax is how long a store may take to answer, or to send more bytes.
@@ -128,6 +131,11 @@ func (k Kind) String() string { return [...]string{"put", "get", "list", "delete
 // Checked wraps a store. It counts the requests, names the request in each error, and fails a list that is out of order.
 type Checked struct {
 	Store Store
+	Counts
+}
+
+// Counts has the totals of a store's requests. Each attempt counts.
+type Counts struct {
 	// Requests and Failures are by Kind. A missing object is no failure.
 	Requests, Failures [Kinds]atomic.Uint64
 	Sent, Received     atomic.Uint64 // bytes of objects
@@ -160,7 +168,7 @@ func (c *Checked) Put(ctx context.Context, key string, data []byte) error {
 // Get implements Store.
 func (c *Checked) Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error) {
 	if from < 0 || length <= 0 && length != ToEnd {
-		return nil, fmt.Errorf("get %q: %d bytes from %d are no range", key, length, from)
+		return nil, permanent{fmt.Errorf("get %q: %d bytes from %d are no range", key, length, from)}
 	}
 	body, err := c.Store.Get(ctx, key, from, length)
 	if err := c.count(Get, key, err); err != nil {
@@ -204,7 +212,7 @@ func (c *Checked) List(ctx context.Context, prefix, after string, limit int) ite
 		last, n := after, 0
 		for o, err := range c.Store.List(ctx, prefix, after, limit) {
 			if err == nil && (o.Key <= last || !strings.HasPrefix(o.Key, prefix)) {
-				err = fmt.Errorf("the store lists %q after %q; it must list the keys with the prefix in their order", o.Key, last)
+				err = permanent{fmt.Errorf("the store lists %q after %q; it must list the keys with the prefix in their order", o.Key, last)}
 			}
 			if n > 0 && n%pageKeys == 0 {
 				c.Requests[List].Add(1)

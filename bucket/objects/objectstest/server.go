@@ -65,6 +65,12 @@ func Down(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 	w.WriteHeader(http.StatusServiceUnavailable)
 }
 
+// Archived is an Interceptor that answers as S3 does for an object in Glacier.
+func Archived(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+	w.WriteHeader(http.StatusForbidden)
+	_, _ = io.WriteString(w, "<Error><Code>InvalidObjectState</Code></Error>")
+}
+
 // Flags returns the flags by which a node or a command reaches a store.
 func Flags(c objects.Config) []string {
 	flags := []string{"--bucket-url", c.URL}
