@@ -204,13 +204,13 @@ func TestPropertiesOf(t *testing.T) {
 }
 
 // checkTexts fails if a string or symbol in v is not UTF-8, or if v is malformed.
-func checkTexts(t *testing.T, v value) {
-	it := v.items()
-	for it.more() {
-		checkTexts(t, it.next())
+func checkTexts(t *testing.T, v amqp10.Value) {
+	it := v.Items()
+	for it.More() {
+		checkTexts(t, it.Next())
 	}
-	if it.failed || len(it.rest) > 0 || (v.is(amqp10.String) || v.is(amqp10.Symbol)) && !utf8.Valid(v.content) {
-		t.Fatalf("bad value %x %x", v.code, v.content)
+	if it.Failed || len(it.Rest) > 0 || (v.Is(amqp10.String) || v.Is(amqp10.Symbol)) && !utf8.Valid(v.Content) {
+		t.Fatalf("bad value %x %x", v.Code, v.Content)
 	}
 }
 
@@ -230,7 +230,7 @@ func FuzzAppend(f *testing.F) {
 		if !s.split(message) {
 			t.Fatalf("%x is not AMQP 1.0", message)
 		}
-		for _, v := range []value{s.header, s.annotations, s.properties, s.application} {
+		for _, v := range []amqp10.Value{s.header, s.annotations, s.properties, s.application} {
 			checkTexts(t, v)
 		}
 		var d Delivery

@@ -15,29 +15,29 @@ const (
 )
 
 // putDeaths converts that history. An annotation of another form stays as it is.
-func (d *Delivery) putDeaths(name []byte, v value) {
-	if first := v.items(); !v.is(amqp10.Array) || !first.more() || !first.next().is(amqp10.Map) {
+func (d *Delivery) putDeaths(name []byte, v amqp10.Value) {
+	if first := v.Items(); !v.Is(amqp10.Array) || !first.More() || !first.Next().Is(amqp10.Map) {
 		d.putHeader(name, v)
 		return
 	}
-	start, deaths := 0, v.items()
+	start, deaths := 0, v.Items()
 	d.headers, start = amqp091.BeginValue(amqp091.AppendName(d.headers, deathHeader), amqp091.Array)
-	for deaths.more() && d.goesOn() {
+	for deaths.More() && d.goesOn() {
 		d.values--
-		d.putDeath(deaths.next().items())
+		d.putDeath(deaths.Next().Items())
 	}
 	d.headers = amqp091.EndValue(d.headers, start)
 	d.done(&deaths)
 }
 
-func (d *Delivery) putDeath(pairs items) {
+func (d *Delivery) putDeath(pairs amqp10.Items) {
 	const depth = 3 // a field of a table in an array
 	var start int
 	d.headers, start = amqp091.BeginValue(d.headers, amqp091.Nested)
-	for pairs.more() && d.goesOn() {
-		name, v := pairs.next().text(), pairs.next()
+	for pairs.More() && d.goesOn() {
+		name, v := pairs.Next().Text(), pairs.Next()
 		d.values--
-		switch millis, isNumber := v.unsigned(); {
+		switch millis, isNumber := v.Unsigned(); {
 		case string(name) == "last-time":
 		case string(name) == "first-time":
 			d.headers = amqp091.AppendName(d.headers, "time")

@@ -61,7 +61,7 @@ func hasData(rest []byte) bool {
 		if section == amqp10.SectionData {
 			return true
 		}
-		_, rest, _ = splitValue(encoded)
+		_, rest, _ = amqp10.SplitValue(encoded)
 	}
 	return false
 }
@@ -89,24 +89,24 @@ func (d *Delivery) keep(longer []byte) []byte {
 }
 
 // done records the failure of a list or a map that was read.
-func (d *Delivery) done(it *items) {
-	if it.failed {
+func (d *Delivery) done(it *amqp10.Items) {
+	if it.Failed {
 		d.values = -1
 	}
 }
 
 func (d *Delivery) convert(s *sections) (ok bool) {
-	pairs := s.annotations.items()
-	for pairs.more() {
-		d.readAnnotation(pairs.next().text(), pairs.next())
+	pairs := s.annotations.Items()
+	for pairs.More() {
+		d.readAnnotation(pairs.Next().Text(), pairs.Next())
 	}
 	d.done(&pairs)
-	for pairs = s.application.items(); pairs.more(); {
-		d.putHeader(pairs.next().text(), pairs.next())
+	for pairs = s.application.Items(); pairs.More(); {
+		d.putHeader(pairs.Next().Text(), pairs.Next())
 	}
 	d.done(&pairs)
-	d.readHeader(s.header.items())
-	d.readProperties(s.properties.items())
+	d.readHeader(s.header.Items())
+	d.readProperties(s.properties.Items())
 	d.readBody(s)
 	return d.goesOn()
 }
@@ -114,20 +114,20 @@ func (d *Delivery) convert(s *sections) (ok bool) {
 // goesOn reports whether the conversion has not failed so far.
 func (d *Delivery) goesOn() bool { return d.values >= 0 && len(d.headers) <= headersBytesMax }
 
-func (d *Delivery) readAnnotation(name []byte, v value) {
+func (d *Delivery) readAnnotation(name []byte, v amqp10.Value) {
 	switch p := &d.Properties; string(name) {
 	case keyExchange:
-		d.Exchange = short(v.text())
+		d.Exchange = short(v.Text())
 	case keyRoutingKey:
-		if key := short(v.text()); key != nil {
+		if key := short(v.Text()); key != nil {
 			d.RoutingKey = key
 		}
 	case keyCopies:
 		d.putHeader([]byte(copyHeader), v)
 	case keyType:
-		p.Type = short(v.text())
+		p.Type = short(v.Text())
 	case keyExpiration:
-		p.Expiration = short(v.text())
+		p.Expiration = short(v.Text())
 	case keyDeliveryMode:
 		p.DeliveryMode, p.HasDeliveryMode = octet(v)
 	case keyPriority:
@@ -149,62 +149,62 @@ func short(text []byte) []byte {
 	return text
 }
 
-func octet(v value) (uint8, bool) {
-	n, ok := v.unsigned()
+func octet(v amqp10.Value) (uint8, bool) {
+	n, ok := v.Unsigned()
 	return uint8(n), ok && n <= 255
 }
 
 // readHeader overrides what the annotations have said.
-func (d *Delivery) readHeader(fields items) {
+func (d *Delivery) readHeader(fields amqp10.Items) {
 	p := &d.Properties
-	if durable, ok := fields.next().boolean(); durable {
+	if durable, ok := fields.Next().Boolean(); durable {
 		p.DeliveryMode, p.HasDeliveryMode = persistent, true
 	} else if ok {
 		p.DeliveryMode, p.HasDeliveryMode = 1, true
 	}
-	if priority, ok := octet(fields.next()); ok {
+	if priority, ok := octet(fields.Next()); ok {
 		p.Priority, p.HasPriority = priority, true
 	}
-	if millis, ok := fields.next().unsigned(); ok {
+	if millis, ok := fields.Next().Unsigned(); ok {
 		p.Expiration = d.keep(strconv.AppendUint(d.texts, millis, 10))
 	}
 	d.done(&fields)
 }
 
-func (d *Delivery) readProperties(fields items) {
-	if d.done(&fields); !fields.more() {
+func (d *Delivery) readProperties(fields amqp10.Items) {
+	if d.done(&fields); !fields.More() {
 		return
 	}
 	p := &d.Properties
-	p.MessageID = d.readID(fields.next(), "x-message-id")
-	if user := short(fields.next().text()); utf8.Valid(user) {
+	p.MessageID = d.readID(fields.Next(), "x-message-id")
+	if user := short(fields.Next().Text()); utf8.Valid(user) {
 		p.UserID = user
 	}
-	fields.next() // to
-	fields.next() // subject
-	p.ReplyTo = short(d.readAddress(fields.next().text()))
-	p.CorrelationID = d.readID(fields.next(), "x-correlation-id")
-	p.ContentType = short(fields.next().text())
-	p.ContentEncoding = short(fields.next().text())
-	fields.next() // absolute-expiry-time
-	if created := fields.next(); created.code == amqp10.Timestamp {
+	fields.Next() // to
+	fields.Next() // subject
+	p.ReplyTo = short(d.readAddress(fields.Next().Text()))
+	p.CorrelationID = d.readID(fields.Next(), "x-correlation-id")
+	p.ContentType = short(fields.Next().Text())
+	p.ContentEncoding = short(fields.Next().Text())
+	fields.Next() // absolute-expiry-time
+	if created := fields.Next(); created.Code == amqp10.Timestamp {
 		p.Timestamp, p.HasTimestamp = seconds(created), true
 	}
-	p.AppID = short(fields.next().text())
+	p.AppID = short(fields.Next().Text())
 	d.done(&fields)
 }
 
-func seconds(timestamp value) uint64 { return uint64(amqp10.Signed(timestamp.content) / 1000) }
+func seconds(timestamp amqp10.Value) uint64 { return uint64(amqp10.Signed(timestamp.Content) / 1000) }
 
 // readID returns an id as a short string, or else moves it to a header.
-func (d *Delivery) readID(v value, header string) []byte {
-	if n, ok := v.unsigned(); ok {
+func (d *Delivery) readID(v amqp10.Value, header string) []byte {
+	if n, ok := v.Unsigned(); ok {
 		return d.keep(strconv.AppendUint(d.texts, n, 10))
 	}
-	switch text := v.text(); {
-	case v.code == amqp10.UUID:
-		return d.keep(appendUUID(d.texts, v.content))
-	case v.is(amqp10.Binary):
+	switch text := v.Text(); {
+	case v.Code == amqp10.UUID:
+		return d.keep(appendUUID(d.texts, v.Content))
+	case v.Is(amqp10.Binary):
 		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.Bytes, Data: text})
 	case len(text) > amqp091.ShortMax:
 		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.String, Data: text})
@@ -252,24 +252,24 @@ func (d *Delivery) readBody(s *sections) {
 	}
 	joined := append(d.texts, s.data...)
 	for rest := s.moreData; len(rest) > 0; {
-		var v value
+		var v amqp10.Value
 		section, encoded, _ := amqp10.SplitDescriptor(rest) // split has checked them
-		if v, rest, _ = splitValue(encoded); section == amqp10.SectionData {
-			joined = append(joined, v.content...)
+		if v, rest, _ = amqp10.SplitValue(encoded); section == amqp10.SectionData {
+			joined = append(joined, v.Content...)
 		}
 	}
 	d.Body = d.keep(joined)
 }
 
 // putHeader drops the offset of a message that was consumed and published again.
-func (d *Delivery) putHeader(name []byte, v value) {
+func (d *Delivery) putHeader(name []byte, v amqp10.Value) {
 	if string(name) != OffsetHeader {
 		d.putField(name, v, 1)
 	}
 }
 
 // putField appends a field to a table, unless no table can have its name.
-func (d *Delivery) putField(name []byte, v value, depth int) {
+func (d *Delivery) putField(name []byte, v amqp10.Value, depth int) {
 	d.values--
 	if short(name) != nil && d.goesOn() {
 		d.headers = amqp091.AppendName(d.headers, name)
@@ -288,49 +288,49 @@ var numberTypes = [256]amqp091.Type{
 	amqp10.Float: amqp091.Float32, amqp10.Double: amqp091.Float64,
 }
 
-func (d *Delivery) putValue(v value, depth int) {
+func (d *Delivery) putValue(v amqp10.Value, depth int) {
 	number := func(kind amqp091.Type, bits uint64) { d.headers = amqp091.AppendNumber(d.headers, kind, bits) }
 	text := func(kind amqp091.Type, data []byte) {
 		d.headers = amqp091.AppendValue(d.headers, amqp091.Value{Type: kind, Data: data})
 	}
-	switch on, isBool := v.boolean(); {
-	case v.text() != nil:
-		text(amqp091.String, v.content)
-	case v.code == amqp10.SmallInt, v.code == amqp10.SmallLong:
-		number(numberTypes[v.code], uint64(amqp10.Signed(v.content)))
-	case numberTypes[v.code] != 0:
-		number(numberTypes[v.code], amqp10.Unsigned(v.content))
+	switch on, isBool := v.Boolean(); {
+	case v.Text() != nil:
+		text(amqp091.String, v.Content)
+	case v.Code == amqp10.SmallInt, v.Code == amqp10.SmallLong:
+		number(numberTypes[v.Code], uint64(amqp10.Signed(v.Content)))
+	case numberTypes[v.Code] != 0:
+		number(numberTypes[v.Code], amqp10.Unsigned(v.Content))
 	case on:
 		number(amqp091.Bool, 1)
 	case isBool:
 		number(amqp091.Bool, 0)
-	case v.code == amqp10.Timestamp:
+	case v.Code == amqp10.Timestamp:
 		number(amqp091.Timestamp, seconds(v))
-	case v.code == amqp10.UUID:
-		text(amqp091.String, d.keep(appendUUID(d.texts, v.content)))
-	case v.code == amqp10.Char:
-		text(amqp091.String, d.keep(utf8.AppendRune(d.texts, rune(amqp10.Unsigned(v.content)))))
-	case (v.code >= amqp10.List || v.code == amqp10.EmptyList) && depth <= amqp091.DepthMax:
+	case v.Code == amqp10.UUID:
+		text(amqp091.String, d.keep(appendUUID(d.texts, v.Content)))
+	case v.Code == amqp10.Char:
+		text(amqp091.String, d.keep(utf8.AppendRune(d.texts, rune(amqp10.Unsigned(v.Content)))))
+	case (v.Code >= amqp10.List || v.Code == amqp10.EmptyList) && depth <= amqp091.DepthMax:
 		d.putCompound(v, depth)
-	case len(v.content) == 0 || v.code >= amqp10.List: // null, or nested too deeply
+	case len(v.Content) == 0 || v.Code >= amqp10.List: // null, or nested too deeply
 		number(amqp091.Void, 0)
 	default: // a decimal
-		text(amqp091.Bytes, v.content)
+		text(amqp091.Bytes, v.Content)
 	}
 }
 
-func (d *Delivery) putCompound(v value, depth int) {
-	kind, start, it := amqp091.Array, 0, v.items()
-	if v.is(amqp10.Map) {
+func (d *Delivery) putCompound(v amqp10.Value, depth int) {
+	kind, start, it := amqp091.Array, 0, v.Items()
+	if v.Is(amqp10.Map) {
 		kind = amqp091.Nested
 	}
 	d.headers, start = amqp091.BeginValue(d.headers, kind)
-	for it.more() && d.goesOn() {
+	for it.More() && d.goesOn() {
 		if kind == amqp091.Nested {
-			d.putField(it.next().text(), it.next(), depth+1)
+			d.putField(it.Next().Text(), it.Next(), depth+1)
 		} else {
 			d.values--
-			d.putValue(it.next(), depth+1)
+			d.putValue(it.Next(), depth+1)
 		}
 	}
 	d.headers = amqp091.EndValue(d.headers, start)
