@@ -75,7 +75,7 @@ var layers = []layer{
 // They have no clock, I/O, goroutine, lock or global randomness, and walk no map in random order.
 // They import only the standard library and each other.
 var pure = []string{
-	"wire", "wire/amqp", "wire/amqp091", "wire/convert", "wire/internal/amqp10", "wire/osiris", "wire/routing",
+	"wire", "wire/amqp", "wire/amqp091", "wire/convert", "wire/internal/amqp10", "wire/osiris", "wire/routing", "wire/sqlfilter",
 	"tracking",
 	"segstore/chunk", "segstore/manifest", "segstore/plan", "segstore/retention",
 	"replication/protocol",

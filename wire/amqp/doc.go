@@ -1,7 +1,7 @@
 // Package amqp encodes and decodes the AMQP 1.0 messages that clients put into streams.
 //
 // The public clients encode messages in AMQP 1.0. Only tools that show or compose messages use this
-// package; the stream port never looks inside a message. Start with Decode.
+// package. Start with Decode.
 //
 // A message is a series of sections. Each is a descriptor from 0x70 to 0x78 and one value:
 //

@@ -1,0 +1,147 @@
+package sqlfilter
+
+import (
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
+)
+
+// A field names one value of a message.
+type field struct {
+	section byte
+	name    string
+}
+
+// standardProperties are in their order on the wire.
+var standardProperties = []string{
+	"message_id", "user_id", "to", "subject", "reply_to", "correlation_id", "content_type", "content_encoding",
+	"absolute_expiry_time", "creation_time", "group_id", "group_sequence", "reply_to_group_id",
+}
+
+const (
+	priorityIndex   = 1 // in the header
+	defaultPriority = 4
+)
+
+func applicationField(name string) field { return field{amqp10.SectionApplicationProperties, name} }
+
+func qualifiedField(section, name string) (f field, ok bool) {
+	switch section {
+	case "h", "header":
+		return field{amqp10.SectionHeader, name}, name == "priority"
+	case "p", "properties":
+		return field{amqp10.SectionProperties, name}, slices.Contains(standardProperties, name)
+	case "a", "application_properties":
+		return applicationField(name), true
+	}
+	return field{}, false
+}
+
+// A projection copies the fields that an expression names from a message into a row.
+type projection struct {
+	columns            []field
+	header, properties []listColumn   // ordered by index
+	application        map[string]int // the column of each name
+}
+
+// A listColumn gives the column for one item of a section that is a list.
+type listColumn struct{ index, column int }
+
+// add returns the column of a field.
+func (p *projection) add(f field) int {
+	if column := slices.Index(p.columns, f); column >= 0 {
+		return column
+	}
+	column := len(p.columns)
+	p.columns = append(p.columns, f)
+	switch f.section {
+	case amqp10.SectionHeader:
+		p.header = append(p.header, listColumn{index: priorityIndex, column: column})
+	case amqp10.SectionProperties:
+		p.properties = append(p.properties, listColumn{index: slices.Index(standardProperties, f.name), column: column})
+		slices.SortFunc(p.properties, func(a, b listColumn) int { return a.index - b.index })
+	default:
+		if p.application == nil {
+			p.application = map[string]int{}
+		}
+		p.application[f.name] = column
+	}
+	return column
+}
+
+// read fills a row of NULLs. The values point into the message.
+func (p *projection) read(message []byte, row []value) {
+	for _, priority := range p.header {
+		row[priority.column] = signedValue(defaultPriority)
+	}
+	for {
+		section, encoded, ok := amqp10.SplitDescriptor(message)
+		if !ok || section >= amqp10.SectionData {
+			return
+		}
+		var v amqp10.Value
+		if v, message, ok = amqp10.SplitValue(encoded); !ok {
+			return
+		}
+		switch {
+		case section == amqp10.SectionHeader && v.Is(amqp10.List):
+			readList(v.Items(), p.header, row)
+		case section == amqp10.SectionProperties && v.Is(amqp10.List):
+			readList(v.Items(), p.properties, row)
+		case section == amqp10.SectionApplicationProperties && v.Is(amqp10.Map):
+			readMap(v.Items(), p.application, row)
+		}
+	}
+}
+
+// readList keeps a column's default if the list has no value for it.
+func readList(items amqp10.Items, columns []listColumn, row []value) {
+	for index := 0; len(columns) > 0 && items.More(); index++ {
+		item := items.Next()
+		if index < columns[0].index {
+			continue
+		}
+		if v := decode(item); v.kind != kindNull {
+			row[columns[0].column] = v
+		}
+		columns = columns[1:]
+	}
+}
+
+// readMap takes the first value of a key that occurs twice. Only strings are keys.
+func readMap(items amqp10.Items, columns map[string]int, row []value) {
+	for missing := len(columns); missing > 0 && items.More(); {
+		key := items.Next()
+		item := items.Next()
+		column, wanted := columns[string(key.Content)]
+		if !wanted || !key.Is(amqp10.String) || row[column].kind != kindNull {
+			continue
+		}
+		if row[column] = decode(item); row[column].kind != kindNull {
+			missing--
+		}
+	}
+}
+
+// decode returns NULL for the types that expressions lack.
+func decode(v amqp10.Value) value {
+	if v.Text() != nil || v.Code == amqp10.UUID {
+		return bytesValue(v.Content)
+	}
+	if n, ok := v.Unsigned(); ok {
+		return integerValue(n, false)
+	}
+	if b, ok := v.Boolean(); ok {
+		return booleanValue(b)
+	}
+	switch v.Code {
+	case amqp10.Byte, amqp10.Short, amqp10.SmallInt, amqp10.Int, amqp10.SmallLong, amqp10.Long, amqp10.Timestamp, amqp10.Char:
+		return signedValue(amqp10.Signed(v.Content))
+	case amqp10.Float:
+		return floatValue(float64(math.Float32frombits(uint32(amqp10.Unsigned(v.Content)))))
+	case amqp10.Double:
+		return floatValue(math.Float64frombits(amqp10.Unsigned(v.Content)))
+	}
+	return value{}
+}
