@@ -66,7 +66,7 @@ func (b *BucketHealth) unreadableText() string {
 
 // bucketReport is what the catalog says is wrong with the bucket.
 type bucketReport struct {
-	url, halt                          string
+	url, halt, unmatched               string
 	halted, damaged, strays, differing tally
 }
 
@@ -77,15 +77,17 @@ func bucketReportOf(view *catalog.State) (r bucketReport) {
 	}
 	r.url = b.URL
 	r.halt = b.Halt
+	r.unmatched = UnmatchedStreams(view)
 	for s := range view.Streams() {
+		if fault := b.FaultOf(s); fault != "" {
+			r.damaged.note("%s (%s)", s.Name, fault)
+		}
 		if s.Stored.Halt != "" {
 			r.halted.note("%s (%s)", s.Name, s.Stored.Halt)
 		}
 	}
 	for _, f := range b.Findings {
-		if s, exists := view.Incarnation(f.Stream); exists {
-			r.damaged.note("%s (%s)", s.Name, f.Text)
-		} else if f.Stream == 0 {
+		if f.Stream == 0 {
 			r.strays.note("%s", f.Text)
 		}
 	}
@@ -95,6 +97,20 @@ func bucketReportOf(view *catalog.State) (r bucketReport) {
 		}
 	}
 	return r
+}
+
+// UnmatchedStreams returns a warning if the cluster has streams and bucket.streams selects none of them, or else "".
+func UnmatchedStreams(view *catalog.State) string {
+	b := view.Bucket()
+	if !b.Started() || view.StreamCount() == 0 {
+		return ""
+	}
+	for s := range view.Streams() {
+		if b.Selects(s.Name) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("bucket.streams = %q matches no stream; it is a regular expression, such as ^(orders|payments)$", b.Streams)
 }
 
 func (t *tally) note(format string, args ...any) {

@@ -587,6 +587,7 @@ paths:
                   folder: {type: string, description: The cluster's own below url.}
                   halt: {type: string, description: Why nothing is written or deleted.}
                   keep_deleted_ms: {type: integer}
+                  unmatched: {type: string, description: Present if bucket.streams matches no stream.}
                   configured_nodes: {type: array, items: {type: string}, description: The nodes that have a bucket.url.}
                   deleted_streams: {type: array, items: {type: string}, description: 'The streams that can be undeleted, and that have parts.'}
                   unknown: {type: array, items: {type: string}, description: 'The nodes that did not answer, with the reason.'}
@@ -604,6 +605,7 @@ paths:
                         messages: {type: integer}
                         bytes: {type: integer}
                         history_messages: {type: integer, description: Those that have left the leader's disk.}
+                        lost_offsets: {type: integer, description: Missing offsets whose loss is accepted.}
                         history_unknown: {type: boolean, description: No leader has counted them.}
                         saved_at: {type: string, format: date-time, description: The time of the last cut.}
                         unsaved_ms: {type: integer, description: The age of the oldest change that the bucket lacks.}
@@ -628,9 +630,18 @@ paths:
                     error: {type: string}
                     warnings: {type: array, items: {type: string}, description: About lifecycle rules and versioning.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bucket/hold:
+    post:
+      summary: Pauses the deletion of expired objects for ten intervals. A restore from the cluster's own folder repeats this call.
+      x-tag: administrator
+      responses:
+        '200':
+          description: When to repeat the call.
+          content: {application/json: {schema: {type: object, properties: {renew_ms: {type: integer}}}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/verify:
     post:
-      summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s, and halts the saving of a stream with a damaged part.
+      summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s, and records the corrupt ones.
       x-tag: administrator
       requestBody:
         required: true
@@ -663,12 +674,13 @@ paths:
                         vhost: {type: string}
                         stream: {type: string}
                         damaged: {type: string, description: The key of an object whose bytes are wrong.}
+                        unreadable: {type: boolean, description: The store lists the object but does not send it.}
                         foreign: {type: boolean}
                         text: {type: string}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/resume:
     post:
-      summary: Ends a halt, and mends streams whose objects are missing or flawed. 412 while another cluster writes claims.
+      summary: Ends a halt, and mends streams whose objects are missing or flawed. 412 while another cluster writes claims, or if the folder lacks both claims and history.
       x-tag: administrator
       requestBody:
         required: true
@@ -678,6 +690,7 @@ paths:
               type: object
               properties:
                 dry_run: {type: boolean}
+                accept_loss: {type: boolean, description: Readers and restores skip what is missing now while it stays missing.}
                 damaged: {type: array, items: {type: string}, description: Keys that a verification has named.}
                 accepted: {type: array, items: {type: object}, description: 'The changes of a dry run. If they are given, no stream gives up more.'}
       responses:
@@ -700,6 +713,8 @@ paths:
                         vhost: {type: string}
                         name: {type: string}
                         gives_up: {type: array, items: &offsetRange {type: object, properties: {first_offset: {type: integer}, next_offset: {type: integer}}}}
+                        missing: {type: array, items: *offsetRange, description: Readers stop at these offsets.}
+                        lost: {type: array, items: *offsetRange, description: Missing offsets whose loss this resume accepts.}
                         uploads_again: *offsetRange
                         objects_aside: {type: integer}
         default: {$ref: '#/components/responses/Failure'}

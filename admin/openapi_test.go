@@ -30,7 +30,7 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 		served = append(served, "POST /api/v1/mirrors/"+call)
 	}
 	served = append(served, "GET /api/v1/bucket") // package bucket adds these
-	for _, call := range []string{"check", "verify", "resume", "off"} {
+	for _, call := range []string{"check", "hold", "verify", "resume", "off"} {
 		served = append(served, "POST /api/v1/bucket/"+call)
 	}
 	for path, methods := range description.Paths {

@@ -372,11 +372,15 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "bucket_halted", level: LevelWarning,
 	text:   func(c *Cluster) string { return c.bucket.haltText() },
-	remedy: "stop any copy of this cluster; millrace bucket resume then says what it gives up, and asks",
+	remedy: "check bucket.url and its mount, and stop any copy of this cluster; if the halt stays, millrace bucket resume says what it would do, and asks",
 }, {
 	kind: "bucket_damaged", level: LevelCritical,
 	text:   func(c *Cluster) string { return c.bucket.damaged.text("saved streams can't be read from the bucket") },
-	remedy: "put the objects back if you can; millrace bucket resume uploads what the nodes still have, says what it gives up, and asks",
+	remedy: "put the objects back if you can; millrace bucket resume then uploads what the nodes still have, and with --accept-loss lets readers skip the rest",
+}, {
+	kind: "bucket_unmatched", level: LevelWarning,
+	text:   func(c *Cluster) string { return c.bucket.unmatched },
+	remedy: "correct bucket.streams on all nodes; millrace bucket status shows which streams are excluded",
 }, {
 	kind: "bucket_differs", level: LevelWarning,
 	text: func(c *Cluster) string {

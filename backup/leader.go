@@ -189,6 +189,7 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 	defer cancel()
 	reader.Done = ctx.Done()
 	for size := 0; reader.Offset() < to; {
+		due := max(from, reader.Offset())
 		view, ok, err := reader.Next(last)
 		if err != nil || !ok {
 			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
@@ -197,6 +198,9 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		view.Release()
 		if err != nil {
 			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
+		}
+		if start := c.Start(); due < start && l.stream.Stored.Damage().Accepted.Between(due, start) == uint64(start-due) {
+			c.Hole += start - due // the copy gets an offset gap where the operator has accepted a loss
 		}
 		if c.BaseOffset < l.stream.Origin.FirstOffset {
 			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one

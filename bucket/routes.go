@@ -47,6 +47,7 @@ func (s *Service) extend(server *admin.Server) {
 		post(Path+"/check", s.checkAll),
 		post(Path+"/verify", withBody(s.verify)),
 		post(Path+"/resume", withBody(s.resumeAtLeader)),
+		post(Path+"/hold", s.hold),
 		post(Path+"/off", withBody(s.off)),
 	)
 	server.ExtendPeers(
@@ -80,7 +81,9 @@ func explain(err error) error {
 	switch _, busy := errors.AsType[*saving.BusyError](err); {
 	case err == nil:
 		return nil
-	case busy:
+	case errors.Is(err, catalog.ErrOldMember):
+		return err
+	case busy, errors.Is(err, saving.ErrWrongFolder):
 		return fmt.Errorf("%w: %w", catalog.ErrUnsafe, err)
 	case errors.Is(err, saving.ErrNotHere):
 		return fmt.Errorf("%w: %w", admin.ErrNoBucket, err)
@@ -122,6 +125,9 @@ func (s *Service) checkAll(r *admin.Request) (any, error) {
 	for i := range checks {
 		checks[i].Node = nodes[i]
 		checks[i].Error = cmp.Or(admin.ErrorText(failures[i]), checks[i].Error)
+	}
+	if text := admin.UnmatchedStreams(r.View); text != "" {
+		checks[0].Warnings = append(checks[0].Warnings, text)
 	}
 	return checks, nil
 }
@@ -177,6 +183,8 @@ func (s *Service) verify(r *admin.Request, q Verify) (_ any, err error) {
 // the streams whose objects are missing or flawed.
 type Resume struct {
 	DryRun bool `json:"dry_run,omitempty"`
+	// AcceptLoss lets readers and restores skip what is missing now, for as long as it stays missing.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Damaged are keys that a verification has named.
 	Damaged []string `json:"damaged,omitempty"`
 	// Accepted are the changes of a dry run that the operator has confirmed. If they are given, the resume discards
@@ -203,21 +211,21 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 // resume runs on the metadata's leader, which has watched the claims: the objects by which a
 // cluster shows that it uses the folder.
 func (s *Service) resume(r *admin.Request, q Resume) (any, error) {
-	request := &saving.Resume{Dry: q.DryRun, Damaged: q.Damaged, Accepted: q.Accepted}
+	request := &saving.Resume{Dry: q.DryRun, AcceptLoss: q.AcceptLoss, Damaged: q.Damaged, Accepted: q.Accepted}
 	if err := s.awaitQuiet(r.Context(), request); err != nil {
 		return nil, explain(err)
 	}
-	resumed := Resumed{DryRun: q.DryRun, Halted: request.Halted, Changes: []saving.Change{}}
-	nodes, answers, failures := onAll[Resumed](s, r, streamsPath, request)
-	for i, err := range failures {
-		if err != nil && !errors.Is(err, errDown) { // it leads nothing
-			return nil, fmt.Errorf("%w: node %s: %s", admin.ErrBucket, nodes[i], err.Error())
+	changes, err := s.saving.Resume(r.Context(), request, func(step *saving.Resume) (changes []saving.Change, _ error) {
+		nodes, answers, failures := onAll[Resumed](s, r, streamsPath, step)
+		for i, err := range failures {
+			if err != nil && !errors.Is(err, errDown) { // it leads nothing
+				return nil, fmt.Errorf("node %s: %s", nodes[i], err.Error())
+			}
+			changes = append(changes, answers[i].Changes...)
 		}
-		resumed.Changes = append(resumed.Changes, answers[i].Changes...)
-	}
-	rest, err := s.saving.FinishResume(r.Context(), request)
-	resumed.Changes = append(resumed.Changes, rest...)
-	return resumed, explain(err)
+		return changes, nil
+	})
+	return Resumed{DryRun: q.DryRun, Halted: request.Halted, Changes: append([]saving.Change{}, changes...)}, explain(err)
 }
 
 // awaitQuiet waits until it is known whether another cluster writes claims.
@@ -234,6 +242,23 @@ func (s *Service) awaitQuiet(ctx context.Context, request *saving.Resume) error 
 			return err
 		}
 	}
+}
+
+// Hold is the answer to a restore that has paused the sweep. The pause lasts for holdIntervals.
+type Hold struct {
+	RenewMS int64 `json:"renew_ms"`
+}
+
+// holdIntervals lets several renewals in a row fail.
+const holdIntervals = 10
+
+func (s *Service) hold(r *admin.Request) (any, error) {
+	b := r.View.Bucket()
+	if !b.Started() {
+		return nil, fmt.Errorf("%w: saving has not begun", admin.ErrNoBucket)
+	}
+	result, err := s.parts.Cluster.Propose(r.Context(), &catalog.PauseSweep{Cluster: b.Cluster, Millis: holdIntervals * b.IntervalMillis})
+	return Hold{RenewMS: b.IntervalMillis}, cmp.Or(err, result.Err())
 }
 
 // Off names the folder that the cluster is to forget, so that a repeated call can't take a later one.

@@ -2,7 +2,7 @@ package bucket
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -18,6 +18,8 @@ type Status struct {
 	Folder        string `json:"folder,omitempty"`
 	Halt          string `json:"halt,omitempty"`
 	KeepDeletedMS int64  `json:"keep_deleted_ms,omitempty"`
+	// Unmatched is set if bucket.streams selects none of the streams.
+	Unmatched string `json:"unmatched,omitempty"`
 	// Configured are the nodes that have a bucket.url.
 	Configured []string       `json:"configured_nodes"`
 	Streams    []StreamStatus `json:"streams"`
@@ -34,8 +36,8 @@ const (
 	Saved    State = "saved"    // the bucket has everything
 	Saving   State = "saving"   // changes wait for their turn
 	Late     State = "late"     // they have waited for too long
-	Halted   State = "halted"   // a conflict or damage has stopped uploads until `bucket resume`
-	Damaged  State = "damaged"  // the last cleanup has found objects missing or unreadable
+	Halted   State = "halted"   // a conflict or a missing claim has stopped uploads
+	Damaged  State = "damaged"  // objects are missing or corrupt; uploads go on
 	Excluded State = "excluded" // by bucket.streams
 	Unknown  State = "unknown"  // its leader does not answer
 )
@@ -56,6 +58,8 @@ type StreamStatus struct {
 	Bytes    uint64 `json:"bytes"`
 	// HistoryMessages are those that have left the leader's disk.
 	HistoryMessages uint64 `json:"history_messages"`
+	// LostOffsets are missing, and the operator has accepted that. Messages still counts them.
+	LostOffsets uint64 `json:"lost_offsets,omitempty"`
 	// HistoryUnknown means that no leader has counted them.
 	HistoryUnknown bool `json:"history_unknown,omitempty"`
 	// SavedAt is the time of the last restore point. UnsavedMS is the age of the oldest change since.
@@ -105,6 +109,7 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	status.URL = b.URL
 	status.Folder = b.Cluster
 	status.Halt = b.Halt
+	status.Unmatched = admin.UnmatchedStreams(view)
 	status.KeepDeletedMS = view.BucketKeepMillis()
 	status.Unknown = all.Unknown
 	for n := range view.Nodes() {
@@ -147,7 +152,10 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 	if stored.RestorePoint.Epoch != 0 {
 		out.SavedAt = time.UnixMilli(int64(stored.RestorePoint.Time)).UTC()
 	}
-	finding := slices.IndexFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
+	if lost := stored.Damage().Accepted; lost.End() > stored.First {
+		out.LostOffsets = lost.Between(stored.First, lost.End())
+		out.Reason = cmp.Or(out.Reason, fmt.Sprintf("readers skip %d offsets below %d, which are accepted as lost", out.LostOffsets, lost.End()))
+	}
 	switch halt := cmp.Or(b.Halt, stored.Halt); {
 	case !s.Saved() && b.Started() && !b.Selects(s.Name):
 		out.State = Excluded
@@ -157,9 +165,9 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 		if b.Halt != "" && stored.Halt != "" {
 			out.Reason += "; " + stored.Halt
 		}
-	case finding >= 0:
+	case b.FaultOf(s) != "":
 		out.State = Damaged
-		out.Reason = b.Findings[finding].Text
+		out.Reason = b.FaultOf(s)
 	case !b.Started():
 		out.State = Late
 		out.Reason = "the cluster has not reached the bucket yet"
@@ -167,7 +175,7 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 		out.State = Unknown
 	case u.Late:
 		out.State = Late
-	case u.Stream != 0 || stored.RestorePoint.Sum == 0:
+	case u.Stream != 0 || stored.RestorePoint.Sum == 0 || stored.First > stored.RestorePoint.From: // the leader reports an expiry a tick later
 		out.State = Saving
 	}
 	return out

@@ -132,7 +132,7 @@ func (r *retainer) boundLocally() error {
 	s := &c.stream.Settings
 	saved, ok := c.saved()
 	_, next := c.run.protocol.Commit()
-	floor := saved.LocalFloor(next, chunk.Offset(r.expired.Load()))
+	floor := saved.LocalFloor(c.run.log.First(), next, chunk.Offset(r.expired.Load()))
 	if !ok || floor == 0 {
 		return nil
 	}

@@ -76,7 +76,7 @@ step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 step bucket-seaweedfs seaweedfs # needs micromamba
 step bucket-amqp env CASES=all go -C integration/goclient test -run '^TestAMQP_historyThousandStarts$' -count 1 -v
 step bucket-duckdb duckdb # needs micromamba
-step bucket-sim go test ./bucket/saving -run '^Test(Simulation|Budget)$' -count 1 -timeout 0 -args -seeds 500 -streams 10000
+step bucket-sim go test ./bucket/saving -run '^Test(Simulation.*|Budget)$' -count 1 -timeout 0 -args -seeds 500 -streams 10000
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
 step torture-fixed make torture OPERATOR=1 # all fixed faults, on three nodes

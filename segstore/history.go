@@ -39,6 +39,8 @@ type Cursor interface {
 type LackError struct {
 	Next  chunk.Offset
 	Cause error
+	// Accepted means that the operator has accepted the loss, so a Reader continues at Next.
+	Accepted bool
 }
 
 func (e *LackError) Error() string { return e.Cause.Error() }
@@ -242,6 +244,11 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 			v, ok, err = r.cursor.Next(&r.demand)
 		} else {
 			v, ok, err = r.awaitCursor()
+		}
+		if lack, is := errors.AsType[*LackError](err); is && lack.Accepted && lack.Next > r.offset {
+			r.jumps++
+			r.offset = lack.Next
+			continue
 		}
 		if !ok {
 			return View{}, false, err

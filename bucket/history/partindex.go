@@ -250,7 +250,7 @@ func listParts(ctx context.Context, folder objects.Store, stream chunk.Incarnati
 		if err != nil {
 			return nil, false, err
 		}
-		page.Add(object.Key, object.Size, object.Archived)
+		page.Add(object.Key, object.Size)
 		count++
 	}
 	return page.Of(stream), count == limit, nil

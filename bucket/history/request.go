@@ -41,6 +41,7 @@ type request struct {
 	below  chunk.Offset // the log's start
 	bytes  int64
 	hint   *part
+	tried  chunk.Offset // by the last attempt; a search by time moves it beyond want.from
 
 	// Guarded by the cache's lock.
 	wake  func() // nil if the cursor wants something else by now
@@ -100,7 +101,11 @@ func (r *request) persist() (*block, error) {
 		switch {
 		case err == nil:
 		case (denied || unknown) && asked, errors.Is(err, errNoStore):
-			err = r.lack(err)
+			lack := r.lack(err)
+			if denied && !errors.Is(err, objects.ErrArchived) && r.accept(lack, s) {
+				return nil, lack
+			}
+			err = lack
 		case ctx.Err() != nil, last != nil && time.Since(failingSince) >= waitTimeout:
 			err = cmp.Or(last, err)
 		default:
@@ -116,6 +121,7 @@ func (r *request) persist() (*block, error) {
 			failingSince = time.Now()
 		}
 		last = err
+		r.hint = nil           // a later upload may have the offset too
 		if denied || unknown { // the bucket's cleanup may have deleted what this node still takes for the stream's start
 			alone := service.catchUp(ctx) != nil
 			asked = alone || denied
@@ -135,11 +141,22 @@ func (e *rangeError) Error() string { return fmt.Sprintf("%s: %v", e.offsets, e.
 func (e *rangeError) Unwrap() error { return e.cause }
 
 // lack returns the error for missing offsets. It names the offset from which an export can continue.
-func (r *request) lack(cause error) error {
+func (r *request) lack(cause error) *segstore.LackError {
 	if e, ok := errors.AsType[*rangeError](cause); ok {
 		return &segstore.LackError{Next: min(e.offsets.Next, r.below), Cause: cause}
 	}
 	return &segstore.LackError{Next: r.below, Cause: cause}
+}
+
+// accept lets the reader skip missing offsets, as far as the operator has accepted their loss.
+func (r *request) accept(lack *segstore.LackError, s *catalog.Stream) bool {
+	for _, lost := range s.Stored.Damage().Accepted {
+		if lost.From <= r.tried && r.tried < lost.To {
+			lack.Next = min(lack.Next, lost.To)
+			lack.Accepted = true
+		}
+	}
+	return lack.Accepted
 }
 
 func (s *Service) catchUp(ctx context.Context) error {
@@ -180,6 +197,7 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 		}
 		w.from = last.Offset
 	}
+	r.tried = w.from
 	c.mu.Lock()
 	p := r.hint
 	if !p.holds(w.from) || p.index.label != labelOf(s) {

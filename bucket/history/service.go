@@ -11,8 +11,8 @@
 // turns a range of that into blocks of verified chunks (load.go). All readers of a node share one cache of
 // blocks (cache.go). An idle cursor holds only a position, so the cache bounds the memory.
 //
-// Invariant: only Stored.First, the stream's first offset in the catalog, lets a reader skip an
-// offset. Every other reason not to have a chunk is an error.
+// Invariant: only Stored.First, the stream's first offset in the catalog, and a loss that the operator
+// has accepted let a reader skip an offset. Every other reason not to have a chunk is an error.
 package history
 
 import (
@@ -199,12 +199,14 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	b, stored := h.service.config.Bucket(), &s.Stored
 	saved := retention.Saved{First: markOf(stored.First, 0, stored.Dropped), Next: markOf(stored.Next, 0, stored.Totals)}
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
+	saved.LacksBelow = stored.Damage().Next
 	saved.Firm = b != nil && firm(s, b) && h.service.config.Claimed()
 	return saved, true
 }
 
 // firm reports whether nothing in the catalog casts doubt on a stream's parts.
 func firm(s *catalog.Stream, b *catalog.Bucket) bool {
+	// Findings name streams only until all nodes have release 0.5.
 	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
 	// The catalog has a bounded list of faults found in the bucket, with those of streams first. If
 	// they fill the list, it may lack this stream's.

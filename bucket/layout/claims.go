@@ -15,13 +15,21 @@ import (
 // our own. If another cluster wrote it, such as one on a copy of our data directories, that
 // cluster finds our higher claim, and stops saving.
 func JudgeClaims(b *catalog.Bucket, listed []catalog.Claim) string {
-	for _, c := range listed {
-		if c.Serial >= b.Held.Serial && c != b.Held && !slices.Contains(b.Pending, c) {
-			return fmt.Sprintf("another cluster has written %s/%s; one of the two runs on a copy of the other's data", b.Cluster, ClaimKey(c))
-		}
+	if c, found := Rival(b, listed); found {
+		return fmt.Sprintf("another cluster has written %s/%s; one of the two runs on a copy of the other's data", b.Cluster, ClaimKey(c))
 	}
 	if b.Held.Random != 0 && !slices.Contains(listed, b.Held) {
-		return fmt.Sprintf("this cluster's claim %s/%s is missing; the folder was emptied, replaced or used by another cluster", b.Cluster, ClaimKey(b.Held))
+		return fmt.Sprintf("this cluster's claim %s/%s is missing; the folder is not mounted, was emptied, or was used by another cluster", b.Cluster, ClaimKey(b.Held))
 	}
 	return ""
+}
+
+// Rival returns a claim of another cluster that is no leftover.
+func Rival(b *catalog.Bucket, listed []catalog.Claim) (_ catalog.Claim, found bool) {
+	for _, c := range listed {
+		if c.Serial >= b.Held.Serial && c != b.Held && !slices.Contains(b.Pending, c) {
+			return c, true
+		}
+	}
+	return catalog.Claim{}, false
 }

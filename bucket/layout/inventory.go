@@ -33,23 +33,21 @@ type Objects struct {
 
 // Flaw is an object of ours that can't be read.
 type Flaw struct {
-	Key      string
-	Why      string
-	Archived bool
+	Key string
+	Why string
+	// Corrupt means that the size is right, so only a read shows the flaw.
+	Corrupt bool
 }
 
 func (f Flaw) String() string { return f.Key + " " + f.Why }
 
-// Add takes the next entry of a list.
-func (v *Inventory) Add(key string, size int64, archived bool) {
+// Add takes the next entry of a list. An object of the right size exists, whatever its storage class is.
+func (v *Inventory) Add(key string, size int64) {
 	sound := func(seal Seal, flawed *[]Flaw) bool {
-		switch {
-		case archived:
-			*flawed = append(*flawed, Flaw{key, "is archived; move it back to a storage class that can be read", true})
-		case size != seal.Size:
+		if size != seal.Size {
 			*flawed = append(*flawed, Flaw{Key: key, Why: fmt.Sprintf("has %d bytes instead of %d", size, seal.Size)})
 		}
-		return !archived && size == seal.Size
+		return size == seal.Size
 	}
 	switch kind, _, _ := strings.Cut(key, "/"); kind + "/" {
 	case AsidePrefix:
@@ -151,11 +149,40 @@ func (o *Objects) Keys() (keys []string) {
 	return keys
 }
 
-// Condemn moves an object to the flawed ones, because reading it has shown damage.
-func (o *Objects) Condemn(key, why string) {
-	o.Parts = slices.DeleteFunc(o.Parts, func(p Part) bool { return p.Key() == key })
-	o.RestorePoints = slices.DeleteFunc(o.RestorePoints, func(c RestorePoint) bool { return c.Key() == key })
-	o.Flawed = append(o.Flawed, Flaw{Key: key, Why: why})
+// AllKeys is Keys with the flawed objects.
+func (o *Objects) AllKeys() []string {
+	keys := o.Keys()
+	for _, f := range o.Flawed {
+		keys = append(keys, f.Key)
+	}
+	return keys
+}
+
+// Condemn moves the listed objects among some keys to the flawed ones, because reading them has shown damage.
+func (o *Objects) Condemn(keys []string) {
+	for _, key := range keys {
+		listed := len(o.Parts) + len(o.RestorePoints)
+		if part, is := ParsePart(key); is {
+			o.Parts = slices.DeleteFunc(o.Parts, func(p Part) bool { return p == part })
+		} else if point, is := ParseRestorePoint(key); is {
+			o.RestorePoints = slices.DeleteFunc(o.RestorePoints, func(c RestorePoint) bool { return c == point })
+		}
+		if len(o.Parts)+len(o.RestorePoints) < listed {
+			o.Flawed = append(o.Flawed, Flaw{Key: key, Why: "is damaged", Corrupt: true})
+		}
+	}
+}
+
+// flawed returns what the keys of the flawed objects say.
+func (o *Objects) flawed() (parts []Part, points []RestorePoint) {
+	for _, f := range o.Flawed {
+		if p, is := ParsePart(f.Key); is {
+			parts = append(parts, p)
+		} else if c, is := ParseRestorePoint(f.Key); is {
+			points = append(points, c)
+		}
+	}
+	return parts, points
 }
 
 // Range holds the offsets from First up to Next.
@@ -204,39 +231,6 @@ func Holder(parts []Part, o chunk.Offset) (best Part, found bool) {
 func gapsOf(parts []Part, first, next chunk.Offset) []Range {
 	_, gaps := Cover(parts, first, next)
 	return gaps
-}
-
-// Faults describes what is wrong with a saved stream's objects. before is the stream as it was
-// before the list began, and after as it was in view, when the list had ended.
-func (o *Objects) Faults(before, after *catalog.Stream, view *catalog.State) (faults []string) {
-	for _, f := range o.Flawed {
-		faults = append(faults, f.String())
-	}
-	if last, _ := o.LastRestorePoint(); last.Epoch > after.Epoch {
-		faults = append(faults, fmt.Sprintf("%s was not written by this cluster, whose stream is at epoch %d", last.Key(), after.Epoch))
-	}
-	for _, gap := range gapsOf(o.Parts, after.Stored.First, before.Stored.Next) {
-		faults = append(faults, fmt.Sprintf("the bucket lacks %s", gap))
-	}
-	return append(faults, o.restorePointFaults(after.Stored.First, view)...)
-}
-
-// restorePointFaults describes the gaps below an offset that restore points need. It leaves out
-// the restore points that the sweep (the periodic cleanup) may be deleting.
-func (o *Objects) restorePointFaults(below chunk.Offset, view *catalog.State) (faults []string) {
-	kept := o.keptRestorePoints(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
-	for _, gap := range gapsOf(o.Parts, 0, below) {
-		needed := Range{gap.Next, gap.First}
-		for _, c := range kept {
-			if first, next := max(c.First, gap.First), min(c.From, gap.Next); first < next {
-				needed = Range{min(needed.First, first), max(needed.Next, next)}
-			}
-		}
-		if needed.First < needed.Next {
-			faults = append(faults, fmt.Sprintf("the bucket lacks %s, which a restore of an earlier state needs", needed))
-		}
-	}
-	return faults
 }
 
 // keptRestorePoints returns the restore points that the sweep keeps: the last one for which old is

@@ -1,8 +1,8 @@
 // Package layout names the objects in a bucket, and decides from their keys alone.
 //
 // It is pure: it makes no request and reads no clock. JudgeClaims says whether a cluster may use its folder,
-// Sweep what may be deleted, and PlanResume how a stream continues after a conflict or damage has halted its
-// uploads. Package saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
+// Assess what is missing, Sweep what may be deleted, and PlanResume how a stream continues after a conflict or
+// damage. Package saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
 //
 // All keys here are relative to a cluster's folder.
 package layout

@@ -23,7 +23,7 @@ func TestKeys_golden(t *testing.T) {
 	const at = 1772366400000
 	var v Inventory
 	for key, size := range map[string]int64{partKey: 4800, restorePointKey: 700, manifestKey: 900, claimKey: 3} {
-		v.Add(key, size, false)
+		v.Add(key, size)
 	}
 	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
 	want := []any{
@@ -48,7 +48,7 @@ func TestKeys_foreign(t *testing.T) {
 		strings.Replace(manifestKey, "c0de", "C0DE", 1), strings.Replace(claimKey, "ff", "00", 1),
 	} {
 		var v Inventory
-		if v.Add(key, 1, false); len(v.Foreign) != 1 || len(v.Streams()) > 0 {
+		if v.Add(key, 1); len(v.Foreign) != 1 || len(v.Streams()) > 0 {
 			t.Errorf("%q is taken for ours", key)
 		}
 	}
@@ -61,7 +61,7 @@ func FuzzKeys(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, key string, size int64) {
 		var v Inventory
-		v.Add(key, size, false)
+		v.Add(key, size)
 		keys, flawed := v.Foreign, v.Flawed
 		for _, i := range v.Streams() {
 			keys = append(keys, v.Of(i).Keys()...)
@@ -191,10 +191,13 @@ func TestSweep(t *testing.T) {
 		{name: "it can be undeleted", after: []catalog.Body{&catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: "s", Incarnation: 1}}, KeepMillis: 1}}, deletes: "manifest, orphan"},
 		{name: "parts are recorded during the list", after: []catalog.Body{step(catalog.StoreStep{Parts: catalog.NewParts{From: 30, Next: 40}})}, deletes: all},
 		{name: "the stream is halted", after: []catalog.Body{step(catalog.StoreStep{Halt: "why"})}, deletes: "manifest, orphan"},
-		{name: "a part is missing", lacks: "last part", deletes: "manifest, orphan", finds: "lacks offsets 20 to 29"},
-		{name: "only an earlier restore point needs it", lacks: "second part", deletes: "manifest, orphan", finds: "lacks offsets 10 to 19, which a restore"},
+		{name: "a part is missing", lacks: "last part", deletes: all, finds: "lacks offsets 20 to 29"},
+		{name: "only an earlier restore point needs it", lacks: "second part", deletes: all, finds: "lacks offsets 10 to 19, which a restore"},
 		{name: "only an expired restore point needs it", lacks: "part", deletes: "manifest, restore point, orphan"},
-		{name: "a part is truncated", truncated: "part", deletes: "manifest, orphan", finds: "has 1 bytes"},
+		{name: "a part is truncated", truncated: "part", deletes: all, finds: "has 1 bytes"},
+		{name: "a needed part is truncated", truncated: "last part", deletes: all, finds: "lacks offsets 20 to 29"},
+		{name: "a truncated restore point keeps its parts", truncated: "restore point", lacks: "second restore point", deletes: "manifest, orphan", finds: "has 1 bytes"},
+		{name: "an expired restore point has the last copy", lacks: "last part", adds: RestorePoint{Stream: 1, Epoch: 1, ClockMillis: 6, From: 20, Next: 22}.Key(), deletes: all, finds: "lacks"},
 		{name: "the last restore point is missing", lacks: "last restore point", deletes: "manifest, orphan"},
 		{name: "a restore point is from the future", adds: point(1, 2, 6, 20), deletes: "manifest, orphan", finds: "not written by this cluster"},
 		{name: "a foreign key", adds: "parts/x", deletes: all, finds: `"parts/x" is not an object`},
@@ -213,20 +216,34 @@ func TestSweep(t *testing.T) {
 		s := Survey{Inventory: new(Inventory), Before: state, After: do(state, row.after...), Named: row.named}
 		for _, key := range slices.Sorted(slices.Values(listed)) {
 			if key != "" && key == keys[row.truncated] {
-				s.Inventory.Add(key, 1, false)
+				s.Inventory.Add(key, 1)
 			} else if key != "" {
-				s.Inventory.Add(key, 0, false)
+				s.Inventory.Add(key, 0)
 			}
 		}
 		if s.Named == nil && !row.unread {
 			s.Named = map[chunk.Incarnation]bool{}
 		}
 		w, _ := Sweep(&s)
+		for _, d := range w.Damage {
+			w.Findings = append(w.Findings, catalog.SweepFinding{Text: d.Damage.Fault})
+		}
 		for i, key := range w.Delete {
 			w.Delete[i] = names[key]
 		}
 		if got := strings.Join(w.Delete, ", "); got != row.deletes || !strings.Contains(fmt.Sprint(w.Findings), row.finds) || row.finds == "" && len(w.Findings) > 0 {
 			t.Errorf("%s: deletes %q and finds %v, want %q and %q", row.name, got, w.Findings, row.deletes, row.finds)
 		}
+	}
+}
+
+func TestSweep_batches(t *testing.T) {
+	point := func(stream chunk.Incarnation, clock int64) string {
+		return RestorePoint{Stream: stream, Epoch: 1, ClockMillis: clock}.Key()
+	}
+	w := Sweeping{Delete: []string{manifestKey, point(1, 1), point(1, 2), part(0, 1).Key(), point(2, 1), partKey}}
+	want := [][]string{{manifestKey}, {point(1, 1), point(2, 1)}, {point(1, 2)}, {part(0, 1).Key(), partKey}}
+	if got := w.Batches(); !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -1,7 +1,9 @@
 package layout
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -15,6 +17,8 @@ type Log struct {
 	// Digests has the running digest (a hash of all chunks so far) at each of the Probes at which a
 	// chunk begins or ends.
 	Digests map[chunk.Offset]chunk.Digest
+	// Totals are the running totals at First. Only a resume needs them.
+	Totals catalog.Totals
 }
 
 // Probes returns the offsets at which a log is compared with the bucket, in order.
@@ -63,102 +67,110 @@ func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 type Resumption struct {
 	// Aside are the keys that move to AsidePrefix, in this order. A resume keeps there what it gives up.
 	Aside []string
-	// GivesUp are offsets for which the stream will lack the messages that were saved.
+	// GivesUp are offsets whose saved messages contradict the log.
 	GivesUp []Range
+	// Missing are offsets that neither the bucket nor the log has, and whose loss is not accepted.
+	Missing []Range
 	Stored  catalog.Stored
 	// Needed is false if the stream can continue as it is.
 	Needed bool
 }
 
 // PlanResume fits the catalog and a stream's objects to the leader's log. The leader uploads again
-// what its log still has. Objects that contradict the log, and the history before a gap, are given up.
-func PlanResume(s *catalog.Stream, o *Objects, l *Log) (r Resumption) {
-	var parts, rejected []Part
+// what its log still has, and objects that contradict the log are given up. The operator accepts some ranges as lost.
+//
+// A gap before the log's start changes nothing. It may only seem to be one, because the URL is wrong or a
+// share is not mounted. If Stored.First passed it, the sweep would delete the objects once they are back.
+func PlanResume(view *catalog.State, s *catalog.Stream, o *Objects, l *Log, accepts []Range) (r Resumption) {
+	kept := &Objects{Stream: o.Stream}
+	var rejected []string
 	var foreignEnd chunk.Offset
+	epoch := s.Epoch
 	for _, p := range o.Parts {
+		epoch = max(epoch, p.Epoch)
 		if l.agrees(s, p.Next, p.Digest) {
-			parts = append(parts, p)
+			kept.Parts = append(kept.Parts, p)
 		} else {
-			rejected = append(rejected, p)
+			rejected = append(rejected, p.Key())
 			foreignEnd = max(foreignEnd, p.Next)
 		}
 	}
-	first := s.Stored.First
-	if _, boundary := l.Digests[first]; first > l.First && !boundary {
-		first = l.First
-	}
-	if gaps := gapsOf(parts, first, l.First); len(gaps) > 0 {
-		r.GivesUp = append(r.GivesUp, Range{first, gaps[len(gaps)-1].Next})
-		first = gaps[len(gaps)-1].Next
-		for len(parts) > 0 && parts[0].Next <= first {
-			rejected = append(rejected, parts[0])
-			parts = parts[1:]
-		}
-	}
-	r.Stored = storedFrom(s, parts, first)
-
-	for _, p := range o.Parts {
-		r.Stored.Since = max(r.Stored.Since, p.Epoch+1)
-	}
+	r.Stored = storedFrom(&s.Stored, kept.Parts, l)
 	agreed := r.Stored.Next
 	for _, c := range o.RestorePoints {
-		r.Stored.Since = max(r.Stored.Since, c.Epoch+1)
-		switch {
-		case !l.agrees(s, c.Next, c.Digest):
-			foreignEnd = max(foreignEnd, c.Next)
-			r.Aside = append(r.Aside, c.Key())
-		case len(gapsOf(parts, c.First, min(c.From, r.Stored.Next))) > 0:
-			r.Aside = append(r.Aside, c.Key())
-		default:
+		epoch = max(epoch, c.Epoch)
+		if l.agrees(s, c.Next, c.Digest) {
+			kept.RestorePoints = append(kept.RestorePoints, c)
 			agreed = max(agreed, c.Next)
+		} else {
+			r.Aside = append(r.Aside, c.Key())
+			foreignEnd = max(foreignEnd, c.Next)
 		}
 	}
 	if foreignEnd > agreed {
 		r.GivesUp = append(r.GivesUp, Range{agreed, foreignEnd})
 	}
-	for _, p := range rejected {
-		r.Aside = append(r.Aside, p.Key())
-	}
+	r.Aside = append(r.Aside, rejected...)
 	for _, f := range o.Flawed {
-		if !f.Archived { // it can't be copied
+		if p, is := ParsePart(f.Key); is && len(gapsOf(kept.Parts, p.First, min(p.Next, l.First))) > 0 {
+			kept.Flawed = append(kept.Flawed, f) // nothing replaces it, and it may be repaired
+			epoch = max(epoch, p.Epoch)
+		} else {
 			r.Aside = append(r.Aside, f.Key)
 		}
 	}
+	r.Stored.Since = epoch + 1
+
+	resumed := *s
+	resumed.Epoch = r.Stored.Since
+	resumed.Stored = r.Stored
+	resumed.Stored.SetDamage(catalog.BucketDamage{Accepted: withRanges(s.Stored.Damage().Accepted, accepts)})
+	left := kept.Assess(&resumed, &resumed, view)
+	r.Stored.SetDamage(left.Damage)
+	r.Missing = left.Missing
+
 	last, _ := o.LastRestorePoint()
-	moved := first != s.Stored.First || r.Stored.Next < s.Stored.Next || s.Stored.Next < l.First
+	moved := r.Stored.First != s.Stored.First || r.Stored.Next < s.Stored.Next || s.Stored.Next < l.First
 	r.Needed = moved || s.Stored.Halt != "" || len(r.Aside) > 0 || last.Place().Compare(s.Stored.RestorePoint) != 0
 	return r
 }
 
-// storedFrom describes the parts (uploaded files of chunks) that follow an offset without a gap.
-func storedFrom(s *catalog.Stream, parts []Part, first chunk.Offset) catalog.Stored {
-	stored := catalog.Stored{Since: s.Epoch + 1, First: first, Next: first, Dropped: s.Stored.Dropped, Totals: s.Stored.Dropped}
-	if len(parts) == 0 {
-		return stored
+// withRanges returns both lists in the order of their starts. The ranges may overlap.
+func withRanges(list chunk.Holes, more []Range) chunk.Holes {
+	list = slices.Clone(list)
+	for _, r := range more {
+		list = append(list, chunk.Hole{From: r.First, To: r.Next})
 	}
-	end := parts[len(parts)-1].Next
-	if gaps := gapsOf(parts, first, end); len(gaps) > 0 {
-		end = gaps[0].First
+	slices.SortFunc(list, func(a, b chunk.Hole) int { return cmp.Compare(a.From, b.From) })
+	return list
+}
+
+// storedFrom lets the uploads continue at the first offset that the log has and the parts lack.
+func storedFrom(old *catalog.Stored, parts []Part, l *Log) catalog.Stored {
+	stored := catalog.Stored{First: old.First, Totals: old.Dropped}
+	if _, boundary := l.Digests[old.First]; old.First > l.First && !boundary {
+		stored.First = l.First
 	}
-	run, _ := Cover(parts, first, end)
-	if len(run) == 0 {
-		return stored
+	stored.Next = max(stored.First, l.First)
+	if stored.First < l.First {
+		stored.Digest = l.Digests[l.First]
+		stored.Totals = l.Totals
 	}
-	oldest, newest := run[0], run[len(run)-1]
-	stored.Next = newest.Next
-	stored.Digest = newest.Digest
-	stored.Totals = newest.Totals
-	if first != s.Stored.First { // a key has the totals only at its end, so this is an estimate
-		stored.Dropped = oldest.Totals.Minus(catalog.Totals{Bytes: uint64(oldest.Size), Messages: uint64(oldest.Next - first)})
+	end := gapsOf(parts, stored.Next, math.MaxUint64)[0].First
+	for _, p := range parts {
+		if p.Next == end && end > stored.First {
+			stored.Next = p.Next
+			stored.Digest = p.Digest
+			stored.Totals = p.Totals
+		}
 	}
-	stored.Dropped = stored.Dropped.AtMost(stored.Totals)
+	stored.Dropped = old.Dropped.AtMost(stored.Totals)
 	return stored
 }
 
 // Straddler returns a recorded part that begins before the log and contradicts it further on, if no matching part
 // reaches the log's start. That happens when the log has lost its end. The part's messages before the log's start are
-// still valid, so the caller uploads a shortened copy. Otherwise there would be a gap, and all older messages would
-// be given up.
+// still valid, so the caller uploads a shortened copy. Otherwise there would be a gap.
 func (o *Objects) Straddler(s *catalog.Stream, l *Log) (straddler Part, found bool) {
 	for _, p := range o.Parts {
 		switch {

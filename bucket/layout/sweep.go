@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -22,9 +23,13 @@ type Survey struct {
 
 // Sweeping is what a sweep does.
 type Sweeping struct {
-	// Delete must be carried out in order, and only up to the first failure.
-	Delete   []string
+	// Delete is carried out in Batches.
+	Delete []string
+	// Damage updates the streams' records. Findings are the objects that belong to no stream.
+	Damage   []*catalog.NoteBucketDamage
 	Findings []catalog.SweepFinding
+	// Faulty means that some stream has a fault that the operator has not accepted.
+	Faulty bool
 	// WithoutRestorePoint are the streams whose last restore point is missing.
 	WithoutRestorePoint []chunk.Incarnation
 	// Manifest asks for a new one, whose age will show how long a stream has been deleted.
@@ -46,7 +51,7 @@ func Sweep(s *Survey) (w Sweeping, ok bool) {
 	}
 	for _, i := range s.Orphans() {
 		if s.Named != nil && !s.Named[i] {
-			w.Delete = append(w.Delete, s.Inventory.Of(i).Keys()...)
+			w.Delete = append(w.Delete, s.Inventory.Of(i).AllKeys()...)
 		}
 	}
 	for _, i := range s.Inventory.Streams() {
@@ -57,6 +62,48 @@ func Sweep(s *Survey) (w Sweeping, ok bool) {
 		w.Findings = append(w.Findings, catalog.SweepFinding{Text: text})
 	}
 	return w, true
+}
+
+// Batches groups the keys that may be deleted at the same time. A batch must not begin unless all earlier
+// ones have succeeded. Manifests go first and parts last, and restore points go from each stream's oldest on,
+// so an interrupted sweep leaves only whole states, with none missing between them.
+func (w *Sweeping) Batches() (batches [][]string) {
+	var parts []string
+	var points [][]string
+	taken := map[chunk.Incarnation]int{}
+	for _, key := range w.Delete {
+		if strings.HasPrefix(key, PartsPrefix) {
+			parts = append(parts, key)
+		} else if c, is := ParseRestorePoint(key); is {
+			at := taken[c.Stream]
+			taken[c.Stream]++
+			if at == len(points) {
+				points = append(points, nil)
+			}
+			points[at] = append(points[at], key)
+		} else {
+			batches = append(batches, []string{key})
+		}
+	}
+	return append(append(batches, points...), parts)
+}
+
+// OriginPrefix and a cluster's folder begin the origin of a stream that is restored from that folder.
+const OriginPrefix = "bucket/"
+
+// SweepPaused reports whether nothing may be deleted, because a restore into this cluster reads the
+// cluster's own folder, or was interrupted and may be repeated.
+func SweepPaused(view *catalog.State) bool {
+	b := view.Bucket()
+	if b == nil || b.ClockMillis < b.SweepAfterMillis {
+		return true
+	}
+	for s := range view.Streams() {
+		if s.Restoring() && strings.HasPrefix(s.Origin.ID, OriginPrefix+b.Cluster) {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Survey) sound() bool {
@@ -83,27 +130,38 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 		return
 	}
 	o := s.Inventory.Of(after.Incarnation)
-	faults := o.Faults(before, after, s.After)
-	for _, text := range faults {
-		w.Findings = append(w.Findings, catalog.SweepFinding{Stream: o.Stream, Text: text})
+	o.Condemn(after.Stored.Damage().Corrupt)
+	found := o.Assess(before, after, s.After)
+	w.Faulty = w.Faulty || len(found.Faults) > 0
+	if note := found.Note(after); note != nil {
+		w.Damage = append(w.Damage, note)
 	}
 	if o.Lacks(before.Stored.RestorePoint) {
 		w.WithoutRestorePoint = append(w.WithoutRestorePoint, o.Stream)
 		return
 	}
-	last, hasPoint := o.LastRestorePoint()
-	if len(faults) > 0 || !hasPoint || len(gapsOf(o.Parts, last.First, last.From)) > 0 {
-		return
+	if last, hasPoint := o.LastRestorePoint(); hasPoint && last.Epoch <= after.Epoch {
+		s.expire(w, o, after.Stored.First, last.From)
 	}
-	kept := o.keptRestorePoints(s.old)
-	for _, c := range o.RestorePoints[:len(o.RestorePoints)-len(kept)] {
-		w.Delete = append(w.Delete, c.Key())
+}
+
+// expire deletes what retention has released of a stream, whose parts should have the offsets from first up to next.
+// Damage adds nothing to that.
+func (s *Survey) expire(w *Sweeping, o *Objects, first, next chunk.Offset) {
+	flawedParts, flawedPoints := o.flawed()
+	oldest, gaps := o.keptRestorePoints(s.old)[0], gapsOf(o.Parts, first, next)
+	needed := first
+	for _, c := range slices.Concat(flawedPoints, o.RestorePoints) {
+		// A restore point holds some messages itself. They are the last copy if their part is missing.
+		lastCopy := slices.ContainsFunc(gaps, func(gap Range) bool { return max(gap.First, c.From) < min(gap.Next, c.Next) })
+		expired := c.Place().Compare(oldest.Place()) < 0 && s.old(oldest.ClockMillis)
+		if !expired {
+			needed = min(needed, c.First)
+		} else if !lastCopy {
+			w.Delete = append(w.Delete, c.Key())
+		}
 	}
-	needed := after.Stored.First
-	for _, c := range kept {
-		needed = min(needed, c.First)
-	}
-	for _, p := range o.Parts {
+	for _, p := range slices.Concat(flawedParts, o.Parts) {
 		if p.Next <= needed {
 			w.Delete = append(w.Delete, p.Key())
 		}
@@ -121,7 +179,8 @@ func (s *Survey) Orphans() []chunk.Incarnation {
 	}
 	return slices.DeleteFunc(s.Inventory.Streams(), func(i chunk.Incarnation) bool {
 		o := s.Inventory.Of(i)
-		return known(s.Before, i) || known(s.After, i) || !s.Inventory.dates(o, s.old) || len(o.Flawed) > 0
+		_, flawedPoints := o.flawed()
+		return known(s.Before, i) || known(s.After, i) || !s.Inventory.dates(o, s.old) || len(flawedPoints) > 0
 	})
 }
 
@@ -150,7 +209,9 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 			texts = append(texts, f.String())
 		}
 		if known(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
-			texts = append(texts, o.restorePointFaults(math.MaxUint64, view)...)
+			for _, gap := range o.earlierGaps(math.MaxUint64, view) {
+				texts = append(texts, earlierGapText(gap))
+			}
 		}
 		for _, text := range texts {
 			faults = append(faults, fmt.Sprintf("in the deleted stream %s, which no resume can mend, %s", i, text))

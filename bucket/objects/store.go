@@ -37,8 +37,6 @@ type Store interface {
 type Object struct {
 	Key  string
 	Size int64
-	// Archived means that the object is in a storage class that can't be read at once.
-	Archived bool
 }
 
 // ToEnd is the length that makes Get read the rest of an object.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/bucket/layout"
@@ -125,6 +126,8 @@ func (p *Plan) Doubt() string {
 		return fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", TimeText(p.Saved), p.Halt)
 	case p.Basis == NoRestorePoint:
 		return "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages"
+	case len(p.skipped) > 0:
+		return fmt.Sprintf("it lacks what was accepted as lost: %.300s", strings.Trim(fmt.Sprint(p.skipped), "[]"))
 	}
 	return ""
 }

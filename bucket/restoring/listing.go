@@ -28,11 +28,11 @@ func (l *Listing) add(o objects.Object) {
 	key, aside := strings.CutPrefix(o.Key, layout.AsidePrefix)
 	l.hasAside = l.hasAside || aside
 	if aside == l.aside {
-		l.own.Add(key, o.Size, o.Archived)
+		l.own.Add(key, o.Size)
 	} else if l.aside {
-		l.shared.Add(key, o.Size, o.Archived)
+		l.shared.Add(key, o.Size)
 	} else {
-		l.givenUp.Add(key, o.Size, o.Archived)
+		l.givenUp.Add(key, o.Size)
 	}
 }
 
@@ -165,7 +165,7 @@ func lastIndex[T any](list []T, is func(T) bool) int {
 const manifestLagMillis = 10 * 60 * 1000
 
 // unnamed sorts the streams that existed by a time, and that a manifest does not name. Those that
-// were created after the manifest come in the order of their age. The rest were deleted.
+// were created or undeleted after the manifest come in the order of their age. The rest were deleted.
 func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, until chunk.Timestamp) (created, deleted []chunk.Incarnation) {
 	type span struct{ first, last int64 }
 	clocks, now := map[chunk.Incarnation]span{}, m.ClockMillis
@@ -180,7 +180,7 @@ func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, u
 		clock, existed := clocks[i]
 		switch {
 		case named[i]:
-		case l.aside, existed && clock.first >= m.ClockMillis && (m.Size == 0 || now-clock.last <= manifestLagMillis):
+		case l.aside, l.undeletedAfter(m, i, until), existed && clock.first >= m.ClockMillis && (m.Size == 0 || now-clock.last <= manifestLagMillis):
 			created = append(created, i)
 		case existed, len(l.restorePoints(i)) == 0:
 			deleted = append(deleted, i)

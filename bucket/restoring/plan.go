@@ -2,6 +2,7 @@ package restoring
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -57,6 +58,10 @@ type Plan struct {
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range
 
+	// accepted are the ranges that the operator has accepted as lost, and skipped those that Scan could not read.
+	accepted chunk.Holes
+	skipped  []layout.Range
+
 	vanished *saving.UploadStatus
 	givenUp  *layout.RestorePoint
 
@@ -87,7 +92,7 @@ type Origin struct {
 	First, Next            chunk.Offset
 }
 
-const originForm = "bucket/%16s/%08x/%016x/%08x/%08x/%x-%x"
+const originForm = layout.OriginPrefix + "%16s/%08x/%016x/%08x/%08x/%x-%x"
 
 func (o Origin) String() string {
 	return fmt.Sprintf(originForm, o.Cluster, o.Request, uint64(o.Stream), o.Manifest, o.RestorePoint, uint64(o.First), uint64(o.Next))
@@ -220,6 +225,32 @@ func (p *Plan) candidates(l *Listing, parts []piece) []piece {
 		}
 	}
 	return all
+}
+
+// accept lets Scan skip some ranges if it can't read them. It ends the pieces at their bounds, so that
+// no readable offset is skipped with them.
+func (p *Plan) accept(lost chunk.Holes, l *Listing) {
+	if len(lost) == 0 || len(p.pieces) == 0 {
+		return
+	}
+	p.accepted = lost
+	all, at, end := p.candidates(l, l.parts(p.Stream)), p.first, p.pieces[len(p.pieces)-1].Next
+	p.pieces = nil
+	for _, h := range lost {
+		for _, bound := range []chunk.Offset{h.From, h.To} {
+			if at < bound && bound < end {
+				p.pieces = append(p.pieces, cover(all, at, bound)...)
+				at = bound
+			}
+		}
+	}
+	p.pieces = append(p.pieces, cover(all, at, end)...)
+}
+
+// skips reports whether a piece is missing or damaged, and accepted as lost. err is that of its read.
+func (p *Plan) skips(o *piece, err error) bool {
+	lost := o.isGap() || errors.As(err, new(*Damage))
+	return lost && p.accepted.Between(o.First, o.Next) == uint64(o.Next-o.First)
 }
 
 func byFirst(a, b piece) int { return cmp.Compare(a.First, b.First) }

@@ -30,6 +30,7 @@ type pass struct {
 func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	s := &pass{Plan: p, visit: visit, state: new(archive.Contents)}
 	p.Lost = nil
+	p.skipped = nil
 	if p.chosen >= 0 {
 		point := p.source.read(ctx, &p.restorePoints[p.chosen])
 		if point.err != nil {
@@ -66,6 +67,9 @@ func (s *pass) take(o *piece, c content) (more bool, _ error) {
 	switch {
 	case o.isGap() && s.state.Skips.Between(o.First, o.Next) == uint64(o.Next-o.First):
 		return true, nil // no message ever had these offsets
+	case s.skips(o, c.err):
+		s.skipped = append(s.skipped, o.Range)
+		return true, nil
 	case o.isGap() && s.isDamage(o.Range):
 		return false, o.damage("")
 	case o.isGap():
@@ -179,6 +183,9 @@ func (p *Plan) StartOfLast(ctx context.Context, n uint64) (message, itsChunk chu
 	pieces = slices.Clone(pieces)
 	slices.Reverse(pieces)
 	for o, c := range p.source.readAll(ctx, pieces) { // Scan judges the gaps
+		if p.skips(o, c.err) {
+			continue
+		}
 		if c.err != nil {
 			return 0, 0, c.err
 		}

@@ -8,7 +8,7 @@
 // Invariants:
 //   - Nothing is written to the bucket.
 //   - A chunk is passed on only after its whole object was checked.
-//   - No chunk is passed on after a gap. A gap is a Damage, or else Plan.Lost.
+//   - No chunk is passed on after a gap, unless the operator has accepted its loss. Any other gap is a Damage, or else Plan.Lost.
 //   - A sequence is never ahead of the messages.
 package restoring
 

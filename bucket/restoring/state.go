@@ -100,13 +100,17 @@ func (s *Source) State(ctx context.Context, q Query) (*State, error) {
 	}
 	later := st.listing.savedLater(key, named, q.Until)
 	newcomers, err := st.describe(ctx, slices.Concat(created, later))
-	for _, stream := range newcomers {
-		// The messages' timestamps can't decide this, because a restored stream or a mirror is younger than they are.
-		if stream.created <= q.Until || !slices.Contains(later, stream.Incarnation) {
-			st.add(stream)
-		}
+	if err != nil {
+		return nil, err
 	}
-	return st, err
+	// The messages' timestamps can't decide this, because a restored stream or a mirror is younger than they are.
+	newcomers = slices.DeleteFunc(newcomers, func(s Stream) bool { return s.created > q.Until && slices.Contains(later, s.Incarnation) })
+	return st, st.addAlive(ctx, newcomers)
+}
+
+// KeptUntil returns the time before which the folder's cluster deletes nothing of this state.
+func (st *State) KeptUntil() (_ chunk.Timestamp, known bool) {
+	return min(st.query.Until, st.claim.Time) + chunk.Timestamp(st.claim.KeepMillis), st.claim.KeepMillis > 0
 }
 
 // Outline is a cheaper form of State, for a caller that reads few streams. It lists only the manifests, so it misses
@@ -328,6 +332,7 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	case p.chosen < 0 && len(l.parts(i)) == 0:
 		return nil, nil
 	}
+	p.accept(st.claim.Lost[i], l)
 	p.source = st.source
 	p.Halt = stream.Halt
 	p.judge(st.claim)

@@ -1,6 +1,7 @@
 package saving
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,7 +77,7 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 		return interval / 4, err
 	}
 	if b.Halt == "" && b.URL != c.config.URL {
-		return 0, c.halt(ctx, b, fmt.Sprintf("the cluster has saved to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
+		return 0, c.halt(ctx, b, nil, fmt.Sprintf("the cluster has saved to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
 	}
 	listed, err := listClaims(ctx, c.config.folder(b))
 	if err != nil {
@@ -85,10 +86,13 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	c.rivals.see(b, listed)
 	if b.Halt != "" {
 		c.upkeep.forget()
+		if b.Temporary && b.URL == c.config.URL && layout.JudgeClaims(b, listed) == "" {
+			return 0, c.lift(ctx, b)
+		}
 		return interval, nil
 	}
 	if why := layout.JudgeClaims(b, listed); why != "" {
-		return 0, c.halt(ctx, b, why)
+		return 0, c.halt(ctx, b, listed, why)
 	}
 	// This process may run on a copy of a data directory, whose claim is still the newest. So it waits
 	// long enough for a running original to renew that claim.
@@ -159,7 +163,8 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 		return nil, err
 	}
 	if why := layout.JudgeClaims(b, listed); why != "" {
-		return nil, errors.Join(errors.New(why), c.halt(ctx, b, why))
+		// If the halt fails, b may be stale, and the supposed rival a new leader of our own cluster.
+		return nil, cmp.Or(c.halt(ctx, b, listed, why), errors.New(why))
 	}
 	if !slices.Contains(listed, c.drawn) {
 		return nil, errors.New("the store does not list the claim that it has just taken")
@@ -178,10 +183,22 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 	return listed, nil
 }
 
-func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, why string) error {
-	err := c.config.do(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why})
+// halt stops all writes. Without a rival among the listed claims, this node may just look at the wrong place, so
+// the halt lasts only until the held claim is back.
+func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim, why string) error {
+	_, rival := layout.Rival(b, listed)
+	temporary := !rival && b.Held.Random != 0 && c.config.Metadata.View().Agreed() >= catalog.Release05
+	err := c.config.do(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why, Temporary: temporary})
 	if err == nil {
-		c.config.Logger.Warn("saving is halted until millrace bucket resume", "reason", why)
+		c.config.Logger.Warn("saving is halted", "reason", why)
+	}
+	return err
+}
+
+func (c *claimer) lift(ctx context.Context, b *catalog.Bucket) error {
+	err := c.config.do(ctx, &catalog.LiftBucketHalt{Ref: b.Ref()})
+	if err == nil {
+		c.config.Logger.Info("saving goes on, because the cluster's claim is back")
 	}
 	return err
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 func TestVerify_namesWhatEarlierStatesLack(t *testing.T) {
@@ -40,7 +39,7 @@ func TestVerify_namesWhatEarlierStatesLack(t *testing.T) {
 	}
 }
 
-// A halt or a finding stops the local limits, which would delete the last good copy.
+// The record stops the local limits, which would delete the last good copy.
 func TestVerify_recordsAMissingPart(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, _ *model) {
 		_ = c.bucket.Delete(t.Context(), c.bucket.Keys(layout.PartsPrefix)[2])
@@ -48,33 +47,6 @@ func TestVerify_recordsAMissingPart(t *testing.T) {
 			t.Error(err)
 		}
 		c.wantFinding("lacks offsets 8 to 11")
-	})
-}
-
-func TestVerify_haltsForADamagedPart(t *testing.T) {
-	scene(t, 0, func(t *testing.T, c *site, _ *model) {
-		key := c.bucket.Keys(layout.PartsPrefix)[2]
-		data, _ := c.bucket.Bytes(key)
-		data = slices.Clone(data)
-		data[500] ^= 1
-		_ = c.bucket.Put(t.Context(), key, data)
-		var v Verification
-		if err := c.nodes[0].service.VerifyBytes(t.Context(), 0, "", &v); err != nil || len(v.Findings) != 1 {
-			t.Fatalf("verify finds %+v: %v", v.Findings, err)
-		}
-		c.pass(c.settings.KeepDeleted)
-		if halt := c.stored(1).Halt; !strings.HasPrefix(halt, DamageHalt) {
-			t.Errorf("the halt is %q", halt)
-		}
-		c.mustResume(Resume{}) // the halt names the part
-		c.pass(c.settings.KeepDeleted)
-		if s := c.stored(1); s.Halt != "" || s.First != 0 || s.Next != 40 {
-			t.Errorf("after the resume: %+v", s)
-		}
-		var again Verification
-		if err := c.nodes[0].service.VerifyBytes(t.Context(), 0, "", &again); err != nil || len(again.Findings) > 0 {
-			t.Errorf("after the resume verify finds %+v: %v", again.Findings, err)
-		}
 	})
 }
 
@@ -102,19 +74,16 @@ func TestResume_afterHarm(t *testing.T) {
 	flip := rewrite(func(b []byte) []byte { return slices.Replace(b, 500, 501, b[500]^1) })
 	for _, row := range []struct {
 		name    string
-		local   int
 		harm    func(*site, string)
 		finding string
 		want    Change
-		first   chunk.Offset
 	}{
-		{"missing, and in the log", 0, remove, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}}, 0},
-		{"truncated, and in the log", 0, truncate, "has 100 bytes instead of", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
-		{"damaged, and in the log", 0, flip, "", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}, 0},
-		{"missing from the history", 4, remove, "lacks offsets 8 to 11", Change{GivesUp: []layout.Range{{First: 0, Next: 12}}, Aside: 3}, 12},
+		{"missing, and in the log", remove, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}}},
+		{"truncated, and in the log", truncate, "lacks offsets 8 to 11", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}},
+		{"damaged, and in the log", flip, "", Change{Again: layout.Range{First: 8, Next: 40}, Aside: 1}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			scene(t, row.local, func(t *testing.T, c *site, _ *model) {
+			scene(t, 0, func(t *testing.T, c *site, _ *model) {
 				key := c.bucket.Keys(layout.PartsPrefix)[2]
 				row.harm(c, key)
 				harmed := c.data()
@@ -138,7 +107,7 @@ func TestResume_afterHarm(t *testing.T) {
 				c.pass(3 * c.settings.KeepDeleted)
 				c.wantFinding("")
 				aside := len(c.bucket.Keys("aside/parts/")) + len(c.bucket.Keys("aside/cuts/"))
-				if s := c.stored(1); s.First != row.first || s.Next != 40 || s.Size().Messages != uint64(40-row.first) || aside != row.want.Aside {
+				if s := c.stored(1); s.First != 0 || s.Next != 40 || s.Size().Messages != 40 || aside != row.want.Aside {
 					t.Errorf("%+v\n%s", s, strings.Join(c.data(), "\n"))
 				}
 			})

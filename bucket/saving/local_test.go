@@ -102,7 +102,9 @@ func (n *node) consume(i chunk.Incarnation, pause time.Duration) error {
 		if ok {
 			at = v.Header.BaseOffset
 		}
-		if at < due || at > max(due, s.Stored.First) || ok && !bytes.Equal(v.Data, m.chunks[at/2].Data) {
+		from := min(max(due, s.Stored.First), at)
+		skips := s.Stored.Damage().Accepted.Between(from, at) < uint64(at-from)
+		if at < due || skips || ok && !bytes.Equal(v.Data, m.chunks[at/2].Data) {
 			return fmt.Errorf("invariant 2: offset %d is due, the stream begins at %d, and the reader gets %d", due, s.Stored.First, at)
 		}
 		v.Release()
@@ -113,22 +115,23 @@ func (n *node) consume(i chunk.Incarnation, pause time.Duration) error {
 	return nil
 }
 
-// The local limit takes a damaged part's messages between the dry run and the operator's answer.
+// More goes wrong between the dry run and the operator's answer.
 func TestResume_givesUpOnlyWhatWasAccepted(t *testing.T) {
-	scene(t, 0, func(t *testing.T, c *site, m *model) {
-		_ = c.bucket.Delete(t.Context(), c.bucket.Keys(layout.PartsPrefix)[2])
-		accepted := c.mustResume(Resume{Dry: true})
-		c.locked(func() { m.start = 16 })
-		if _, err := c.resume(Resume{Accepted: accepted}); err == nil || !strings.Contains(err.Error(), "would give up offsets 0 to 11") {
+	scene(t, 4, func(t *testing.T, c *site, m *model) {
+		c.hide(2)
+		accepted := c.mustResume(Resume{Dry: true, AcceptLoss: true})
+		c.hide(2)
+		got := c.mustResume(Resume{Accepted: accepted, AcceptLoss: true})
+		if fmt.Sprint(got[0].Lost, got[0].Missing) != "[offsets 8 to 11] [offsets 12 to 15]" {
+			t.Errorf("resume says %+v", got)
+		}
+		c.locked(func() { m.chunks = slices.Clone(m.chunks[:18]) })
+		c.pass(time.Second)
+		if _, err := c.resume(Resume{Accepted: accepted}); err == nil || !strings.Contains(err.Error(), "would give up offsets 36 to 39") {
 			t.Errorf("the resume ends with %v", err)
 		}
-		c.pass(time.Second)
 		if s := c.stored(1); s.First != 0 || len(c.bucket.Keys(layout.AsidePrefix)) > 0 {
 			t.Errorf("%+v\n%s", s, strings.Join(c.data(), "\n"))
-		}
-		c.mustResume(Resume{Accepted: c.mustResume(Resume{Dry: true})})
-		if s := c.stored(1); s.First != 12 {
-			t.Errorf("%+v", s)
 		}
 	})
 }

@@ -22,7 +22,7 @@ func list(ctx context.Context, folder objects.Store, into *layout.Inventory, pre
 		if err != nil {
 			return err
 		}
-		into.Add(o.Key, o.Size, o.Archived)
+		into.Add(o.Key, o.Size)
 	}
 	return nil
 }
@@ -123,4 +123,21 @@ func ReadObject(ctx context.Context, folder objects.Store, key string) (err erro
 		_, err = ReadManifest(ctx, folder, m)
 	}
 	return err
+}
+
+// withheld reports whether the store has answered without the object. That says nothing about its bytes.
+func withheld(err error) bool {
+	return errors.Is(err, objects.ErrNotFound) || errors.Is(err, objects.ErrArchived)
+}
+
+// isGone reports whether a request has failed because its object no longer exists. A broken gateway
+// also answers "not found", so a list must agree.
+func isGone(ctx context.Context, folder objects.Store, key string, err error) bool {
+	if !errors.Is(err, objects.ErrNotFound) {
+		return false
+	}
+	for range folder.List(ctx, key, "", 1) {
+		return false
+	}
+	return true
 }

@@ -17,13 +17,15 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Uploads halt when the bucket contradicts the cluster or has damaged objects. A resume ends the
-// halt in three steps. The metadata's leader runs BeginResume, every node ResumeStreams, and the
-// leader FinishResume. A run that was interrupted can be repeated.
+// Uploads halt when the bucket contradicts the cluster. A resume ends the halt, and has the leaders upload
+// again what the bucket lacks. The metadata's leader runs BeginResume and then Resume, which has every
+// node run ResumeStreams. A run that was interrupted can be repeated.
 
 // Resume is the request that the steps share.
 type Resume struct {
 	Dry bool `json:"dry"`
+	// AcceptLoss lets readers and restores skip what is missing now, for as long as it stays missing.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Damaged are keys that `bucket verify --read` has named. They are read again before they are given up.
 	Damaged []string `json:"damaged,omitempty"`
 	// Accepted, unless nil, is the dry run that the operator has confirmed. The resume discards no more of any stream
@@ -46,6 +48,10 @@ type Change struct {
 	VHost   string         `json:"vhost,omitempty"`
 	Name    string         `json:"name,omitempty"`
 	GivesUp []layout.Range `json:"gives_up,omitempty"`
+	// Missing is what neither the bucket nor the log has. Readers stop there, and skip what is Lost:
+	// the missing offsets whose loss this resume accepts.
+	Missing []layout.Range `json:"missing,omitempty"`
+	Lost    []layout.Range `json:"lost,omitempty"`
 	// Again is what is uploaded again from the log.
 	Again layout.Range `json:"uploads_again,omitzero"`
 	Aside int          `json:"objects_aside"`
@@ -71,6 +77,22 @@ var ErrNotHere = errors.New("this node does not see the cluster's bucket")
 // resumeAttempts bounds the plans for a stream whose start keeps moving.
 const resumeAttempts = 5
 
+// whileStale repeats a step for as long as another change of the stream overtakes it.
+func whileStale(step func() error) (err error) {
+	for range resumeAttempts {
+		if err = step(); !errors.Is(err, catalog.ErrStaleVersion) {
+			break
+		}
+	}
+	return err
+}
+
+// ErrWrongFolder means that a resume would continue in a folder without the streams' history.
+var ErrWrongFolder = errors.New("this does not look like the cluster's folder")
+
+// damagedKeyMark precedes the key of a corrupt part in the reason with which release 0.4 halts a stream.
+const damagedKeyMark = ", at the key "
+
 // BeginResume fills in r with what the metadata's leader sees of the bucket. It returns a *BusyError while another
 // cluster may still be using the folder, and ErrNotHere if this node can't use the folder.
 func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
@@ -94,6 +116,31 @@ func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 		return &BusyError{needed - quiet, rival}
 	}
 	return nil
+}
+
+// Resume follows BeginResume. onAll runs ResumeStreams on every node. Errors: ErrWrongFolder, catalog.ErrOldMember, and others.
+func (s *Service) Resume(ctx context.Context, r *Resume, onAll func(*Resume) ([]Change, error)) ([]Change, error) {
+	if err := s.config.Metadata.View().Requires(catalog.Release05); err != nil && r.AcceptLoss {
+		return nil, err
+	}
+	if r.Halted && len(r.Claims) == 0 && !r.AcceptLoss {
+		dry := *r
+		dry.Dry = true
+		changes, err := onAll(&dry)
+		if err != nil {
+			return nil, err
+		}
+		if at := slices.IndexFunc(changes, func(c Change) bool { return len(c.Missing) > 0 }); at >= 0 {
+			return nil, fmt.Errorf("%w: %s/%s has no claim and lacks %s of %q, which no node has; correct bucket.url or the mount, "+
+				"or give --accept-loss if the objects are gone", ErrWrongFolder, r.URL, r.Ref.Cluster, changes[at].Missing[0], changes[at].Name)
+		}
+	}
+	changes, err := onAll(r)
+	if err != nil {
+		return nil, err
+	}
+	rest, err := s.finishResume(ctx, r)
+	return append(changes, rest...), err
 }
 
 // sameStore checks that this node reaches the same folder as the metadata's leader. If its settings led to an empty
@@ -140,17 +187,17 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 		if !exists || !stream.Saved() || stream.Leader.Node != s.config.Metadata.Node() {
 			continue
 		}
-		if _, key, damaged := strings.Cut(stream.Stored.Halt, damagedKeyMark); damaged {
-			r.Damaged = append(r.Damaged, key)
-		}
-		o := inventory.Of(stream.Incarnation)
-		if err := condemn(ctx, folder, o, r.Damaged); err != nil {
+		corrupt, err := stillCorrupt(ctx, folder, r.suspects(stream))
+		if err != nil {
 			return changes, err
 		}
-		if !r.Halted && stream.Stored.Halt == "" && len(o.Faults(old, stream, after)) == 0 {
+		o := inventory.Of(stream.Incarnation)
+		o.Condemn(corrupt)
+		found := o.Assess(old, stream, after)
+		if !r.Halted && stream.Stored.Halt == "" && len(found.Faults) == 0 && found.Note(stream) == nil {
 			continue
 		}
-		change, err := s.resumeStream(ctx, r, stream, o)
+		change, err := s.resumeStream(ctx, r, o, corrupt)
 		if err != nil {
 			return changes, fmt.Errorf("stream %q: %w", stream.Name, err)
 		}
@@ -161,110 +208,122 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 	return changes, nil
 }
 
-func condemn(ctx context.Context, folder objects.Store, o *layout.Objects, suspects []string) error {
-	if len(suspects) == 0 {
-		return nil
-	}
-	for _, key := range o.Keys() {
-		if !slices.Contains(suspects, key) {
-			continue
-		}
-		if err := ReadObject(ctx, folder, key); errors.Is(err, ErrDamaged) {
-			o.Condemn(key, "is damaged")
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
+// suspects returns the keys of a stream's objects that have been found corrupt.
+func (r *Resume) suspects(s *catalog.Stream) []string {
+	_, halting, _ := strings.Cut(s.Stored.Halt, damagedKeyMark)
+	keys := slices.Concat(r.Damaged, s.Stored.Damage().Corrupt, []string{halting})
+	keys = slices.DeleteFunc(keys, func(key string) bool { return streamOf(key) != s.Incarnation })
+	slices.Sort(keys)
+	return slices.Compact(keys)
 }
 
-// resumeStream returns nil if the stream needs nothing. It halts the stream before it changes
+// resumeStream returns nil if the stream needs and lacks nothing. It halts the stream before it changes
 // anything, so neither uploads nor the deletion of expired objects can interfere.
-func (s *Service) resumeStream(ctx context.Context, r *Resume, stream *catalog.Stream, o *layout.Objects) (*Change, error) {
-	stream, plan, err := s.planResume(ctx, stream.Incarnation, o, objects.Within(s.config.Store, r.Ref.Cluster), true)
-	if err != nil || !plan.Needed {
+func (s *Service) resumeStream(ctx context.Context, r *Resume, o *layout.Objects, corrupt []string) (*Change, error) {
+	stream, plan, err := s.planResume(ctx, o, objects.Within(s.config.Store, r.Ref.Cluster), nil, true)
+	if err != nil {
 		return nil, err
 	}
 	change := &Change{Stream: stream.Incarnation, VHost: stream.VHost, Name: stream.Name, GivesUp: plan.GivesUp, Aside: len(plan.Aside)}
+	if r.AcceptLoss {
+		change.Lost = plan.Missing
+	} else {
+		change.Missing = plan.Missing
+	}
 	if plan.Stored.Next < stream.Stored.Next {
 		change.Again = layout.Range{First: plan.Stored.Next, Next: stream.Stored.Next}
 	}
-	if r.Dry {
+	needed := plan.Needed || len(change.Lost) > 0 || !plan.Stored.Damage().Equal(stream.Stored.Damage())
+	if !needed && len(change.Missing) == 0 {
+		return nil, nil
+	}
+	if r.Dry || !needed {
 		return change, nil
 	}
 	halt := catalog.StoreStep{Stream: stream.Incarnation, Epoch: stream.Epoch, Halt: "millrace bucket resume has not finished"}
 	if err := s.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{halt}}); err != nil {
 		return nil, err
 	}
-	for range resumeAttempts {
-		if err = s.mend(ctx, r, stream.Incarnation, r.accepted(change)); !errors.Is(err, catalog.ErrStaleVersion) {
-			break
-		}
-	}
+	confirmed := r.confirmed(change)
+	change.Lost = confirmed.Lost
+	err = whileStale(func() (err error) {
+		change.Missing, err = s.mend(ctx, r, confirmed, corrupt)
+		return err
+	})
 	if err == nil {
-		s.config.Logger.Warn("saving a stream is resumed", "stream", stream.Name, "vhost", stream.VHost, "given_up", fmt.Sprint(change.GivesUp), "aside", change.Aside)
+		s.config.Logger.Warn("saving a stream is resumed", "stream", stream.Name, "vhost", stream.VHost,
+			"given_up", fmt.Sprint(change.GivesUp), "accepted_as_lost", fmt.Sprint(change.Lost), "aside", change.Aside)
 	}
 	return change, err
 }
 
-// accepted returns the ranges that a stream may give up.
-func (r *Resume) accepted(planned *Change) []layout.Range {
+// confirmed returns the change whose ranges a stream may give up, and accept as lost.
+func (r *Resume) confirmed(planned *Change) Change {
 	if r.Accepted == nil {
-		return planned.GivesUp
+		return *planned
 	}
 	if at := slices.IndexFunc(r.Accepted, func(c Change) bool { return c.Stream == planned.Stream }); at >= 0 {
-		return r.Accepted[at].GivesUp
+		return r.Accepted[at]
 	}
-	return nil
+	return Change{Stream: planned.Stream}
 }
 
 // mend plans from a new list, because uploads and the local limits may have gone on until the halt.
-func (s *Service) mend(ctx context.Context, r *Resume, i chunk.Incarnation, accepted []layout.Range) error {
-	folder := objects.Within(s.config.Store, r.Ref.Cluster)
-	if _, err := s.sameStore(ctx, r); err != nil {
-		return err
+func (s *Service) mend(ctx context.Context, r *Resume, confirmed Change, corrupt []string) (missing []layout.Range, _ error) {
+	folder, i := objects.Within(s.config.Store, r.Ref.Cluster), confirmed.Stream
+	view, err := s.sameStore(ctx, r)
+	if err != nil {
+		return nil, err
 	}
 	inventory, err := ListStream(ctx, folder, i)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := condemn(ctx, folder, inventory.Of(i), r.Damaged); err != nil {
-		return err
-	}
-	stream, plan, err := s.planResume(ctx, i, inventory.Of(i), folder, false)
+	o := inventory.Of(i)
+	o.Condemn(corrupt)
+	stream, plan, err := s.planResume(ctx, o, folder, confirmed.Lost, false)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, lost := range plan.GivesUp {
-		if !slices.ContainsFunc(accepted, func(a layout.Range) bool { return a.First <= lost.First && lost.Next <= a.Next }) {
-			return fmt.Errorf("by now the resume would give up %s; the stream is halted until you run it again", lost)
+		if !slices.ContainsFunc(confirmed.GivesUp, func(a layout.Range) bool { return a.First <= lost.First && lost.Next <= a.Next }) {
+			return nil, fmt.Errorf("by now the resume would give up %s; the stream is halted until you run it again", lost)
 		}
 	}
-	if err := moveAside(ctx, folder, plan.Aside); err != nil {
-		return err
+	for _, key := range plan.Aside {
+		err := moveAside(ctx, folder, key)
+		mayStay := withheld(err) && slices.Contains(corrupt, key) // the new upload outranks it
+		if err != nil && !mayStay {
+			return nil, err
+		}
 	}
-	return s.config.do(ctx, &catalog.ResumeStream{Stream: i, Epoch: stream.Epoch, First: stream.Stored.First, Next: stream.Stored.Next, Stored: plan.Stored})
+	if view.Agreed() < catalog.Release05 {
+		plan.Stored.Damaged = nil // the next sweep reports the gaps
+	}
+	return plan.Missing, s.config.do(ctx, &catalog.ResumeStream{Stream: i, Epoch: stream.Epoch, First: stream.Stored.First, Next: stream.Stored.Next, Stored: plan.Stored})
 }
 
 // planResume compares a stream's listed objects with its log, and plans the resume. It reads the log's state only
 // after the listing, so that no upload from this log can seem to be ahead of it. Unless dry is set, it may upload a
 // shortened copy of a part (a file of chunks).
-func (s *Service) planResume(ctx context.Context, i chunk.Incarnation, o *layout.Objects, folder objects.Store, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
-	log := s.config.Log(i)
+func (s *Service) planResume(ctx context.Context, o *layout.Objects, folder objects.Store, accepts []layout.Range, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
+	log := s.config.Log(o.Stream)
 	if log == nil {
 		return nil, layout.Resumption{}, errMoved
 	}
 	for range resumeAttempts {
 		var point *RestorePoint
 		var compared *layout.Log
-		if _, stream, point, err = takeRestorePoint(ctx, s.config, i, log); err == nil {
+		var view *catalog.State
+		if view, stream, point, err = takeRestorePoint(ctx, s.config, o.Stream, log); err == nil {
 			compared, err = compareWith(log, point, append(o.Probes(&stream.Stored), point.First))
 		}
 		if err == nil {
 			if p, found := o.Straddler(stream, compared); found {
 				err = shorten(ctx, folder, o, p, compared, stream.Epoch, dry)
 			}
-			return stream, layout.PlanResume(stream, o, compared), err
+			compared.Totals = log.Totals(&stream.Stored, point.First)
+			return stream, layout.PlanResume(view, stream, o, compared, accepts), err
 		}
 		if !errors.Is(err, errAgain) && !errors.Is(err, errMoved) {
 			break
@@ -286,7 +345,7 @@ func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p lay
 		return writer.Add(c)
 	})
 	if errors.Is(err, ErrDamaged) || err == nil && writer.Next() != log.First {
-		return nil // the plan gives the history up
+		return nil // the plan reports the gap
 	}
 	if err != nil {
 		return err
@@ -306,21 +365,21 @@ func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p lay
 	return folder.Put(ctx, short.Key(), data)
 }
 
-func moveAside(ctx context.Context, folder objects.Store, keys []string) error {
+func moveAside(ctx context.Context, folder objects.Store, keys ...string) error {
 	for _, key := range keys {
 		err := folder.Copy(ctx, key, layout.AsidePrefix+key)
 		if err == nil {
 			err = folder.Delete(ctx, key)
 		}
-		if err != nil && !errors.Is(err, objects.ErrNotFound) {
+		if err != nil && !isGone(ctx, folder, key, err) {
 			return err
 		}
 	}
 	return nil
 }
 
-// FinishResume moves to aside/ what belongs to no stream of the cluster, and ends the halt.
-func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change, _ error) {
+// finishResume moves to aside/ what belongs to no stream of the cluster, and ends the halt.
+func (s *Service) finishResume(ctx context.Context, r *Resume) (changes []Change, _ error) {
 	folder := objects.Within(s.config.Store, r.Ref.Cluster)
 	inventory, err := List(ctx, folder)
 	if err != nil {
@@ -337,7 +396,7 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 	if r.Halted {
 		var named map[chunk.Incarnation]bool
 		if found {
-			if named, err = namedBy(ctx, folder, last); err != nil && !errors.Is(err, ErrDamaged) {
+			if named, err = namedBy(ctx, folder, last); err != nil && !errors.Is(err, ErrDamaged) && !withheld(err) {
 				return nil, err
 			}
 		}
@@ -348,7 +407,7 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 	}
 	for _, i := range strangers {
 		changes = append(changes, describeStranger(ctx, folder, inventory.Of(i)))
-		keys = append(keys, inventory.Of(i).Keys()...)
+		keys = append(keys, inventory.Of(i).AllKeys()...)
 	}
 	if r.Dry {
 		return changes, nil
@@ -356,8 +415,8 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 	if found && (inventory.Aside > 0 || len(strangers) > 0) { // with a manifest, what lies aside is a folder that can be restored
 		err = folder.Copy(ctx, last.Key(), layout.AsidePrefix+last.Key())
 	}
-	if err == nil {
-		err = moveAside(ctx, folder, keys)
+	if err == nil || withheld(err) {
+		err = moveAside(ctx, folder, keys...)
 	}
 	if err != nil {
 		return changes, err
@@ -370,9 +429,7 @@ func (s *Service) FinishResume(ctx context.Context, r *Resume) (changes []Change
 
 func flawedManifests(ctx context.Context, folder objects.Store, v *layout.Inventory, suspects []string) (keys []string) {
 	for _, f := range v.Flawed {
-		if !f.Archived {
-			keys = append(keys, f.Key)
-		}
+		keys = append(keys, f.Key)
 	}
 	for _, m := range v.Manifests {
 		if key := m.Key(); slices.Contains(suspects, key) && errors.Is(ReadObject(ctx, folder, key), ErrDamaged) {
@@ -384,7 +441,7 @@ func flawedManifests(ctx context.Context, folder objects.Store, v *layout.Invent
 
 // describeStranger takes the name from the last restore point, if that can be read.
 func describeStranger(ctx context.Context, folder objects.Store, o *layout.Objects) Change {
-	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.RestorePoints) + len(o.Parts)}
+	change := Change{Stream: o.Stream, Unknown: true, Aside: len(o.AllKeys())}
 	last, hasPoint := o.LastRestorePoint()
 	if !hasPoint {
 		return change

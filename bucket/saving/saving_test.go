@@ -61,7 +61,11 @@ func (c *site) data() []string {
 
 func (c *site) wantFinding(text string) {
 	c.t.Helper()
-	if found := fmt.Sprint(c.view().Bucket().Findings); !strings.Contains(found, text) || text == "" && found != "[]" {
+	found := fmt.Sprint(c.view().Bucket().Findings)
+	for s := range c.view().Streams() {
+		found += s.Stored.Damage().Fault
+	}
+	if !strings.Contains(found, text) || text == "" && found != "[]" {
 		c.t.Errorf("the sweep has found %s, want %q", found, text)
 	}
 }

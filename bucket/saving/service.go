@@ -14,7 +14,8 @@
 //   - The catalog records a part or a restore point only after the store has acknowledged it.
 //   - A restore point is written only after the parts that it needs.
 //   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves.
-//   - Only the sweep deletes data.
+//   - Only the sweep deletes data, and only what retention, a trim or a deletion has released.
+//   - Missing or corrupt objects are recorded (damage.go), and stop no upload.
 //   - No replica waits for the bucket.
 package saving
 

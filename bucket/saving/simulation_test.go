@@ -444,7 +444,7 @@ func (s *simulation) checkEnd() {
 	for stream := range view.Streams() {
 		o := v.Of(stream.Incarnation)
 		point, _ := o.LastRestorePoint()
-		if len(o.RestorePoints) != 1 || point.First != stream.Stored.First || len(o.Parts) > 0 && o.Parts[0].Next <= point.First {
+		if len(o.RestorePoints) != 1 || stream.Stored.Damaged != nil || point.First != stream.Stored.First || len(o.Parts) > 0 && o.Parts[0].Next <= point.First {
 			s.t.Errorf("the end: %s with %+v has\n%s", stream.Name, stream.Stored, strings.Join(o.Keys(), "\n"))
 			continue
 		}

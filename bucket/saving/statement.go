@@ -26,6 +26,10 @@ type Statement struct {
 	Manifest UploadStatus `json:"manifest"`
 	// Streams has every saved stream that existed at Time.
 	Streams map[chunk.Incarnation]UploadStatus `json:"streams"`
+	// Lost has the ranges that the operator has accepted as lost.
+	Lost map[chunk.Incarnation]chunk.Holes `json:"lost,omitempty"`
+	// KeepMillis is bucket.keep_deleted. Release 0.4 does not state it.
+	KeepMillis int64 `json:"keep_ms,omitempty"`
 }
 
 // UploadStatus describes the last restore point of a stream, or the last manifest.
@@ -123,7 +127,12 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	if err != nil {
 		return nil, err
 	}
+	s.KeepMillis = view.BucketKeepMillis()
+	s.Lost = map[chunk.Incarnation]chunk.Holes{}
 	for stream := range view.Streams() {
+		if lost := stream.Stored.Damage().Accepted; len(lost) > 0 {
+			s.Lost[stream.Incarnation] = lost
+		}
 		if point := &stream.Stored.RestorePoint; stream.Saved() {
 			s.Streams[stream.Incarnation] = UploadStatus{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}
 		}

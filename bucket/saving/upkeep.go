@@ -2,6 +2,7 @@ package saving
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -49,6 +50,8 @@ const (
 	sweepsPerKeep = 4
 	// sweepRetryIntervals pass before a sweep that has failed or found something is repeated. Each lists the whole folder.
 	sweepRetryIntervals = 30
+	// deletionsMax objects are deleted at once. Each has its own request, because not every store deletes in bulk.
+	deletionsMax = 32
 )
 
 func newUpkeep(c *Config, l *lease) *upkeep {
@@ -254,19 +257,30 @@ func (u *upkeep) sweep(ctx context.Context) (clean bool, err error) {
 	if m := s.Inventory.Manifests; w.Manifest || len(m) == 0 || m[len(m)-1] != last.Manifest {
 		u.rewriteIf(last)
 	}
-	if err := u.note(ctx, s.After.Bucket(), &w); err != nil {
+	if err := u.note(ctx, s.After, &w); err != nil {
 		return false, err
 	}
-	for _, key := range w.Delete {
-		if _, err := u.lease.permit(ctx, b.Cluster); err != nil {
-			return false, err
-		}
-		if err := folder.Delete(ctx, key); err != nil {
-			return false, err
+	for _, batch := range w.Batches() {
+		for keys := range slices.Chunk(batch, deletionsMax) {
+			if _, err := u.lease.permit(ctx, b.Cluster); err != nil || layout.SweepPaused(u.config.Metadata.View()) {
+				return false, err
+			}
+			if err := deleteAll(ctx, folder, keys); err != nil {
+				return false, err
+			}
 		}
 	}
-	faulty := slices.ContainsFunc(w.Findings, func(f catalog.SweepFinding) bool { return f.Stream != 0 })
-	return unread == nil && !faulty, unread
+	return unread == nil && !w.Faulty, unread
+}
+
+func deleteAll(ctx context.Context, folder objects.Store, keys []string) error {
+	failures := make([]error, len(keys))
+	var group sync.WaitGroup
+	for i, key := range keys {
+		group.Go(func() { failures[i] = folder.Delete(ctx, key) })
+	}
+	group.Wait()
+	return cmp.Or(failures...)
 }
 
 // rewriteIf has a manifest written again, unless a later one has been written since.
@@ -292,8 +306,18 @@ func namedBy(ctx context.Context, folder objects.Store, manifests ...layout.Mani
 	return named, nil
 }
 
-func (u *upkeep) note(ctx context.Context, b *catalog.Bucket, w *layout.Sweeping) error {
-	findings := w.Findings[:min(len(w.Findings), catalog.FindingsMax)]
+func (u *upkeep) note(ctx context.Context, view *catalog.State, w *layout.Sweeping) error {
+	var findings []catalog.SweepFinding
+	for _, d := range w.Damage {
+		if view.Agreed() < catalog.Release05 {
+			findings = append(findings, findingOf(d))
+		} else if err := u.config.noteDamage(ctx, d); err != nil && !errors.Is(err, catalog.ErrStaleVersion) {
+			return err
+		}
+	}
+	findings = append(findings, w.Findings...)
+	findings = findings[:min(len(findings), catalog.FindingsMax)]
+	b := view.Bucket()
 	if len(w.WithoutRestorePoint) == 0 && slices.Equal(findings, b.Findings) {
 		return nil
 	}

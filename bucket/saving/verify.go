@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/bucket/layout"
@@ -29,18 +30,12 @@ type Finding struct {
 	Stream string `json:"stream,omitempty"`
 	// Damaged is the key of a corrupt object.
 	Damaged string `json:"damaged,omitempty"`
+	// Unreadable means that the store lists the object, and does not send it. No resume changes that.
+	Unreadable bool `json:"unreadable,omitempty"`
 	// Foreign means that the object is not ours. It endangers nothing.
 	Foreign bool   `json:"foreign,omitempty"`
 	Text    string `json:"text"`
 }
-
-// DamageHalt is the prefix of the reason with which a stream's uploads halt if one of its parts
-// (files of chunks) is corrupt. `bucket resume` must then read the objects.
-const DamageHalt = "bucket verify has found a damaged part"
-
-// damagedKeyMark precedes the damaged part's key at the end of a halt's reason. The key is recorded there so that a
-// resume finds the part even if the operator does not name it.
-const damagedKeyMark = ", at the key "
 
 // pageTime is how long one page reads, so that no proxy ends the call.
 const pageTime = 10 * time.Second
@@ -58,8 +53,8 @@ func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
 }
 
 // VerifyKeys finds the faults that the periodic cleanup (the sweep) would find, in one stream or
-// with 0 in all. It reads no object. It records the faults of streams as a sweep does, so that
-// their logs keep what the bucket lacks. Errors: ErrNotHere.
+// with 0 in all. It reads only the objects that are known to be corrupt.
+// It records the faults of streams as a sweep does, so that their logs keep what the bucket lacks. Errors: ErrNotHere.
 func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Verification) error {
 	before, err := s.readable(ctx)
 	if err != nil {
@@ -78,7 +73,6 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	if err != nil {
 		return err
 	}
-	var news []catalog.SweepFinding
 	for stream := range after.Streams() {
 		old, existed := before.Incarnation(stream.Incarnation)
 		if !existed || !stream.Saved() || only != 0 && only != stream.Incarnation {
@@ -86,15 +80,24 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 		}
 		v.Streams++
 		o := inventory.Of(stream.Incarnation)
-		faults := o.Faults(old, stream, after)
-		if len(faults) > 0 && stream.Stored.Halt == "" && old.Stored.Since == stream.Stored.Since {
-			news = append(news, catalog.SweepFinding{Stream: stream.Incarnation, Text: faults[0]})
+		corrupt, err := stillCorrupt(ctx, s.config.folder(before.Bucket()), stream.Stored.Damage().Corrupt)
+		if err != nil {
+			return err
+		}
+		o.Condemn(corrupt)
+		faults, err := s.assess(ctx, o, old, stream, after)
+		if err != nil && !errors.Is(err, catalog.ErrStaleVersion) {
+			return err
 		}
 		if o.Lacks(old.Stored.RestorePoint) {
 			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
 		}
 		for _, text := range faults {
-			v.Findings = append(v.Findings, Finding{VHost: stream.VHost, Stream: stream.Name, Text: text})
+			found := Finding{VHost: stream.VHost, Stream: stream.Name, Text: text}
+			if key, _, _ := strings.Cut(text, " "); slices.Contains(corrupt, key) {
+				found.Damaged = key
+			}
+			v.Findings = append(v.Findings, found)
 		}
 	}
 	if only == 0 && v.Streams > 0 && len(inventory.Manifests) == 0 {
@@ -106,44 +109,102 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 	for i, text := range inventory.Strays() {
 		v.Findings = append(v.Findings, Finding{Text: text, Foreign: i >= len(inventory.Flawed)})
 	}
-	return s.addFindings(ctx, after.Bucket(), news)
+	return nil
 }
 
-// addFindings puts the findings of further streams before the last sweep's. They last until the next sweep or resume.
-func (s *Service) addFindings(ctx context.Context, b *catalog.Bucket, news []catalog.SweepFinding) error {
-	if b == nil {
-		return nil
+// assess returns a stream's faults, and records them.
+func (s *Service) assess(ctx context.Context, o *layout.Objects, before, after *catalog.Stream, view *catalog.State) ([]string, error) {
+	found := o.Assess(before, after, view)
+	if view.Bucket().Temporary || before.Stored.Since != after.Stored.Since { // the list may be of the wrong place, or stale
+		return found.Faults, nil
 	}
-	news = slices.DeleteFunc(news, func(f catalog.SweepFinding) bool {
-		return slices.ContainsFunc(b.Findings, func(old catalog.SweepFinding) bool { return old.Stream == f.Stream })
-	})
-	if len(news) == 0 {
-		return nil
-	}
-	all := slices.Concat(news, b.Findings)
-	return s.config.do(ctx, &catalog.NoteSweep{Cluster: b.Cluster, Findings: all[:min(len(all), catalog.FindingsMax)]})
+	return found.Faults, s.config.noteDamage(ctx, found.Note(after))
 }
 
-// VerifyBytes reads the objects after a key for a while, and sets v.After if some are left.
-// It halts the streams that need a damaged part. Errors: ErrNotHere.
+// stillCorrupt reads objects again, and leaves out those that have been repaired.
+func stillCorrupt(ctx context.Context, folder objects.Store, keys []string) (corrupt []string, _ error) {
+	for _, key := range keys {
+		if err := ReadObject(ctx, folder, key); errors.Is(err, ErrDamaged) || withheld(err) {
+			corrupt = append(corrupt, key)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return corrupt, nil
+}
+
+// VerifyBytes reads the objects after a key for a while, and sets v.After if some are left. It records
+// the corrupt ones, and leaves out those that VerifyKeys names. Errors: ErrNotHere.
 func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after string, v *Verification) error {
 	view, err := s.readable(ctx)
 	if err != nil {
 		return err
 	}
-	folder, end := s.config.folder(view.Bucket()), time.Now().Add(pageTime)
 	prefixes := []string{layout.RestorePointsPrefix, layout.ManifestsPrefix, layout.PartsPrefix}
 	if only != 0 {
 		prefixes = []string{layout.RestorePointsOf(only), layout.PartsOf(only)}
 	}
+	known := len(v.Findings)
+	unread := v.readPage(ctx, view, s.config.folder(view.Bucket()), prefixes, after)
+	corrupt := map[chunk.Incarnation][]string{}
+	for _, f := range v.Findings[known:] {
+		if i := streamOf(f.Damaged); i != 0 {
+			corrupt[i] = append(corrupt[i], f.Damaged)
+		}
+	}
+	for i, keys := range corrupt {
+		if err := whileStale(func() error { return s.noteCorrupt(ctx, i, keys) }); err != nil {
+			return err
+		}
+	}
+	return unread
+}
+
+// streamOf returns 0 unless a key names a part or a restore point.
+func streamOf(key string) chunk.Incarnation {
+	if p, is := layout.ParsePart(key); is {
+		return p.Stream
+	}
+	if c, is := layout.ParseRestorePoint(key); is {
+		return c.Stream
+	}
+	return 0
+}
+
+// noteCorrupt adds keys to a stream's record, which keeps the local limits from deleting the last good copy.
+func (s *Service) noteCorrupt(ctx context.Context, i chunk.Incarnation, keys []string) error {
+	before, err := s.readable(ctx)
+	if err != nil {
+		return err
+	}
+	inventory, err := ListStream(ctx, s.config.folder(before.Bucket()), i)
+	if err != nil {
+		return err
+	}
+	after, err := s.config.current(ctx)
+	old, existed := before.Incarnation(i)
+	stream, exists := after.Incarnation(i)
+	if err != nil || !existed || !exists || !stream.Saved() {
+		return err
+	}
+	o := inventory.Of(i)
+	o.Condemn(slices.Concat(stream.Stored.Damage().Corrupt, keys))
+	_, err = s.assess(ctx, o, old, stream, after)
+	return err
+}
+
+func (v *Verification) readPage(ctx context.Context, view *catalog.State, folder objects.Store, prefixes []string, after string) error {
+	end := time.Now().Add(pageTime)
 	for _, prefix := range prefixes {
-		for o, err := range folder.List(ctx, prefix, after, 0) {
-			known := len(v.Findings)
+		var marker string // some stores misread one from outside the prefix
+		if strings.HasPrefix(after, prefix) {
+			marker = after
+		} else if after > prefix {
+			continue
+		}
+		for o, err := range folder.List(ctx, prefix, marker, 0) {
 			if err == nil {
 				err = v.read(ctx, view, folder, o)
-			}
-			if err == nil && len(v.Findings) > known {
-				err = s.haltFor(ctx, o.Key)
 			}
 			if err != nil {
 				return err
@@ -157,48 +218,28 @@ func (s *Service) VerifyBytes(ctx context.Context, only chunk.Incarnation, after
 	return nil
 }
 
-// haltFor halts a stream, which keeps local retention from deleting the last good copy of a damaged part. Recording
-// only a finding would not be enough: the next sweep replaces the findings, and misses the damage because it reads
-// only keys.
-func (s *Service) haltFor(ctx context.Context, key string) error {
-	part, isPart := layout.ParsePart(key)
-	if !isPart {
-		return nil
-	}
-	view, err := s.config.current(ctx)
-	if err != nil {
-		return err
-	}
-	stream, exists := view.Incarnation(part.Stream)
-	if !exists || !stream.Saved() || stream.Stored.Halt != "" || part.Next <= stream.Stored.First {
-		return nil
-	}
-	why := fmt.Sprintf("%s, with %s%s%s", DamageHalt, layout.Range{First: part.First, Next: part.Next}, damagedKeyMark, key)
-	step := catalog.StoreStep{Stream: part.Stream, Epoch: stream.Epoch, Halt: why}
-	if err := s.config.do(ctx, &catalog.StoreStreams{Streams: []catalog.StoreStep{step}}); err != nil {
-		return fmt.Errorf("%s, but can't halt %q: %w", why, stream.Name, err)
-	}
-	s.config.Logger.Warn("saving a stream is halted until millrace bucket resume", "stream", stream.Name, "vhost", stream.VHost, "reason", why)
-	return nil
-}
-
 func (v *Verification) read(ctx context.Context, view *catalog.State, folder objects.Store, o objects.Object) error {
 	var one layout.Inventory
-	one.Add(o.Key, o.Size, o.Archived)
-	streams, found := one.Streams(), Finding{Damaged: o.Key}
-	if len(one.Manifests) == 0 && (len(streams) == 0 || len(one.Of(streams[0]).Flawed) > 0) {
+	one.Add(o.Key, o.Size)
+	i := streamOf(o.Key)
+	var found Finding
+	if stream, exists := view.Incarnation(i); exists {
+		found = Finding{VHost: stream.VHost, Stream: stream.Name}
+		one.Of(i).Condemn(stream.Stored.Damage().Corrupt)
+	}
+	if len(one.Manifests) == 0 && len(one.Of(i).Keys()) == 0 {
 		return nil // VerifyKeys names it
 	}
-	for _, i := range streams {
-		if stream, exists := view.Incarnation(i); exists {
-			found.VHost = stream.VHost
-			found.Stream = stream.Name
-		}
-	}
 	switch err := ReadObject(ctx, folder, o.Key); {
-	case errors.Is(err, objects.ErrNotFound): // the sweep has taken it
+	case isGone(ctx, folder, o.Key, err): // the sweep has taken it
+		return nil
+	case withheld(err):
+		found.Unreadable = true
+		found.Text = "a listed object can't be read: " + err.Error()
+		v.Findings = append(v.Findings, found)
 		return nil
 	case errors.Is(err, ErrDamaged):
+		found.Damaged = o.Key
 		found.Text = err.Error()
 		v.Findings = append(v.Findings, found)
 	case err != nil:

@@ -40,11 +40,14 @@ type world struct {
 	group    sync.WaitGroup
 
 	mu              sync.Mutex
-	random          *rand.Rand // only for the test's own goroutine
-	faults          int        // percent of all calls
-	down            bool       // the store
-	noManifests     bool       // their uploads fail
-	noRestorePoints bool       // the same
+	random          *rand.Rand                        // only for the test's own goroutine
+	faults          int                               // percent of all calls
+	down            bool                              // the store
+	noManifests     bool                              // their uploads fail
+	noRestorePoints bool                              // the same
+	elsewhere       *objectstest.Memory               // if set, the nodes reach it in place of the bucket
+	withheld        map[string]error                  // by key, the answers to downloads and copies
+	wrap            func(objects.Store) objects.Store // if set, for the nodes that start
 	requests        map[string]int
 	logged          []string
 	// changed is called after a node's request has changed the bucket, and issued when it sends one.
@@ -59,7 +62,7 @@ const (
 )
 
 func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, seed: seed, latency: 50 * time.Millisecond, random: rand.New(rand.NewPCG(seed, 0)), requests: map[string]int{}}
+	w := &world{t: t, seed: seed, latency: 50 * time.Millisecond, random: rand.New(rand.NewPCG(seed, 0)), requests: map[string]int{}, withheld: map[string]error{}}
 	w.settings = Config{URL: testURL, Interval: 4 * time.Second, KeepDeleted: time.Minute, UploadsPerSecond: 2, Buffers: 4, PartBytes: 32 << 8}
 	t.Cleanup(w.group.Wait)
 	return w
@@ -151,6 +154,9 @@ func (c *site) restart(index int) {
 	}
 	config := c.settings
 	config.Store = &objects.Checked{Store: nodeStore{n}}
+	if c.wrap != nil {
+		config.Store = c.wrap(config.Store)
+	}
 	config.Metadata = n
 	config.Log = func(i chunk.Incarnation) Log { return replica{n, i} }
 	config.Describe = func(s *catalog.Stream) *archive.Description {
@@ -231,16 +237,31 @@ func (c *site) resume(r Resume) (changes []Change, err error) {
 	if err := leader.BeginResume(ctx, &r); err != nil {
 		return nil, err
 	}
-	for _, n := range c.nodes {
-		own, err := n.service.ResumeStreams(ctx, &r)
-		if err != nil {
-			return nil, err
+	return leader.Resume(ctx, &r, func(step *Resume) (changes []Change, _ error) {
+		for _, n := range c.nodes {
+			own, err := n.service.ResumeStreams(ctx, step)
+			if err != nil {
+				return nil, err
+			}
+			changes = append(changes, own...)
 		}
-		changes = append(changes, own...)
-	}
-	rest, err := leader.FinishResume(ctx, &r)
-	return append(changes, rest...), err
+		return changes, nil
+	})
 }
+
+// verify does what `millrace bucket verify --read` does.
+func (c *site) verify() (v Verification, pages int, err error) {
+	ctx, s := c.t.Context(), c.nodes[0].service
+	for err = s.VerifyKeys(ctx, 0, &v); err == nil && (pages == 0 || v.After != ""); pages++ {
+		after := v.After
+		v.After = ""
+		err = s.VerifyBytes(ctx, 0, after, &v)
+	}
+	return v, pages, err
+}
+
+// place returns the store that the nodes reach. It needs the lock.
+func (w *world) place() *objectstest.Memory { return cmp.Or(w.elsewhere, &w.bucket) }
 
 func (c *site) folder() objects.Store { return objects.Within(&c.bucket, c.view().Bucket().Cluster) }
 
@@ -286,7 +307,7 @@ func (m *model) boundary(kept int) int {
 
 // retain drops the units below the stream's first offset, and those that the local limit may take.
 func (m *model) retain(first chunk.Offset, saved retention.Saved) {
-	floor := saved.LocalFloor(m.next(), m.offsetAt(m.boundary(m.keep)))
+	floor := saved.LocalFloor(m.offsetAt(m.start), m.next(), m.offsetAt(m.boundary(m.keep)))
 	for end := m.start + unitChunks; end <= len(m.chunks); end += unitChunks {
 		if at := m.offsetAt(end); at <= first || at <= floor && end <= m.boundary(m.local) {
 			m.start = end
@@ -519,22 +540,29 @@ func (s nodeStore) request(ctx context.Context, kind objects.Kind, key string, e
 }
 
 func (s nodeStore) Put(ctx context.Context, key string, data []byte) error {
-	return s.request(ctx, objects.Put, key, func() error { return s.bucket.Put(ctx, key, data) })
+	return s.request(ctx, objects.Put, key, func() error { return s.place().Put(ctx, key, data) })
 }
 
 func (s nodeStore) Delete(ctx context.Context, key string) error {
-	return s.request(ctx, objects.Delete, key, func() error { return s.bucket.Delete(ctx, key) })
+	return s.request(ctx, objects.Delete, key, func() error { return s.place().Delete(ctx, key) })
 }
 
 func (s nodeStore) Copy(ctx context.Context, from, to string) error {
-	return s.request(ctx, objects.Copy, from, func() error { return s.bucket.Copy(ctx, from, to) })
+	return s.request(ctx, objects.Copy, from, func() error {
+		if err := s.withheld[from]; err != nil {
+			return err
+		}
+		return s.place().Copy(ctx, from, to)
+	})
 }
 
 func (s nodeStore) Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error) {
-	if err := s.request(ctx, objects.Get, key, func() error { return nil }); err != nil {
+	if err := s.request(ctx, objects.Get, key, func() error { return s.withheld[key] }); err != nil {
 		return nil, err
 	}
-	return s.bucket.Get(ctx, key, from, length)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.place().Get(ctx, key, from, length)
 }
 
 // List has short pages, each of which may be slow or fail.
@@ -548,7 +576,12 @@ func (s nodeStore) List(ctx context.Context, prefix, after string, limit int) it
 		if !page() {
 			return
 		}
-		for o := range s.bucket.List(ctx, prefix, after, limit) {
+		if after != "" && !strings.HasPrefix(after, prefix) {
+			s.t.Errorf("a list of %s has the marker %s, which SeaweedFS misreads", prefix, after)
+		}
+		var place objects.Store
+		s.locked(func() { place = s.place() })
+		for o := range place.List(ctx, prefix, after, limit) {
 			n++
 			if !yield(o, nil) || n%100 == 0 && !page() {
 				return

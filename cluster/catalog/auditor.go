@@ -29,7 +29,8 @@ func (a *auditor) audit(body Body) bool {
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource, *RenameStream,
-		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams:
+		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
+		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep:
 		// These commands are the cluster's own, even if a user's request leads to one.
 	default:
 		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body)
@@ -146,7 +147,11 @@ func (a *auditor) auditStreams(body Body) bool {
 	case *FinishRestore:
 		a.stream(c.Stream, RoutineEvent, "restored stream", "")
 	case *ResumeStream:
-		a.stream(c.Stream, SettingEvent, "resumed saving stream", "")
+		var detail string
+		if lost := c.Stored.Damage().Accepted; len(lost) > 0 {
+			detail = fmt.Sprintf("%d offsets are accepted as lost", lost.Between(0, lost.End()))
+		}
+		a.stream(c.Stream, SettingEvent, "resumed saving stream", detail)
 	case *ChangeMirror:
 		if action := mirrorActions[c.Step]; action != "" {
 			class := SettingEvent

@@ -25,6 +25,10 @@ type Bucket struct {
 	Pending []Claim `json:"pending,omitempty"`
 	// Halt says why nothing is written or deleted, or is empty.
 	Halt string `json:"halt,omitempty"`
+	// Temporary means that the halt ends when the held claim is found again.
+	Temporary bool `json:"temporary,omitempty" since:"6"`
+	// SweepAfterMillis is the clock up to which a restore has paused the sweep.
+	SweepAfterMillis int64 `json:"sweep-after-ms,omitempty" since:"6"`
 	// ClockMillis is the time for which the cluster has held claims. It never goes back.
 	ClockMillis int64 `json:"clock-ms,omitempty"`
 	// IntervalMillis and Streams are settings of the node that wrote Held.
@@ -33,7 +37,7 @@ type Bucket struct {
 	// Members have reported their settings.
 	Members []BucketMember `json:"members,omitempty"`
 	// Findings are those of the last sweep (the pass that checks and deletes objects), at most
-	// FindingsMax.
+	// FindingsMax. From Release05 on, those of a stream are in its Stored instead.
 	Findings []SweepFinding `json:"findings,omitempty"`
 
 	pattern *regexp.Regexp // Streams, compiled
@@ -241,10 +245,11 @@ func (c *HoldClaim) apply(e *edit) []Outcome {
 	})
 }
 
-// HaltBucket stops all writes and deletions until ResumeBucket.
+// HaltBucket stops all writes and deletions until ResumeBucket, or LiftBucketHalt if it is temporary.
 type HaltBucket struct {
-	Ref BucketRef `json:"ref"`
-	Why string    `json:"why"`
+	Ref       BucketRef `json:"ref"`
+	Why       string    `json:"why"`
+	Temporary bool      `json:"temporary,omitempty" since:"6"`
 }
 
 func (*HaltBucket) kind() string { return "bucket.halt" }
@@ -252,15 +257,56 @@ func (*HaltBucket) kind() string { return "bucket.halt" }
 func (c *HaltBucket) apply(e *edit) []Outcome {
 	return e.changeClaims(c.Ref, false, func(b *Bucket) *Refusal {
 		b.Halt = c.Why
+		b.Temporary = c.Temporary
 		return nil
 	})
 }
 
 // haltAfterRecovery halts because the catalog may have lost changes that the bucket reflects.
 func (e *edit) haltAfterRecovery(node protocol.NodeID) {
-	if e.bucket != nil && e.bucket.Halt == "" {
-		(&HaltBucket{e.bucket.Ref(), fmt.Sprintf("the cluster was recovered from %s, so the bucket may hold more than the cluster knows", node)}).apply(e)
+	if e.bucket == nil {
+		return
 	}
+	if e.bucket.Temporary {
+		(&LiftBucketHalt{e.bucket.Ref()}).apply(e)
+	}
+	if e.bucket.Halt == "" {
+		why := fmt.Sprintf("the cluster was recovered from %s, so the bucket may hold more than the cluster knows", node)
+		(&HaltBucket{Ref: e.bucket.Ref(), Why: why}).apply(e)
+	}
+}
+
+// LiftBucketHalt ends a temporary halt, because the held claim is back and has no rival.
+type LiftBucketHalt struct {
+	Ref BucketRef `json:"ref"`
+}
+
+func (*LiftBucketHalt) kind() string { return "bucket.lift" }
+
+func (c *LiftBucketHalt) apply(e *edit) []Outcome {
+	return e.changeClaims(c.Ref, true, func(b *Bucket) *Refusal {
+		if !b.Temporary {
+			return refuse(ErrUnsafe, "only a resume ends this halt")
+		}
+		b.Halt = ""
+		b.Temporary = false
+		return nil
+	})
+}
+
+// PauseSweep keeps all objects for a while, because a restore reads them.
+type PauseSweep struct {
+	Cluster string `json:"cluster"`
+	Millis  int64  `json:"ms"`
+}
+
+func (*PauseSweep) kind() string { return "bucket.pause" }
+
+func (c *PauseSweep) apply(e *edit) []Outcome {
+	return e.changeBucket(c.Cluster, func(b *Bucket) *Refusal {
+		b.SweepAfterMillis = max(b.SweepAfterMillis, b.ClockMillis+c.Millis)
+		return nil
+	})
 }
 
 // ResumeBucket ends a halt.
@@ -280,6 +326,7 @@ func (c *ResumeBucket) apply(e *edit) []Outcome {
 		b.Held = Claim{Serial: max(c.Serial, b.Newest().Serial) + 1}
 		b.Pending = nil
 		b.Halt = ""
+		b.Temporary = false
 		b.Findings = nil
 		b.ClockMillis = max(b.ClockMillis, c.ClockMillis)
 		return nil

@@ -351,6 +351,9 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	}
 	s.Name, s.Preferred, s.Target = name, s.place(), ""
 	s.Epoch, s.Leader = s.Epoch+1, Leader{}
+	if e.Agreed() >= Release05 {
+		s.Stored.RestorePoint.Sum = 0 // its leader writes a new one, which tells a restore that the stream is back
+	}
 	e.PoliciesOf(s.VHost).Govern(&s)
 	s.Replicas = slices.Clone(s.Replicas)
 	for at, r := range s.Replicas {

@@ -8,13 +8,13 @@ import (
 
 // Stored says what the bucket (tiered storage) holds of a stream. It is zero if the stream is not saved.
 //
-// Invariants: First ≤ Next. The bucket's parts, the objects with the stream's chunks, have every
-// offset between them. No log start passes Next.
+// Invariants: First ≤ Next. The bucket's parts, the objects with the stream's chunks, have had every
+// offset between them, and Damaged says what they lack now. No log start passes Next.
 type Stored struct {
 	// Since is the epoch in which saving began or was last resumed. First and Next never decrease
 	// while Since stays the same.
 	Since chunk.Epoch `json:"since"`
-	// First is where the stream begins. Its limits and trims raise it.
+	// First is where the stream begins. Only its limits and trims raise it.
 	First chunk.Offset `json:"first,omitempty"`
 	// Next is where the parts end, and Digest the log's running digest there.
 	Next   chunk.Offset `json:"next,omitempty"`
@@ -25,6 +25,8 @@ type Stored struct {
 	RestorePoint SavedRestorePoint `json:"cut,omitzero"`
 	// Halt says why the stream's objects are neither written nor deleted, or is empty.
 	Halt string `json:"halt,omitempty"`
+	// Damaged is nil while the objects are in order. Use Damage and SetDamage.
+	Damaged *BucketDamage `json:"damage,omitempty" since:"6"`
 }
 
 // Totals count messages, and their bytes as max-bytes counts them.

@@ -28,17 +28,20 @@ type Saved struct {
 	First, Next Mark
 	// RestBytes are known to follow Next.
 	RestBytes uint64
-	// Firm means that the log may drop what the parts hold: saving is not halted, no object is
-	// known to be bad, and the cluster has recently checked that it is the only writer.
+	// Firm means that the log may drop what the parts hold: saving is not halted, and the cluster
+	// has recently checked that it is the only writer.
 	Firm bool
+	// LacksBelow is the end of the newest range that the parts lack. A log that starts earlier drops
+	// nothing, because it may have the last copy.
+	LacksBelow chunk.Offset
 }
 
-// LocalFloor returns the offset below which the local limits may delete from the disk. next follows
+// LocalFloor returns the offset below which the local limits may delete from a log. next follows
 // the last committed message. That message stays, so finding the stream's end needs no request to the
 // bucket. LocalFloor returns 0 until the catalog has recorded the expired messages, because their
 // totals are counted from the local segments.
-func (s *Saved) LocalFloor(next, expired chunk.Offset) chunk.Offset {
-	if !s.Firm || next == 0 || expired > s.First.Offset {
+func (s *Saved) LocalFloor(start, next, expired chunk.Offset) chunk.Offset {
+	if !s.Firm || start < s.LacksBelow || next == 0 || expired > s.First.Offset {
 		return 0
 	}
 	return min(s.Next.Offset, next-1)

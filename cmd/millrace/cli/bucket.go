@@ -46,7 +46,7 @@ func bucketStatus(t *terminal.Terminal) *cobra.Command {
 		Use: "status", Short: "show what the bucket holds of each stream", Args: command.Arguments(0, 0),
 		Long: `Shows each stream's messages in the bucket. HISTORY counts those that have left the disks. UNSAVED is the age
 of the oldest change that the bucket lacks. The figures come from the nodes, and cost no request to the bucket.
-The exit code is 8 if saving is halted, or a stream is late, damaged or without its leader.`,
+The exit code is 8 if saving is halted, bucket.streams matches nothing, or a stream is late, damaged or without its leader.`,
 		Example: command.Examples("millrace bucket status", "", "millrace bucket status --watch", ""),
 	}
 	q.addFlags(cmd, t)
@@ -70,7 +70,9 @@ The exit code is 8 if saving is halted, or a stream is late, damaged or without 
 		case err != nil:
 			return err
 		case status.Halt != "":
-			return terminal.Fail(terminal.Degraded, "saving is halted: %s", status.Halt).Suggest("millrace bucket resume")
+			return terminal.Fail(terminal.Degraded, "saving is halted: %s", status.Halt).Suggest("check bucket.url and its mount", "millrace bucket resume")
+		case status.Unmatched != "":
+			return terminal.Fail(terminal.Degraded, "%s", status.Unmatched)
 		case troubled > 0:
 			return terminal.Fail(terminal.Degraded, "the bucket may lack messages of %s", output.Plural(troubled, "stream")).Suggest("millrace status")
 		}
@@ -121,10 +123,10 @@ func bucketVerify(t *terminal.Terminal) *cobra.Command {
 	var read bool
 	cmd := &cobra.Command{
 		Use: "verify [STREAM]", Short: "find gaps and damage in the bucket", Args: command.Arguments(0, 1),
-		Long: `Lists the objects of one stream or of all, and finds those that are missing, cut, archived or foreign.
+		Long: `Lists the objects of one stream or of all, and finds those that are missing, truncated or foreign.
 With --read a node also downloads every object, and checks its bytes. No object is changed.
-A stream with a fault keeps its messages on disk. A damaged part also halts its saving until bucket resume.
-The exit code is 8 if something is missing or damaged.`,
+Saving goes on, and the disks keep the messages that the bucket lacks until bucket resume uploads them.
+The exit code is 8 if something is missing, damaged or unreadable.`,
 		Example: command.Examples("millrace bucket verify", "", "millrace bucket verify orders --read", ""),
 	}
 	q.addFlags(cmd, t)
@@ -139,24 +141,27 @@ The exit code is 8 if something is missing or damaged.`,
 			return err
 		}
 		var text strings.Builder
-		faults, remedy := 0, "millrace bucket resume"
+		var remedies []string // one for each fault
 		for _, f := range v.Findings {
 			text.WriteString(terminal.Sprintf("%s: %s\n", cmp.Or(f.Stream, "bucket"), f.Text))
-			if !f.Foreign {
-				faults++
-			}
-			if f.Damaged != "" {
-				remedy = "millrace bucket resume --read"
+			switch {
+			case f.Unreadable:
+				remedies = append(remedies, "make the listed objects readable in the store; nothing else is needed for them")
+			case f.Damaged != "" && f.Stream == "": // only a stream has a record of its corrupt objects
+				remedies = append(remedies, "millrace bucket resume --read")
+			case !f.Foreign:
+				remedies = append(remedies, "millrace bucket resume")
 			}
 		}
 		fmt.Fprintf(&text, "checked the keys of %s", output.Plural(v.Streams, "stream"))
 		if read {
 			fmt.Fprintf(&text, ", and read %s (%s)", output.Plural(v.Objects, "object"), output.Size(uint64(v.Bytes)))
 		}
-		if err := printText(&q.apiCall, v, text.String()+"\n"); err != nil || faults == 0 {
+		if err := printText(&q.apiCall, v, text.String()+"\n"); err != nil || len(remedies) == 0 {
 			return err
 		}
-		return terminal.Fail(terminal.Degraded, "the bucket has %s", output.Plural(faults, "fault")).Suggest(remedy)
+		return terminal.Fail(terminal.Degraded, "the bucket has %s", output.Plural(len(remedies), "fault")).
+			Suggest(slices.Compact(slices.Sorted(slices.Values(remedies)))...)
 	}
 	return cmd
 }

@@ -46,27 +46,32 @@ func printText(q *apiCall, value any, text string) error {
 
 func bucketResume(t *terminal.Terminal) *cobra.Command {
 	var q bucketChange
-	var read bool
+	var read, acceptLoss bool
 	cmd := &cobra.Command{
 		Use: "resume", Short: "go on saving after a halt, or after objects were lost", Args: command.Arguments(0, 0),
 		Long: `Compares the bucket with the streams. The nodes upload again what they still have and the bucket lacks.
 Objects that don't fit the streams move to aside/ in the cluster's folder, where nothing deletes them.
-So does the history before a gap that can't be filled. The command lists this, and asks.
+The command lists this, and asks.
+
+Readers and restores stop at offsets that neither the bucket nor a node has, and the exit code is then 8.
+With --accept-loss they skip those offsets until the objects are back. Nothing is deleted either way.
 
 After a halt of the whole cluster, it first watches the claims for three intervals. It refuses while
-another cluster writes them. An interrupted run can be repeated.`,
+another cluster writes them, and if the folder has neither a claim nor the history.
+An interrupted run can be repeated.`,
 		Example: command.Examples("millrace bucket resume --dry-run", "", "millrace bucket resume", "", "millrace bucket resume --read", "also replace damaged objects"),
 	}
 	q.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, 90*time.Minute)
 	cmd.Flags().BoolVar(&read, "read", false, "first download every object, to find those with damaged bytes")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "let readers and restores skip the offsets that are missing now")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		status, err := fetchBucket(cmd, &q.apiCall)
 		if err != nil {
 			return err
 		}
-		request := bucket.Resume{DryRun: q.dry || !q.yes}
-		if read || slices.ContainsFunc(status.Streams, func(s bucket.StreamStatus) bool { return strings.Contains(s.Reason, saving.DamageHalt) }) {
+		request := bucket.Resume{DryRun: q.dry || !q.yes, AcceptLoss: acceptLoss}
+		if read {
 			if request.Damaged, err = damagedKeys(cmd, &q.apiCall); err != nil {
 				return err
 			}
@@ -94,12 +99,15 @@ another cluster writes them. An interrupted run can be repeated.`,
 		summary := "saving goes on\n"
 		if !resumed.Halted && len(resumed.Changes) == 0 {
 			summary = "nothing is halted, and the bucket fits the streams\n"
-		} else if q.dry && len(request.Damaged) > 0 {
-			summary = "no object was changed; streams with damaged parts are halted until the resume\n"
 		} else if q.dry {
 			summary = "nothing was changed\n"
 		}
-		return printText(&q.apiCall, resumed, changesText(resumed.Changes)+rescueText(status, resumed.Changes)+summary)
+		err = printText(&q.apiCall, resumed, changesText(resumed.Changes)+rescueText(status, resumed.Changes)+summary)
+		if err != nil || !slices.ContainsFunc(resumed.Changes, func(c saving.Change) bool { return len(c.Missing) > 0 }) {
+			return err
+		}
+		return terminal.Fail(terminal.Degraded, "readers and restores stop at the missing offsets").
+			Suggest("put the objects back if you can", "millrace bucket resume --accept-loss    lets them skip what stays missing")
 	}
 	return cmd
 }
@@ -124,6 +132,12 @@ func changesText(changes []saving.Change) string {
 		for _, r := range c.GivesUp {
 			steps = append(steps, "gives up the saved "+r.String())
 		}
+		for _, r := range c.Missing {
+			steps = append(steps, "lacks "+r.String()+", which no node has")
+		}
+		for _, r := range c.Lost {
+			steps = append(steps, "accepts "+r.String()+" as lost")
+		}
 		if c.Again.Next > 0 {
 			steps = append(steps, "uploads "+c.Again.String()+" again")
 		}
@@ -145,7 +159,7 @@ func changesText(changes []saving.Change) string {
 }
 
 // rescueText says how to get back the messages that `bucket resume` gives up because the bucket
-// has a gap or contradicts the log.
+// contradicts the log.
 func rescueText(status *bucket.Status, changes []saving.Change) (text string) {
 	for _, c := range changes {
 		if len(c.GivesUp) > 0 {

@@ -168,9 +168,9 @@ func TestSaving_damagedObjects(t *testing.T) {
 	s.run(0, "bucket verify", "notes.txt")
 	s.run(8, "bucket verify orders --read", layout.Range{First: part.First, Next: part.Next}.String(), "damaged")
 	s.run(2, "bucket resume --read", "moves 1 object aside")
-	halted := rig.AwaitProblem(t, s.Node, "bucket_halted")
-	halted.Run("bucket resume --yes", "again") // it reads the objects by itself
-	halted.Ends()
+	corrupt := rig.AwaitProblem(t, s.Node, "bucket_damaged")
+	corrupt.Run("bucket resume --yes", "again") // the cluster remembers the part
+	corrupt.Ends()
 	s.wantSaved("orders", orders)
 	s.run(0, "bucket verify --read")
 

@@ -36,9 +36,10 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 			"saving":    func(t *testing.T, s testStore) { savesEverything(t, s.Config) },
 			"history":   func(t *testing.T, s testStore) { servesHistory(t, s.Config, 1000) },
 			"leaders":   func(t *testing.T, s testStore) { outlastsLeaders(t, s, 1) },
-			"outage":    func(t *testing.T, s testStore) { outlastsTheBucket(t, behindSwitch(t, s.Config)) },
+			"outage":    func(t *testing.T, s testStore) { outlastsTheBucket(t, behindSwitch(t, s.Config, 1<<40)) },
 			"disasters": func(t *testing.T, s testStore) { restoresAfterDisasters(t, s.Config, 3) },
 			"until":     func(t *testing.T, s testStore) { restoresAnEarlierTime(t, s.Config) },
+			"verify":    verifiesSlowly,
 			"copy":      copiesChangeNothing,
 			"limits":    limitsHistory,
 			"features":  otherFeaturesHaveHistory,
@@ -75,6 +76,21 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 	}
 	if want := int64(len(large) + 1099); size != want {
 		t.Errorf("the list has %d bytes, want %d", size, want)
+	}
+}
+
+// verifiesSlowly takes several pages, each of which continues the store's list after a key.
+func verifiesSlowly(t *testing.T, store testStore) {
+	s := startSaver(t, store.Config)
+	s.create("orders")
+	s.fill("orders", 10)
+	s.Node.AddArgs("--bucket-endpoint", behindSwitch(t, store.Config, 100<<10).Endpoint)
+	s.Restart(func() { s.Node.Stop() })
+	began := time.Now()
+	s.run(0, "bucket verify orders --read", fmt.Sprintf("and read %d objects", len(s.keys(s.folderName()[1:]+"/cuts/"))+len(s.keys(s.folderName()[1:]+"/parts/"))))
+	s.run(0, "bucket verify --read")
+	if took := time.Since(began); took < 30*time.Second {
+		t.Errorf("both runs have taken %v, which is too short for several pages", took)
 	}
 }
 
@@ -120,7 +136,7 @@ func startSeaweedFS(t *testing.T) (plain, secure objects.Config) {
 }
 
 // behindSwitch reaches a store through a relay on loopback, which a test can stop without disturbing the others.
-func behindSwitch(t *testing.T, config objects.Config) testStore {
+func behindSwitch(t *testing.T, config objects.Config, bytesPerSecond int64) testStore {
 	endpoint, err := url.Parse(config.Endpoint)
 	harness.Must(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -134,6 +150,7 @@ func behindSwitch(t *testing.T, config objects.Config) testStore {
 			if err != nil || stopped.Load() {
 				return
 			}
+			time.Sleep(time.Duration(n) * time.Second / time.Duration(bytesPerSecond))
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return
 			}

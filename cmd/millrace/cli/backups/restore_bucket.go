@@ -143,11 +143,15 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	if len(query.Begun) > 0 {
 		r.note("the restore of %s is not finished, so this run continues it with the same state", source)
 	}
+	held := source.Cluster == cluster.BucketFolder && r.holdSweep(ctx)
 	state, err := source.State(ctx, query)
 	if isDamage(err) && flags.Stream == 0 {
 		return terminal.Explain(err).Suggest("--skip-damaged    restores the streams with earlier definitions, if there are any")
 	} else if err != nil {
 		return remote.BucketProblem(source, err)
+	}
+	if !held && !source.Aside {
+		r.noteExpiry(state)
 	}
 	if flags.Stream != 0 {
 		r.chosen.vhost = state.Streams[0].VHost
