@@ -32,6 +32,7 @@ type snapshot struct {
 	Bucket *Bucket            `json:"bucket,omitempty" since:"5"`
 
 	Balancing Balancing `json:"balancing,omitzero" since:"5"`
+	Founded   int       `json:"founded,omitempty" since:"6"`
 
 	Events      []*Event                           `json:"events,omitempty" since:"5"`
 	EventsSince [len(EventClasses)]chunk.Timestamp `json:"events-since,omitzero" since:"5"`
@@ -65,6 +66,7 @@ func (s *State) snapshot() *snapshot {
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
 		Balancing:   s.balancing,
+		Founded:     s.founded,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
@@ -109,7 +111,7 @@ func Restore(b []byte) (*State, error) {
 }
 
 func (shot *snapshot) state() (*State, error) {
-	e := &edit{State: State{agreed: shot.Format, version: shot.Version, gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing}}
+	e := &edit{State: State{agreed: shot.Format, founded: shot.Founded, version: shot.Version, gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing}}
 	if shot.Bucket != nil && shot.Bucket.compile() != nil {
 		return nil, fmt.Errorf("%w: snapshot: the bucket has a bad pattern", ErrMalformed)
 	}

@@ -21,6 +21,8 @@ type State struct {
 	// agreed is the metadata version in use. Read it with Agreed, because it is not
 	// maintained below Release02.
 	agreed int
+	// founded is the version that the cluster began with; see Founded.
+	founded int
 
 	vhosts      tree[string, *VHost]
 	users       tree[string, *User]

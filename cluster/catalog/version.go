@@ -97,6 +97,10 @@ func parseRelease(release string) (number []int, ok bool) {
 // its version.
 func (s *State) Agreed() int { return max(s.agreed, Release01) }
 
+// Founded returns the version that the cluster began with, or 0 if that is older than Release05. A new
+// default that could surprise running applications depends on it.
+func (s *State) Founded() int { return s.founded }
+
 // common returns the newest version that all members know, whether they are up
 // or not, and a member that knows no newer one.
 func (s *State) common() (version int, oldest Node) {
@@ -186,6 +190,9 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	e.agreed = max(e.agreed, c.To)
 	if e.nodes.len() == 0 && c.To >= Release04 { // a new cluster's first node raises the version before it is listed
 		e.balancing.ByDefault = true
+	}
+	if e.nodes.len() == 0 && c.To >= Release05 {
+		e.founded = c.To
 	}
 	e.unbindDeleted()
 	e.inheritCopies()

@@ -125,3 +125,15 @@ func TestCommand_version(t *testing.T) {
 		t.Errorf("by its value: %d", got)
 	}
 }
+
+func TestFounded_isSetOnlyInANewCluster(t *testing.T) {
+	for from, want := range map[int]int{Release01: 0, Release04: 0, Release05: Release05} {
+		w := newWorld(t)
+		w.ok(&RaiseVersion{To: from})
+		w.ok(&PutNode{ID: "n1", Disk: "d", Version: ReleaseOf(Version)})
+		w.ok(&RaiseVersion{To: Version})
+		if restored, err := Restore(w.state.Encode()); err != nil || restored.Founded() != want {
+			t.Errorf("a cluster of %s does not count as founded with version %d: %v", ReleaseOf(from), want, err)
+		}
+	}
+}
