@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/pace"
@@ -43,6 +44,7 @@ type Broker struct {
 	losses         pace.Limiter  // rate-limits the log entries about lost messages
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	sharedBytes    atomic.Int64  // memory kept for chunks that clients get in pieces; see sharedPart
+	cursorMemory   cursor.Memory
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	obstacles      atomic.Pointer[Obstacles]

@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -162,15 +164,13 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 	}
 }
 
-// Deliveries counts what one consumer has sent before the writer moved on to the next.
-type Deliveries struct {
-	Messages, Chunks          uint64
-	FilterSent, FilterSkipped uint64 // chunks
-	Overtaken                 uint64
+// NewKeeper returns what runs the cursors of the connection's writer.
+func (c *Client) NewKeeper(w *socket.Writer) cursor.Keeper {
+	return cursor.Keeper{Budget: c.config.Memory, Memory: &c.broker.cursorMemory, Account: c.account, Admit: w.Admit}
 }
 
 // CountDeliveries adds to the node's stats. Any goroutine may call it.
-func (c *Client) CountDeliveries(stream chunk.Incarnation, d Deliveries) {
+func (c *Client) CountDeliveries(stream chunk.Incarnation, d cursor.Counts) {
 	stats := &c.broker.stats
 	stats.delivered.Add(d.Messages)
 	stats.byStream.add(stream, d.Messages)

@@ -150,6 +150,9 @@ type Config struct {
 	// Credit [stream.credit] is the most chunks a subscription may be owed.
 	// Default and maximum 65,535.
 	Credit int
+	// Coalesce [stream.coalesce] says whether small chunks may share a Deliver frame: on, off, or
+	// auto, which is on unless the cluster was founded before 0.5. Default auto.
+	Coalesce string
 	// Log receives life cycle events, never a line per message. hclog's and
 	// slog's loggers both fit. Nil: nothing is logged.
 	Log Logger
@@ -211,6 +214,7 @@ func (config Config) withDefaults() Config {
 	fill(&config.RelayMemory, 64<<20)
 	fill(&config.Streams, 10_000)
 	fill(&config.Credit, creditMax)
+	fill(&config.Coalesce, "auto")
 	if config.LoopbackUsers == nil {
 		config.LoopbackUsers = []string{"guest"}
 	}

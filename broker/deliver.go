@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/wire"
 )
 
 const (
@@ -16,8 +16,6 @@ const (
 	turnBytes = 64 << 10
 	// skippedBytes is what a chunk counts as if the filter skips it, since reading it took time too.
 	skippedBytes = 1 << 10
-	// copiedBytesMax is the size up to which copying a chunk is cheaper than another I/O vector.
-	copiedBytesMax = 4 << 10
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
 	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
 	readersKept = 8
@@ -38,16 +36,20 @@ type deliverer struct {
 	groups      *groups
 	stats       *counters
 	roundBytes  int
+	roundLeft   int // of roundBytes, before the present turn
 	memory      *admission.Budget
 	sharedBytes *atomic.Int64                    // of the node; see sharedPart
 	admit       func(shared any, bytes int) bool // reserves the memory for a large delivery
+	warn        func(message string, pairs ...any)
+	cursors     cursor.Keeper
+	view        segstore.View // the chunk in hand; a local variable would escape to the heap
 }
 
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
 // writer's round, the output of its next write. more is true if the round filled up before they
 // were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
-	for taken, most := 0, d.socket.RoundBytes(d.roundBytes); taken < most && !d.socket.Full(); {
+	for d.roundLeft = d.socket.RoundBytes(d.roundBytes); d.roundLeft > 0 && !d.socket.Full(); {
 		sub, credit, seen := d.out.next()
 		if sub == nil {
 			d.socket.Release() // the subscription that waited may have ended
@@ -61,86 +63,145 @@ func (d *deliverer) deliver() (more bool, err error) {
 			d.out.favour(sub)
 			return false, nil
 		}
-		taken += n
+		d.roundLeft -= n
 	}
 	return true, nil
+}
+
+// turnEnd says how a subscription's turn has ended.
+type turnEnd struct {
+	bytes    int   // the work that it was
+	atEnd    bool  // no chunk is available
+	caughtUp bool  // the reader has passed the commit
+	broken   error // of the log
 }
 
 // serve gives one subscription its turn. It returns only errors of the socket. An error of the log
 // ends just this subscription.
 func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
-	used, skipped, atEnd, caughtUp := 0, 0, false, false
-	broken := d.prepare(sub)
+	f := framer{
+		socket: d.socket, stats: d.stats, sub: sub, credit: credit,
+		version2: d.handshake.deliverV2.Load(), unshared: d.handshake.unshared.Load(),
+	}
+	if sub.coalesces {
+		f.messagesMax = sub.rate.frameMessages(credit, time.Now())
+	}
+	end := turnEnd{atEnd: true, broken: d.prepare(sub)}
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
 	stale := sub.member != nil && d.groups.isStale()
-	if stale || broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub) {
-		credit, atEnd = 0, true
-	}
-	for most := d.socket.RoundBytes(turnBytes); used < credit && bytes < most && !d.socket.Full(); {
-		commit, _ := sub.relay.Committed()
-		expected := reader.Offset()
-		view, ok, failure := d.next(reader, commit)
-		if errors.Is(failure, segstore.ErrNotAdmitted) {
-			break
-		}
-		if errors.Is(failure, segstore.ErrNotReady) {
-			atEnd = true // the reader's Wake queues it again
-			caughtUp = false
-			break
-		}
-		caughtUp = reader.CaughtUp(commit)
-		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
-			d.overtaken(sub, jumps, expected, view.Header.BaseOffset)
-		}
-		if failure != nil || !ok {
-			broken, atEnd = failure, true
-			break
-		}
-		skip := sub.filtered && !sub.matcher.Matches(view.Header.FilterAlgorithm, view.Filter())
-		sub.progress.pass(&view.Header, skip)
-		if skip {
-			view.Release()
-			skipped++
-			bytes += skippedBytes
-			continue
-		}
-		used++
-		bytes += wire.DeliverV2HeadSize + chunk.ClientHeaderLength + int(view.Header.DataLength)
-		if err = d.add(sub, view); err != nil {
-			break
-		}
-	}
-	if sub.filtered {
-		d.stats.filterSent.Add(uint64(used))
-		d.stats.filterSkipped.Add(uint64(skipped))
-	}
-	if !sub.start.Ahead { // a placeholder has read nothing
-		sub.readTo.Store(int64(reader.Offset()))
-	}
-	reader.KeepShared(d.sharedBytes, d.memory.Max()/sharedPart)
-	if used == credit || d.socket.Tight() || d.uses.subscriptionCount() > readersKept {
+	switch {
+	case stale || end.broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub):
 		reader.Rest()
+	case sub.filter.Exact():
+		end, err = d.sendMatches(sub, &f)
+	default:
+		end, err = d.sendChunks(sub, &f)
 	}
 	switch {
-	case d.out.served(sub, used, seen, atEnd, caughtUp):
+	case d.out.served(sub, credit-f.credit, seen, end.atEnd, end.caughtUp):
 		reader.Close()
-	case broken != nil:
-		d.uses.fail(sub, broken)
+	case end.broken != nil:
+		d.uses.fail(sub, end.broken)
 	case stale && !d.groups.isStale():
 		// The node regained contact with the cluster during this turn. A subscription can't be resumed while its turn
 		// runs, so resume it now.
 		d.out.resume(sub)
 	}
-	return bytes, err
+	return end.bytes, err
 }
 
-// next returns the next chunk, or the next part of it for a client that can't read it whole.
-func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.View, bool, error) {
-	reader.Admit = d.admit
-	if d.handshake.unshared.Load() {
-		return reader.NextUnshared(commit)
+// sendChunks is the turn of a subscription without an expression.
+func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err error) {
+	reader, view := sub.reader, &d.view
+	commit, streamEnd := sub.relay.Committed()
+	var sent, skipped uint64
+	merged := false
+	for most := d.socket.RoundBytes(turnBytes); f.canSend() && end.bytes < most && !d.socket.Full() && err == nil; {
+		if !d.read(sub, f, commit, &end) {
+			break
+		}
+		h := &view.Header
+		if sub.filter.Skips(view) {
+			sub.progress.skip(h.Start(), h.Next())
+			view.Release()
+			f.finish()
+			skipped++
+			end.bytes += skippedBytes
+			continue
+		}
+		// The stream's last chunk keeps its own frame, because applications know the end by that chunk's id.
+		merges := int(h.Records) < f.messagesMax && h.Next() < streamEnd && !reader.InShared() && mergeable(view)
+		whole := run{stored: h, first: h.BaseOffset, entries: h.Entries, records: h.Records, data: view.Data}
+		extended := merges && f.extend(&whole)
+		if !extended && f.credit == 0 {
+			reader.Unread(h)
+			view.Release()
+			end.caughtUp = false
+			break
+		}
+		sub.progress.deliver(h.BaseOffset, h.Next())
+		sent++
+		end.bytes += frameOverhead + int(h.DataLength)
+		switch {
+		case extended:
+			merged = true
+			view.Release()
+		case merges:
+			f.begin(&whole)
+			view.Release()
+		default:
+			err = f.sendStored(view)
+		}
 	}
-	return reader.Next(commit)
+	f.finish()
+	if sub.filter.HasValues() {
+		d.stats.filterSent.Add(sent)
+		d.stats.filterSkipped.Add(skipped)
+	}
+	// The write of a full round may block. Coalescing fills rounds with little credit, and read-ahead is not counted.
+	mayBlock := merged && end.bytes >= d.roundLeft
+	d.pause(sub, f.credit == 0 || mayBlock)
+	return end, err
+}
+
+// read puts the next chunk into d.view, or the next part of it for a client that can't read it whole. If
+// there is none, it records why.
+func (d *deliverer) read(sub *subscription, f *framer, commit chunk.LSN, end *turnEnd) (ok bool) {
+	reader := sub.reader
+	expected := reader.Offset()
+	reader.Admit = d.admit
+	var err error
+	switch {
+	case f.credit == 0: // only a small chunk can extend the last frame
+		reader.Admit = func(any, int) bool { return false }
+		d.view, ok, err = reader.Next(commit)
+	case f.unshared:
+		d.view, ok, err = reader.NextUnshared(commit)
+	default:
+		d.view, ok, err = reader.Next(commit)
+	}
+	if errors.Is(err, segstore.ErrNotAdmitted) || errors.Is(err, segstore.ErrNotReady) {
+		end.atEnd = errors.Is(err, segstore.ErrNotReady) // the reader's Wake queues it again
+		end.caughtUp = false
+		return false
+	}
+	end.atEnd = !ok
+	end.caughtUp = reader.CaughtUp(commit)
+	end.broken = err
+	if jumps := reader.Jumps(); jumps != sub.jumps && ok {
+		d.overtaken(sub, jumps-sub.jumps, expected, d.view.Header.BaseOffset)
+	}
+	return ok
+}
+
+// pause bounds what a subscription's reader keeps until its next turn. long means that this depends on the client.
+func (d *deliverer) pause(sub *subscription, long bool) {
+	d.view = segstore.View{}
+	sub.readTo.Store(int64(sub.reader.Offset()))
+	sub.reader.KeepShared(d.sharedBytes, d.memory.Max()/sharedPart)
+	if long || d.socket.Tight() || d.uses.subscriptionCount() > readersKept {
+		sub.reader.Rest()
+	}
 }
 
 // prepare readies a subscription's reader for its turn. The reader is a placeholder while the
@@ -150,6 +211,7 @@ func (d *deliverer) prepare(sub *subscription) error {
 	if wake == nil {
 		wake = func() { d.out.advanced(sub.use) }
 		sub.reader.Wake = wake
+		sub.cursor = nil
 		_, sub.firstEnd = sub.relay.Committed()
 	}
 	if !sub.start.Ahead {
@@ -182,54 +244,13 @@ func (d *deliverer) awaitsLastChunk(sub *subscription) bool {
 // overtaken records that retention deleted messages before the subscription read them. It goes on
 // at the first remaining chunk. As with RabbitMQ, the client sees only a jump in the offsets.
 func (d *deliverer) overtaken(sub *subscription, jumps uint64, from, to chunk.Offset) {
-	d.stats.overtaken.Add(jumps - sub.jumps)
-	sub.jumps = jumps
+	d.stats.overtaken.Add(jumps)
+	sub.jumps += jumps
 	if now := time.Now(); now.Sub(sub.loggedAt) >= overtakenEvery {
 		sub.loggedAt = now
 		sub.log.Info("retention has overtaken a subscription, which goes on at the first message",
 			"stream", sub.use.stream.Name, "subscription", sub.id, "from", from, "to", to)
 	}
-}
-
-// add appends a Deliver frame with the chunk's bytes as they are stored. The frame may exceed the
-// negotiated limit: clients accept it, as they do from RabbitMQ.
-func (d *deliverer) add(sub *subscription, view segstore.View) error {
-	h := &view.Header
-	sub.consumed.Add(uint64(h.Records))
-	sub.last.Store(int64(h.Next()) - 1)
-	d.stats.delivered.Add(uint64(h.Records))
-	d.stats.byStream.add(sub.use.stream.Incarnation, uint64(h.Records))
-	d.stats.deliveredChunks.Add(1)
-	size := chunk.ClientHeaderLength + int(h.DataLength)
-	if d.handshake.deliverV2.Load() {
-		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.committedChunk(h)), size)
-	} else {
-		d.socket.Buf = wire.AppendDeliverV1(d.socket.Buf, sub.id, size)
-	}
-	if file, position, length, ok := view.Section(); ok {
-		defer view.Release()
-		if err := d.socket.Flush(); err != nil {
-			return err
-		}
-		return d.socket.SendFile(file, position, length)
-	}
-	header, data := view.Delivery()
-	d.socket.Buf = append(d.socket.Buf, header...)
-	switch {
-	case d.socket.Reserved() && len(data) > admission.TightBytes:
-		defer view.Release()
-		if err := d.socket.Send(data); err != nil {
-			return err
-		}
-		return d.socket.Flush()
-	// Without a copy, the whole block or chunk that contains the data would stay in memory.
-	case len(data) <= copiedBytesMax, d.handshake.unshared.Load(), d.socket.Tight():
-		d.socket.Buf = append(d.socket.Buf, data...)
-		view.Release()
-	default:
-		d.socket.referTo(data, &view)
-	}
-	return nil
 }
 
 // committedChunk returns the base offset of the last committed chunk with messages, as far as this

@@ -20,6 +20,8 @@
 //
 // service.go decides whether this node can serve a stream, and sendaway.go tells the clients if not.
 //
+// coalesce.go decides when small chunks share a frame, and deliver_matches.go serves filter expressions.
+//
 // Package route finds the replica that carries out a command, on this node or on another. Package
 // socket moves bytes to and from a client. Packages admission and logins set the limits on clients.
 //

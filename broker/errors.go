@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -66,6 +67,7 @@ var codes = []struct {
 	{catalog.ErrGroupDiffers, wire.CodePreconditionFailed},
 	{errPartitions, wire.CodePreconditionFailed},
 	{errNameMissing, wire.CodePreconditionFailed},
+	{cursor.ErrFilter, wire.CodePreconditionFailed},
 	{errArguments, wire.CodePreconditionFailed},
 	{admission.ErrStreamsFull, wire.CodePreconditionFailed},
 	{admission.ErrQuota, wire.CodePreconditionFailed},

@@ -41,6 +41,9 @@ func (s *session) peerProperties(q *wire.PeerProperties) error {
 	if s.handshake.extended {
 		all := properties.Map()
 		all[wire.PropertyExtensions] = "true"
+		if s.broker.directory.View().Agreed() >= catalog.Release05 {
+			all[wire.PropertyExpressions] = "true"
+		}
 		properties = wire.PropertiesFrom(all)
 	}
 	s.out.answer(&wire.PeerPropertiesResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: properties})

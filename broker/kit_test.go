@@ -121,6 +121,7 @@ func guardOf(config broker.Config, directory broker.Directory, verifier *tokens.
 type peer struct {
 	*client.Raw
 	t           testing.TB
+	platform    string // that it names in the handshake, if any
 	correlation uint32
 	skip        map[wire.Key]bool // what ask passes over
 	skipped     []wire.Command
@@ -170,7 +171,11 @@ func (h *server) openAs(t testing.TB, user, password string, tune *wire.Tune) *p
 func (p *peer) advance(steps int, user, password string, tune *wire.Tune) {
 	p.t.Helper()
 	if steps > 0 {
-		p.ask(&wire.PeerProperties{Correlation: p.next(), Properties: wire.PropertiesOf("connection_name", "peer")})
+		properties := []string{"connection_name", "peer"}
+		if p.platform != "" {
+			properties = append(properties, "platform", p.platform)
+		}
+		p.ask(&wire.PeerProperties{Correlation: p.next(), Properties: wire.PropertiesOf(properties...)})
 	}
 	if steps > 1 {
 		p.ask(&wire.SaslHandshake{Correlation: p.next()})

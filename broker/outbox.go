@@ -176,9 +176,15 @@ func (o *outbox) take(w *writer) writerState {
 	o.mu.Lock()
 	state := writerState{starting: o.starting, heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
 	o.starting = nil
-	w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
+	// The writer keeps its buffer, which deliveries make large. If it always swapped, both would grow, and only one is counted.
 	if w.socket.Buf == nil {
 		w.socket.Buf = socket.TakeOutput()
+	}
+	if len(o.answers) > cap(w.socket.Buf) {
+		w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
+	} else {
+		w.socket.Buf = append(w.socket.Buf, o.answers...)
+		o.answers = o.answers[:0]
 	}
 	w.outcomes, o.outcomes = o.outcomes, w.outcomes[:0]
 	o.untold = 0

@@ -39,23 +39,28 @@ func (p *progress) reset(start chunk.Offset, known bool) {
 	p.credited = false
 }
 
-// pass records a chunk that is about to be delivered or skipped.
-func (p *progress) pass(h *chunk.Header, skipped bool) {
+// skip records that the filter has skipped a range of offsets.
+func (p *progress) skip(from, to chunk.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.known || h.Start() > p.at.ReadTo { // the filter has not seen the chunks before it
-		p.at.Scan.From = h.Start()
+	if !p.known || from > p.at.ReadTo { // the filter has not seen the messages before it
+		p.at.Scan.From = from
 	}
 	p.known = true
-	p.at.ReadTo = h.Next()
-	if skipped {
-		p.at.Scan.To = h.Next()
-		return
-	}
-	p.at.Scan = tracking.Scan{From: h.BaseOffset + 1}
+	p.at.ReadTo = to
+	p.at.Scan.To = to
+}
+
+// deliver records a range of offsets that is about to be delivered.
+func (p *progress) deliver(from, to chunk.Offset) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.known = true
+	p.at.ReadTo = to
+	p.at.Scan = tracking.Scan{From: from + 1}
 	if !p.delivered {
 		p.delivered = true
-		p.at.Done = h.BaseOffset
+		p.at.Done = from
 	}
 }
 

@@ -118,6 +118,14 @@ func (o *outbox) remove(sub *subscription) *segstore.Reader {
 	if !o.detachLocked(sub) {
 		return nil
 	}
+	return sub.readerToCloseLocked()
+}
+
+// readerToCloseLocked returns nil if a cursor may have the reader, because the writer frees cursors between turns.
+func (sub *subscription) readerToCloseLocked() *segstore.Reader {
+	if sub.filter.Exact() {
+		return nil
+	}
 	return sub.reader
 }
 
@@ -219,7 +227,8 @@ func (o *outbox) deactivate(sub *subscription, notice wire.Command) (unused *seg
 	if !o.dead {
 		o.answers = wire.Append(o.answers, notice)
 	}
-	unused, sub.reader = sub.reader, nil
+	unused = sub.readerToCloseLocked()
+	sub.reader = nil
 	o.mu.Unlock()
 	wait.Signal(o.wake)
 	return unused

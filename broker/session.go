@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -90,8 +91,8 @@ func (s *session) newWriter() *writer {
 	w.deliveries = deliverer{
 		socket: &w.socket, handshake: &s.handshake, uses: &s.uses, out: &s.out, groups: s.broker.groups, stats: stats,
 		roundBytes: s.config.DeliverBytes, sharedBytes: &s.broker.sharedBytes, memory: s.config.Memory,
+		admit: w.socket.Admit, cursors: s.NewKeeper(&w.socket.Writer), warn: s.Lost,
 	}
-	w.deliveries.admit = w.socket.Admit
 	return w
 }
 
@@ -213,7 +214,7 @@ func (s *session) respond(to wire.Key, correlation uint32, code wire.ResponseCod
 func (s *session) refuse(request wire.Command, err error) {
 	code := codeOf(err)
 	s.broker.stats.count(code)
-	if errors.Is(err, admission.ErrQuota) || errors.Is(err, admission.ErrStreamsFull) || errors.Is(err, catalog.ErrLimit) {
+	if errors.Is(err, admission.ErrQuota) || errors.Is(err, admission.ErrStreamsFull) || errors.Is(err, catalog.ErrLimit) || errors.Is(err, cursor.ErrFilter) {
 		s.broker.warn(s.conn.Peer, err, "connection", s.name)
 	}
 	if answer := wire.Refusal(request, code); answer != nil {

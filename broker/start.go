@@ -28,7 +28,9 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 			spec = segstore.Spec{Kind: segstore.First}
 		}
 	}
-	return s.streams.openReader(sub.relay, spec)
+	reader, start, err := s.streams.openReader(sub.relay, spec)
+	start.Requested = spec.Offset
+	return reader, start, err
 }
 
 // isAtStart asks the leader whether a reference has the value tracking.AtStart.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
@@ -21,14 +22,16 @@ type subscription struct {
 	use        *streamUse
 	relay      *route.Relay
 	properties map[string]string
-	matcher    chunk.Matcher
-	filtered   bool
+	filter     cursor.Filter
 	bytes      int     // the memory charged for it
 	member     *member // nil unless it is a single active consumer
 	timeline   int64   // the only one that it may read, or 0 for any
 	slot       slot
 	log        *connectionLog
 	staysUntil time.Time // the earliest time at which the node may send the consumer away
+
+	coalesces     bool
+	builtBytesMax int // bounds the frames that are built for it
 
 	// Guarded by outbox.mu; see schedule.go.
 	phase  phase
@@ -49,6 +52,10 @@ type subscription struct {
 	firstEnd chunk.Offset // the stream's committed end at the reader's first turn
 	jumps    uint64       // how many of the reader's skips over deleted messages are already counted
 	loggedAt time.Time    // when a jump was last logged
+
+	// Owned by the writer.
+	rate   creditRate
+	cursor *cursor.Cursor // takes reader over at its first turn, if the filter has an expression
 
 	readTo atomic.Int64 // the reader's offset after its last turn
 
@@ -131,6 +138,11 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 
 // openSubscription creates a subscription and registers it.
 func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subscription, error) {
+	view := s.broker.directory.View()
+	filter, err := filterOf(q.Properties, view)
+	if err != nil {
+		return nil, err
+	}
 	use, err := s.uses.reserve(q.Stream)
 	if err != nil {
 		return nil, err
@@ -138,9 +150,9 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	sub := &subscription{
 		id: q.SubscriptionID, use: use, relay: relay, properties: shownProperties(q.Properties),
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
+		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
 	}
-	sub.matcher, sub.filtered = matcherOf(q.Properties)
-	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len())
+	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len()) + filter.ExpressionBytes()
 	sub.last.Store(-1)
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
 		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active
@@ -166,7 +178,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	return sub, nil
 }
 
-// shownProperties returns the properties that operators see. It leaves out the filter values and the timeline.
+// shownProperties returns the properties that operators see. It leaves out the filter values and Millrace's own.
 func shownProperties(properties wire.Properties) map[string]string {
 	kept, size := map[string]string{}, 0
 	for key, value := range properties.All() {
@@ -174,7 +186,7 @@ func shownProperties(properties wire.Properties) map[string]string {
 		if size > shownBytesMax {
 			break
 		}
-		if !strings.HasPrefix(key, propertyFilter) && key != wire.PropertyTimeline {
+		if !strings.HasPrefix(key, propertyFilter) && key != wire.PropertyTimeline && key != wire.PropertyCoalesce {
 			kept[strings.Clone(key)] = strings.Clone(value)
 		}
 	}
@@ -206,22 +218,19 @@ func specOf(spec wire.OffsetSpec) segstore.Spec {
 	return segstore.Spec{Kind: segstore.Next}
 }
 
-// matcherOf reads a subscription's filter. Without filter values, the subscription is not filtered.
-func matcherOf(properties wire.Properties) (matcher chunk.Matcher, filtered bool) {
-	var values [][]byte
+// filterOf reads a subscription's filter.
+func filterOf(properties wire.Properties, view *catalog.State) (cursor.Filter, error) {
+	var values []string
 	unfiltered := false
 	for key, value := range properties.All() {
 		switch {
 		case strings.HasPrefix(key, propertyFilter):
-			values = append(values, []byte(value))
+			values = append(values, value)
 		case key == propertyUnmatched:
 			unfiltered = value == "true"
 		}
 	}
-	if len(values) == 0 {
-		return chunk.Matcher{}, false
-	}
-	return chunk.NewMatcher(values, unfiltered), true
+	return cursor.NewFilter(values, unfiltered, view)
 }
 
 // credit allows more chunks. It is answered only with an error. As in RabbitMQ, the number is

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
@@ -25,6 +26,7 @@ func (w *writer) run() error {
 	defer w.heartbeat.stop()
 	defer w.socket.Release()
 	defer w.socket.releaseViews()
+	defer w.deliveries.cursors.Close()
 	for {
 		state := w.out.take(w)
 		if state.dead {
@@ -41,6 +43,7 @@ func (w *writer) run() error {
 		case w.socket.Wrote:
 			w.heartbeat.quiet = false
 		case more:
+			w.yield()
 		case state.finishing:
 			return nil
 		default:
@@ -53,6 +56,11 @@ func (w *writer) run() error {
 func (w *writer) round() (more bool, err error) {
 	w.confirms.appendOutcomes(w.outcomes)
 	clear(w.outcomes)
+	select {
+	case <-w.deliveries.cursors.SweepDue(): // a busy writer never sleeps
+		w.deliveries.cursors.Sweep()
+	default:
+	}
 	w.socket.Wrote = false
 	if more, err = w.deliveries.deliver(); err != nil {
 		return false, err
@@ -67,10 +75,26 @@ func (w *writer) sleep() {
 	w.confirms.idle()
 	select {
 	case <-w.out.wake:
+	case <-w.deliveries.cursors.SweepDue():
+		w.deliveries.cursors.Sweep()
 	case <-w.heartbeat.tick():
-		if w.heartbeat.due() {
-			w.out.answer(&wire.Heartbeat{})
-		}
+		w.beat()
+	}
+}
+
+// yield follows a round in which filters have skipped everything. Such a scan may run for minutes without blocking.
+func (w *writer) yield() {
+	select {
+	case <-w.heartbeat.tick():
+		w.beat()
+	default:
+		runtime.Gosched()
+	}
+}
+
+func (w *writer) beat() {
+	if w.heartbeat.due() {
+		w.out.answer(&wire.Heartbeat{})
 	}
 }
 

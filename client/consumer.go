@@ -26,13 +26,19 @@ type ConsumerConfig struct {
 	// DeliverRaw, if set, is called instead with each chunk's unchecked bytes, which are valid during
 	// the call. With RabbitMQ's property chunk_selector=all they include trailers.
 	DeliverRaw func(chunk []byte)
-	// Credit is how many chunks may be on their way; default 10.
+	// Credit is how many chunks may be on their way; default 10, or 256 with an expression.
 	Credit uint16
 	// ManualCredit makes the caller responsible for Consumer.Credit. Otherwise the consumer grants
 	// one credit whenever Deliver returns.
 	ManualCredit bool
 	// Properties go with Subscribe: name, single-active-consumer, filter.0, …
 	Properties map[string]string
+	// Expression makes the broker send only the messages that match it, such as "region = 'eu' AND total > 100".
+	// Each run of adjacent matches is a chunk. Subscribe fails with ErrExpression if the broker can't do that.
+	Expression string
+	// StoredChunks turns coalescing off, so that timestamps are exact. Otherwise a fast consumer may get
+	// the small chunks of up to 100 ms as one, with the first one's timestamp.
+	StoredChunks bool
 	// SkipCRC leaves the data of chunks unchecked.
 	SkipCRC bool
 	// Update, if set, answers the broker's ConsumerUpdate; without it, a member
@@ -65,10 +71,16 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 	if err := checkNames(cfg.Stream); err != nil {
 		return nil, err
 	}
-	if cfg.Credit == 0 {
+	cfg.Properties = cfg.properties()
+	exact, err := c.Server.checkExpression(cfg.Properties)
+	switch {
+	case err != nil:
+		return nil, err
+	case cfg.Credit == 0 && exact:
+		cfg.Credit = expressionCredit
+	case cfg.Credit == 0:
 		cfg.Credit = 10
 	}
-	var err error
 	if cfg.Start != nil {
 		if cfg.Offset, err = cfg.Start(ctx, c); err != nil {
 			return nil, err

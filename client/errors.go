@@ -33,6 +33,8 @@ var (
 	// ErrMessagesLost ends a ReliablePublisher with a reference whose caller chooses the publishing ids,
 	// after a restore, a recovery or a forced promotion. Open a new one, and send all after its Last.
 	ErrMessagesLost = errors.New("the stream has lost confirmed messages of this publisher")
+	// ErrExpression: a filter expression is invalid, or the broker does not know expressions.
+	ErrExpression = errors.New("the filter is refused")
 	// ErrOrder: a publishing id that is not above the one before.
 	ErrOrder = errors.New("publishing ids must increase")
 	// ErrIDs: all 256 publishers or subscriptions of the connection are in use.

@@ -276,5 +276,5 @@ func isPermanent(err error) bool {
 		return true
 	}
 	return errors.As(err, &own) || errors.Is(err, ErrTakenOver) || errors.Is(err, ErrMessagesLost) ||
-		errors.Is(err, ErrStreamReplaced) || errors.Is(err, ErrTooLarge)
+		errors.Is(err, ErrStreamReplaced) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrExpression)
 }

@@ -32,7 +32,7 @@ func (s *split) close() {
 }
 
 // NextUnshared is like Next, but gives a chunk with chunk.FlagShared out in parts. Each part is one
-// sub-batch or has none, and has its own client header. A Reader uses only one of the two methods.
+// sub-batch or has none, and has its own client header. Don't call Next while InShared is true.
 //
 // The Reader keeps the chunk in memory until its last part, even after Rest.
 func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
@@ -57,6 +57,9 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 	}
 	return v, true, nil
 }
+
+// InShared reports whether NextUnshared has further parts of its last chunk.
+func (r *Reader) InShared() bool { return r.split.open() }
 
 // KeepShared bounds the chunks that several Readers keep for NextUnshared. It counts this Reader's chunk
 // in kept until its last part, or drops it if kept would exceed bytesMax.

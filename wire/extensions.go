@@ -18,4 +18,9 @@ const (
 	// PropertyTimeline is a property of Subscribe, with a StatTimeline in decimal. The broker refuses the
 	// subscription if the stream has another timeline, and closes the connection when it gets one.
 	PropertyTimeline = "millrace.timeline"
+
+	// PropertyExpressions is a peer property. A broker sets it to "true" if a filter value may be an expression.
+	PropertyExpressions = "millrace.expressions"
+	// PropertyCoalesce is a property of Subscribe. With "false", the broker never sends several chunks as one.
+	PropertyCoalesce = "millrace.coalesce"
 )

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
@@ -62,7 +63,7 @@ type consumer struct {
 
 	resumeAt chunk.Offset // the offset after the one that it has stored last; see offsetStore
 
-	cursor cursor // owned by the writer once the consumer has started
+	cursor cursor.Cursor // owned by the writer once the consumer has started
 }
 
 func (ch *channel) qos(q *amqp091.BasicQos) error {
@@ -102,7 +103,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		return raise(amqp091.PreconditionFailed, "a connection may have %d consumers, including cancelled ones with unacknowledged messages", consumersMax)
 	}
 	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(ch.prefetch), shown: shown(q.Arguments)}
-	c.cursor.wake = func() { s.out.advanced(c) }
+	c.cursor.Wake = func() { s.out.advanced(c) }
 	if err := s.place(c, q.Arguments); err != nil {
 		return err
 	}
@@ -115,10 +116,10 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		c.shown["consumer_tag"] = c.tag
 	}
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
-	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
+	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.ExpressionBytes()
 
 	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.Follower{
-		Advanced: c.cursor.wake,
+		Advanced: c.cursor.Wake,
 		Changed:  func() { s.recheck(c) },
 	})
 	s.out.start(c, q.NoWait)
@@ -132,7 +133,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.cursor.matcher, err = matcherOf(arguments); err != nil {
+	if c.cursor.Filter, err = filterOf(arguments, s.client.Directory().View()); err != nil {
 		return err
 	}
 	if c.reference, err = referenceOf(arguments, c.tag); err != nil {
@@ -167,14 +168,14 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	if err != nil {
 		return err
 	}
-	if err := c.cursor.open(c.relay, start, spec.Offset); err != nil {
+	if err := c.cursor.Open(c.relay, start, spec.Offset); err != nil {
 		return err
 	}
 	if c.reference == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
 		return nil
 	}
-	if err = s.storeStart(c); err != nil {
-		c.cursor.drop()
+	if err = s.storeStart(c, start); err != nil {
+		c.cursor.Drop()
 	}
 	return err
 }
@@ -182,16 +183,16 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 // storeStart stores the start offset for a relative start such as "next", which would resolve to a
 // later message next time. Otherwise a consumer that ends before its first ack would never get its
 // first messages again.
-func (s *session) storeStart(c *consumer) error {
-	switch start := c.cursor.start; {
+func (s *session) storeStart(c *consumer, start route.Start) error {
+	switch {
 	case start.Spec.Kind == segstore.AtOffset:
 		c.resumeAt = start.Spec.Offset
 	case start.Ahead:
 		return route.ErrUnavailable // no node can tell which offset has that time
 	default:
 		_, next := c.relay.Committed()
-		c.resumeAt = min(c.cursor.reader.Offset(), next) // uncommitted messages may be truncated
-		if start.Spec.Kind == segstore.AtTimestamp && c.cursor.reader.Pending() && c.resumeAt < next {
+		c.resumeAt = min(c.cursor.Offset(), next) // uncommitted messages may be truncated
+		if start.Spec.Kind == segstore.AtTimestamp && c.cursor.Pending() && c.resumeAt < next {
 			found, err := s.client.Resolve(c.stream.Name, start.Spec) // the reader has yet to search the bucket
 			if err != nil {
 				return err
@@ -250,29 +251,29 @@ func specOf(arguments amqp091.Table, now time.Time) (segstore.Spec, error) {
 		"%s must be first, last, next, an integer, a timestamp, or an age such as 7D", argumentOffset)
 }
 
-// matcherOf reads a consumer's filter. It returns nil without filter values.
-func matcherOf(arguments amqp091.Table) (*chunk.Matcher, error) {
+// filterOf reads a consumer's filter.
+func filterOf(arguments amqp091.Table, view *catalog.State) (f cursor.Filter, _ error) {
 	unfiltered, err := flagOf(arguments, argumentUnfiltered)
 	filter, given := arguments.Get(argumentFilter)
 	if err != nil || !given {
-		return nil, err
+		return f, err
 	}
 	items := []amqp091.Value{filter}
 	if filter.Type == amqp091.Array {
 		items = slices.Collect(filter.Items())
 	}
-	var values [][]byte
+	var values []string
 	for _, item := range items {
 		text, ok := item.Text()
 		if !ok || len(items) > filtersMax {
-			return nil, raise(amqp091.PreconditionFailed, "%s must be a string, or an array of up to %d strings", argumentFilter, filtersMax)
+			return f, raise(amqp091.PreconditionFailed, "%s must be a string, or an array of up to %d strings", argumentFilter, filtersMax)
 		}
-		values = append(values, []byte(text))
+		values = append(values, text)
 	}
-	if values == nil {
-		return nil, nil
+	if f, err = cursor.NewFilter(values, unfiltered, view); err != nil {
+		return f, raise(amqp091.PreconditionFailed, "%v", err)
 	}
-	return new(chunk.NewMatcher(values, unfiltered)), nil
+	return f, nil
 }
 
 // flagOf reads a boolean. Settings files can often give only text, so that counts too.

@@ -2,63 +2,50 @@ package amqp
 
 import (
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/convert"
 )
 
-const (
-	// turnBytes is how much one consumer may send before the next has its turn. One message always fits.
-	turnBytes = 64 << 10
-	// keepFor is the least time for which an idle consumer's cursor keeps its partly delivered chunk
-	// in memory. The cursor drops the chunk within twice that.
-	keepFor = time.Second
-)
+// turnBytes is how much one consumer may send before the next has its turn. One message always fits.
+const turnBytes = 64 << 10
 
 // deliverer turns messages into deliveries. Only the writer goroutine uses it.
 type deliverer struct {
-	client *broker.Client
-	socket *socket.Writer
-	admit  func(shared any, bytes int) bool // reserves the memory for a large delivery
-	out    *outbox                          // decides whose turn it is; see schedule.go
-	stores *offsetStore
-	memory *readerMemory
-	agreed *agreement
-	failed func(*consumer, error)
-
-	kept  map[*cursor]keeping
-	sweep <-chan time.Time // fires when dropKept is due; nil while nothing is kept
+	client  *broker.Client
+	socket  *socket.Writer
+	out     *outbox // decides whose turn it is; see schedule.go
+	stores  *offsetStore
+	cursors cursor.Keeper
+	agreed  *agreement
+	failed  func(*consumer, error)
 
 	// Scratch values that each delivery reuses.
 	encoder amqp091.Encoder
 	method  amqp091.BasicDeliver
 	message convert.Delivery
 	offsets []chunk.Offset
-	turn    turn
-}
-
-// keeping is what a cursor keeps between turns.
-type keeping struct {
-	bytes int64
-	used  bool // it has had a turn since the last sweep
 }
 
 // deliver lets the ready consumers take turns to add to the writer's round, the output of its next
 // write. more is true if the round filled up before they were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
-	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; work += d.turn.bytes {
+	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; {
 		c, credit := d.out.next()
 		if c == nil {
 			d.socket.Release() // the consumer that waited may have ended
 			return false, nil
 		}
-		if err := d.serve(c, credit); err != nil {
+		t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
+		if err := d.serve(c, credit, t); err != nil {
 			return false, err
 		}
+		work += t.Bytes
 		if d.socket.EndTurn() {
 			d.out.favour(c)
 			return false, nil
@@ -69,36 +56,39 @@ func (d *deliverer) deliver() (more bool, err error) {
 
 // serve gives one consumer its turn. A large body ends the turn, and leaves straight from its chunk. It
 // returns only errors of the socket.
-func (d *deliverer) serve(c *consumer, credit int) (err error) {
-	d.turn = turn{memory: d.memory, client: d.client, stream: c.stream.Name, admit: d.admit}
-	t, firstTag := &d.turn, c.channel.delivered+1
+func (d *deliverer) serve(c *consumer, credit int, t *cursor.Turn) (err error) {
+	firstTag := c.channel.delivered + 1
 	d.offsets = d.offsets[:0]
 	var broken error
 	var large []byte
-	for most := d.socket.RoundBytes(turnBytes); len(d.offsets) < credit && t.bytes < most && large == nil && !t.atEnd && !t.starved && broken == nil; {
-		message, offset, found, err := c.cursor.next(t)
-		broken = err
-		if found {
+	for len(d.offsets) < credit && !t.Over() && large == nil && broken == nil {
+		var m cursor.Message
+		switch m, broken = c.cursor.Next(t); {
+		case m.Records == 0:
+		case m.Unreadable != nil:
+			d.client.Lost("a consumer skips a sub-batch that can't be unpacked", "stream", c.stream.Name, "offset", m.Offset, "error", m.Unreadable)
+		case len(m.Body) > admission.TightBytes && convert.CopiesBody(m.Body) && !c.cursor.Reserve(t, len(m.Body)):
+			c.cursor.Unread(&m)
+		default:
 			before := len(d.socket.Buf)
-			large = d.appendDelivery(c, message, offset)
-			t.bytes += len(d.socket.Buf) - before + len(large)
-			d.offsets = append(d.offsets, offset)
+			large = d.appendDelivery(c, m.Body, m.Offset)
+			t.Bytes += len(d.socket.Buf) - before + len(large)
+			d.offsets = append(d.offsets, m.Offset)
 		}
 	}
-	t.counts.Messages = uint64(len(d.offsets))
-	d.client.CountDeliveries(c.stream.Incarnation, t.counts)
-	d.out.served(c, firstTag, d.offsets, t.atEnd || broken != nil, t.caughtUp) // before the client can settle anything
-	if t.skippedEnd > 0 {
-		d.out.skipped(c, t.skippedEnd, d.stores.advanceSoon)
+	t.Counts.Messages = uint64(len(d.offsets))
+	d.client.CountDeliveries(c.stream.Incarnation, t.Counts)
+	d.out.served(c, firstTag, d.offsets, t.AtEnd || broken != nil, t.CaughtUp) // before the client can settle anything
+	if t.SkippedEnd > 0 {
+		d.out.skipped(c, t.SkippedEnd, d.stores.advanceSoon)
 	}
 	if large != nil {
 		err = d.sendBody(c.channel.id, large)
 		d.message = convert.Delivery{} // it may own the body
 	}
 	d.forgetMessage()
-	d.pause(&c.cursor, t)
-	t.end()
-	if t.counts.Overtaken > 0 {
+	d.cursors.End(&c.cursor)
+	if t.Counts.Overtaken > 0 {
 		d.client.Lost("retention has overtaken a consumer, which goes on at the first message", "stream", c.stream.Name, "consumer", c.tag)
 	}
 	if broken != nil {
@@ -149,47 +139,4 @@ func (d *deliverer) sendBody(channel uint16, body []byte) error {
 		d.socket.Buf = amqp091.AppendFrameEnd(d.socket.Buf)
 	}
 	return d.socket.Flush()
-}
-
-// pause lets a cursor keep its chunk until its next turn, if the node has enough free memory.
-func (d *deliverer) pause(c *cursor, t *turn) {
-	before, size := d.kept[c].bytes, c.size(t)
-	budget := d.client.Config().Memory
-	if t.starved || size > before && d.memory.kept.Load()+size-before > budget.Max()/keptPart {
-		size = 0
-	}
-	d.count(size - before)
-	if size == 0 {
-		c.drop()
-		delete(d.kept, c)
-		return
-	}
-	c.keep()
-	if d.sweep == nil {
-		d.kept, d.sweep = map[*cursor]keeping{}, time.After(keepFor)
-	}
-	d.kept[c] = keeping{bytes: size, used: true}
-}
-
-func (d *deliverer) count(bytes int64) {
-	if bytes != 0 {
-		d.memory.kept.Add(bytes)
-		d.client.Config().Memory.Add(bytes)
-	}
-}
-
-// dropKept frees the cursors that have had no turn since the last call, or all of them.
-func (d *deliverer) dropKept(all bool) {
-	for c, k := range d.kept {
-		if k.used && !all {
-			d.kept[c] = keeping{bytes: k.bytes}
-			continue
-		}
-		c.drop()
-		d.count(-k.bytes)
-		delete(d.kept, c)
-	}
-	if d.sweep = nil; len(d.kept) > 0 {
-		d.sweep = time.After(keepFor)
-	}
 }

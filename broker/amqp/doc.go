@@ -7,7 +7,7 @@
 //	         └ writer goroutine: outbox → answers, confirms; cursor → deliveries
 //
 // Read first: session.go, and the switch in dispatch.go. Messages come in through publish.go and
-// forwarder.go, and go out through deliver.go and cursor.go.
+// forwarder.go, and go out through deliver.go and package cursor.
 //
 // The reader gathers what the frames in its buffer cause, and flushes it before it waits for more
 // bytes. So adjacent messages share a batch, and adjacent acks share a wake-up and a stored offset.

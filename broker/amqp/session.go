@@ -15,12 +15,11 @@ import (
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
-// Protocol returns what Broker.ServeProtocol needs for AMQP 0-9-1. All ports of a node share one.
+// Protocol returns what Broker.ServeProtocol needs for AMQP 0-9-1.
 func Protocol() broker.Protocol {
-	memory := newReaderMemory()
 	return func(c *broker.Client) broker.Session {
 		c.Protocol = broker.ProtocolAMQP
-		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
+		s := &session{client: c, frames: c.Reader(), channels: map[uint16]*channel{}, written: make(chan struct{})}
 		s.offsets.init(c)
 		s.out.init()
 		s.forwarders.init(c, &s.out)
@@ -34,7 +33,6 @@ type session struct {
 	client  *broker.Client
 	frames  *socket.Reader
 	decoder amqp091.Decoder
-	memory  *readerMemory
 
 	agreed     agreement // never changes once the connection is open
 	channels   map[uint16]*channel

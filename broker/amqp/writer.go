@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
@@ -13,10 +14,10 @@ func (s *session) write() {
 	defer close(s.written)
 	w := &writer{out: &s.out, socket: s.client.NewWriter(s.out.wake), closed: s.client.Waiter().Closed}
 	w.deliveries = deliverer{
-		client: s.client, socket: &w.socket, admit: w.socket.Admit, out: &s.out, stores: &s.offsets, memory: s.memory, agreed: &s.agreed, failed: s.logFailed,
+		client: s.client, socket: &w.socket, out: &s.out, stores: &s.offsets, cursors: s.client.NewKeeper(&w.socket), agreed: &s.agreed, failed: s.logFailed,
 	}
 	defer w.socket.Release()
-	defer w.deliveries.dropKept(true)
+	defer w.deliveries.cursors.Close()
 	if err := w.run(); err != nil {
 		s.client.WriteFailed(err)
 	}
@@ -71,11 +72,13 @@ func (w *writer) await(more bool) bool {
 	if !more {
 		w.socket.Idle()
 		work = w.out.wake
+	} else if !w.socket.Wrote {
+		runtime.Gosched() // a scan without matches never blocks
 	}
 	select {
 	case <-work:
-	case <-w.deliveries.sweep:
-		w.deliveries.dropKept(false)
+	case <-w.deliveries.cursors.SweepDue():
+		w.deliveries.cursors.Sweep()
 	case <-w.heartbeats:
 		if w.quiet {
 			w.socket.Buf = amqp091.AppendFrame(w.socket.Buf, amqp091.FrameHeartbeat, 0, nil)

@@ -81,6 +81,8 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 type Start struct {
 	Spec  segstore.Spec
 	Ahead bool // the source (the replica that consumers read) has not reached Spec yet
+	// Requested is the offset that a stream client has asked for, or 0. Spec may name the start of its chunk.
+	Requested chunk.Offset
 
 	// State that Start.Attach keeps between calls.
 	search diskSearch[*segstore.Reader]

@@ -16,13 +16,13 @@ type cursor struct {
 	// at is the offset to read next, and given is the Reader's offset. They differ before a start that is
 	// not committed, and after offsets that retention has deleted.
 	at, given chunk.Offset
-	source    *source // the Relay's source during the last call
+	source    *source      // the Relay's source during the last call
+	last      chunk.Header // of the chunk that it has just given out, or zero
 
 	// For the local replica.
 	reader *segstore.Reader             // nil until the replica has a chunk at the offset
 	search diskSearch[*segstore.Reader] // opens reader in the background
 	commit chunk.LSN                    // the replica's commit, as last seen
-	last   chunk.Header                 // of the chunk that reader has just given out, or zero
 	detour time.Time                    // until then it reads other nodes, to get past a corrupt chunk; or zero
 
 	// These fields apply while the cursor reads from another node. The cursor does not keep its block in memory while
@@ -107,8 +107,8 @@ func (c *cursor) seeCommit() bool {
 func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) {
 	switch {
 	case q.From == c.given:
-	case c.reader != nil && q.From >= c.last.Start() && q.From < c.last.Next():
-		c.reader.Unread(&c.last) // a new Reader would search the disk
+	case q.From >= c.last.Start() && q.From < c.last.Next():
+		c.stepBack()
 		c.at = q.From
 		c.given = q.From
 	default:
@@ -117,7 +117,6 @@ func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) 
 	c.last = chunk.Header{}
 	for c.readsLocally() {
 		if v, ok, err = c.fromReplica(q); ok {
-			c.last = v.Header
 			c.passed(&v.Header)
 			return v, true, nil
 		}
@@ -130,7 +129,17 @@ func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) 
 	return c.fromBlock(q)
 }
 
+// stepBack returns to the last chunk, for which moveTo would search the disk or the block.
+func (c *cursor) stepBack() {
+	if c.reader != nil {
+		c.reader.Unread(&c.last)
+	} else {
+		c.position -= c.last.Length()
+	}
+}
+
 func (c *cursor) passed(h *chunk.Header) {
+	c.last = *h
 	c.at = h.Next()
 	c.given = c.at
 }

@@ -134,7 +134,7 @@ func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) 
 		}
 	}
 	_, err = conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: stream, Offset: wire.FromOffset(first), Ended: end, // CRCs are checked by the client
+		Stream: stream, Offset: wire.FromOffset(first), StoredChunks: true, Ended: end, // CRCs are checked by the client
 		Deliver: func(d *client.Delivery) {
 			if len(c.Chunks) == 0 { // retention may have advanced the start
 				c.First, c.Next = d.Header.BaseOffset, d.Header.BaseOffset

@@ -82,7 +82,7 @@ func Messages(t *testing.T, conn *client.Conn, stream string, from, next uint64)
 	arrived := make(chan []Message)
 	var consumer *client.Consumer
 	Retry(t, mirrorTimeout, func() (err error) {
-		consumer, err = conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(from), Deliver: func(d *client.Delivery) {
+		consumer, err = conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(from), StoredChunks: true, Deliver: func(d *client.Delivery) {
 			var some []Message
 			for r := range d.Records() {
 				some = append(some, Message{uint64(r.Offset), int64(r.Timestamp), crc32.ChecksumIEEE(r.Message)})

@@ -65,7 +65,7 @@ func ReadRecords(ctx context.Context, conn *client.Conn, stream string, from wir
 			finish(reached)
 		}
 	}
-	consumer, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: from, Deliver: deliver, Ended: finish})
+	consumer, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: from, StoredChunks: true, Deliver: deliver, Ended: finish})
 	if err != nil {
 		return err
 	}

@@ -147,6 +147,8 @@ func (c *Config) settings() []setting {
 			"streams that clients may create, for each node of the cluster"),
 		brokerRow("stream.credit", &c.Broker.Credit, anyValue, serverOnly,
 			"limit on a subscription's credit, in chunks"),
+		brokerRow("stream.coalesce", &c.Broker.Coalesce, oneOf(synonyms{"true": "on", "false": "off"}, "auto", "on", "off"), devToo,
+			"on or off: send small chunks to a fast consumer as one, whose timestamp is up to 100 ms early. auto is on, except in a cluster that was founded before 0.5"),
 		row("publisher.duplicate", &c.PublisherDuplicate, "takeover", oneOf(nil, "takeover", "refuse", "share"), serverOnly,
 			"what happens when a publisher declares a reference that is in use: takeover, refuse or share"),
 		row("tracking.interval_min", &c.Tracking.IntervalMin, 250*time.Millisecond, span("1ms", "365d"), serverOnly,

@@ -245,10 +245,11 @@ func (h *Header) putHead(head []byte) {
 	if h.Has(FlagAfterHole) {
 		be.PutUint64(head[StorageHeaderLength+int(h.FilterLength):], uint64(h.Hole))
 	}
-	h.putClient(ClientHeaderOf(head))
+	h.PutClient(ClientHeaderOf(head))
 }
 
-func (h *Header) putClient(c []byte) {
+// PutClient writes the client header into the first ClientHeaderLength bytes of c.
+func (h *Header) PutClient(c []byte) {
 	be := binary.BigEndian
 	c[0], c[1] = clientMagic, byte(h.Type)
 	be.PutUint16(c[2:], h.Entries)

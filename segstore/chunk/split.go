@@ -51,6 +51,6 @@ func (h *Header) Part(part *Content) (Header, []byte) {
 	p.DataLength, p.DataCRC = uint32(len(part.Data)), crc32.ChecksumIEEE(part.Data)
 	head := make([]byte, p.HeadLength())
 	copy(p.FilterOf(head), part.Filter)
-	p.putClient(ClientHeaderOf(head))
+	p.PutClient(ClientHeaderOf(head))
 	return p, head
 }

@@ -184,7 +184,7 @@ func (o operator) consumeOn(conn *client.Conn, stream string, next uint64, prope
 	defer done()
 	arrived := make(chan seen)
 	rig.Retry(o.t, waitTimeout, func() error {
-		_, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Properties: properties, Deliver: func(d *client.Delivery) {
+		_, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Properties: properties, StoredChunks: true, Deliver: func(d *client.Delivery) {
 			select {
 			case arrived <- seen{uint64(d.Header.BaseOffset), uint64(d.Header.Next()), int64(d.Header.Timestamp), crc32.ChecksumIEEE(d.Data)}:
 			case <-ctx.Done():

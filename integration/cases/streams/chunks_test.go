@@ -61,7 +61,7 @@ func (s *chunkedStream) wantChunks(from wire.OffsetType, properties map[string]s
 	s.Helper()
 	sizes := make(chan int, 100)
 	consumer, err := s.conn.Subscribe(s.Context(), client.ConsumerConfig{
-		Stream: s.name, Offset: wire.OffsetSpec{Type: from}, Properties: properties,
+		Stream: s.name, Offset: wire.OffsetSpec{Type: from}, Properties: properties, StoredChunks: true,
 		Deliver: func(d *client.Delivery) {
 			for record, err := range d.Records() {
 				if err != nil || string(record.Message) != strconv.Itoa(int(record.Offset)) {

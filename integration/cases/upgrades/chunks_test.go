@@ -40,7 +40,7 @@ func wantChunks(t *testing.T, n *harness.Node, stream string, want ...int) {
 	defer conn.Close()
 	sizes := make(chan int, 100)
 	rig.Retry(t, rig.UsableWithin, func() error {
-		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Deliver: func(d *client.Delivery) {
+		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), StoredChunks: true, Deliver: func(d *client.Delivery) {
 			for r, err := range d.Records() {
 				if err != nil || string(r.Message) != r.Offset.String() {
 					t.Errorf("offset %d holds %q: %v", r.Offset, r.Message, err)

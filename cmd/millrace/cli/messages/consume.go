@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/sqlfilter"
 )
 
 type consumeOptions struct {
@@ -30,6 +31,7 @@ type consumeOptions struct {
 	raw        bool
 	format     string
 	filters    []string
+	where      string
 	until      string
 	fields     []string
 	properties []string
@@ -54,6 +56,9 @@ if no offset is stored, and a start such as next is stored at once.
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
 
+--where takes an SQL expression over a message's properties. The node evaluates it, and
+sends only the matches.
+
 STREAM may be a super stream. The command then reads all partitions, each in its own
 order. Positions and stored offsets apply to each partition, and --count to all together.
 
@@ -74,6 +79,7 @@ forced promotion, --name with -f returns to the stored offset; without -f it exi
 			"millrace consume orders --since 1h --match refund", "search the last hour",
 			"millrace consume orders --since 2h --until 1h", "the hour before that",
 			"millrace consume orders --field 'total>100'", "by a field of a JSON body",
+			`millrace consume orders --where "region = 'eu'"`, "let the node filter by a property",
 			"millrace consume orders --offset 1000 --count 10", "ten messages",
 			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
 			"millrace consume orders --name billing -f", "go on where billing stopped"),
@@ -86,6 +92,7 @@ forced promotion, --name with -f returns to the stored offset; without -f it exi
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
 	cmd.Flags().StringArrayVar(&o.filters, "filter", nil, "only chunks that may hold this filter value")
+	cmd.Flags().StringVar(&o.where, "where", "", "only messages whose properties match this SQL expression")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		spec, err := o.check(cmd.Flags())
 		if err != nil {
@@ -122,8 +129,14 @@ func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
 		return wire.OffsetSpec{}, terminal.Usage("%w", err)
 	}
 	o.conditions = conditions
+	if _, err := sqlfilter.Parse(o.where); err != nil && flags.Changed("where") {
+		return wire.OffsetSpec{}, terminal.Usage("--where: %w", err).Suggest(`such as --where "region = 'eu' AND total > 100"`)
+	}
 	return o.spec(flags.Changed("last"))
 }
+
+// nodeFilters reports whether the node may leave messages out.
+func (o *consumeOptions) nodeFilters() bool { return len(o.filters) > 0 || o.where != "" }
 
 // run reads a stream, or else all partitions of the super stream with that name.
 func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream string, spec wire.OffsetSpec) error {
@@ -131,7 +144,8 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	if err != nil {
 		return err
 	}
-	if len(o.filters) > 0 {
+	isExpression := func(value string) bool { return strings.HasPrefix(value, sqlfilter.Prefix) }
+	if len(o.filters) > 0 && o.where == "" && !slices.ContainsFunc(o.filters, isExpression) {
 		fmt.Fprintln(t.Err, "note: a filter selects whole chunks, so other messages may appear too")
 	}
 	out := newPrinter(o, t)

@@ -223,6 +223,6 @@ func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetS
 		return errNothing
 	}
 	r.end = min(next, r.o.end.offset)
-	r.sparse = spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0
+	r.sparse = spec.Type == wire.OffsetTimestamp || r.o.nodeFilters()
 	return nil
 }

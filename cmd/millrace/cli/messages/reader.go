@@ -68,6 +68,7 @@ func (r *reader) run(ctx context.Context, cfg client.Config) error {
 	failed := make(chan error, 1)
 	c, err := client.NewReliableConsumer(ctx, cfg, client.Recovery{Patience: o.access.Timeout}, client.ConsumerConfig{
 		Stream: r.name, Start: r.start, Properties: properties, Deliver: r.deliver, Rewound: r.rewound,
+		Expression: o.where, StoredChunks: r.needsTimestamps(),
 		Ended: func(err error) { failed <- err },
 	})
 	close(r.started)
@@ -80,6 +81,11 @@ func (r *reader) run(ctx context.Context, cfg client.Config) error {
 	defer c.Close()
 	r.from.Store(c)
 	return r.wait(ctx, failed)
+}
+
+// needsTimestamps reports whether the reader prints or compares the chunks' timestamps.
+func (r *reader) needsTimestamps() bool {
+	return r.o.format == "json" || r.o.end.timestamp != noLimit.timestamp || r.spec.Type == wire.OffsetTimestamp
 }
 
 // waitingFor tells the terminal.Watchdog about progress. Waiting for new messages is not a stall.

@@ -56,7 +56,7 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 
 // storesSkips reports whether the stored offset must pass the chunks that a filter skips. They would
 // otherwise count as lag, and later as expired.
-func (r *reader) storesSkips() bool { return r.o.name != "" && len(r.o.filters) > 0 }
+func (r *reader) storesSkips() bool { return r.o.name != "" && r.o.nodeFilters() }
 
 // skipTo notes that all chunks below next were delivered or skipped. The caller holds mu.
 func (r *reader) skipTo(next uint64) {

@@ -14,8 +14,8 @@ func readersAgree(v *resultBuilder, s *stream) {
 		if !ok || other.op == e.op {
 			continue
 		}
-		a, b := e.op.Chunk, other.op.Chunk
-		if v.Judged++; e.id != other.id || a.Records > 0 && b.Records > 0 && a.CRC != b.CRC {
+		otherCRC := e.op.HasStoredChunk() && other.op.HasStoredChunk() && e.op.Chunk.CRC != other.op.Chunk.CRC
+		if v.Judged++; e.id != other.id || otherCRC {
 			v.fail(ops{e.op, other.op}, "two readers got different bytes at offset %d: %v and %v", offset, e, other)
 		}
 	}

@@ -51,7 +51,7 @@ func chunksUnchanged(v *resultBuilder, s *stream) {
 	compacted := slices.ContainsFunc(s.leaders, func(l *history.Leader) bool { return l.Compactions > 0 })
 	first := map[uint64]*history.Op{}
 	for offset, e := range entries(s.ops[history.Deliver]...) {
-		if e.op.Chunk.Records > 0 && first[offset] == nil {
+		if e.op.HasStoredChunk() && first[offset] == nil {
 			first[offset] = e.op
 		}
 	}

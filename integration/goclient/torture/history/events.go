@@ -54,8 +54,12 @@ type Op struct {
 	Offset    uint64        `json:"offset,omitempty"`
 	Value     uint64        `json:"value,omitempty"`
 	Messages  []Span        `json:"messages,omitempty"`
-	Chunk     Chunk         `json:"chunk,omitzero"` // zero if the client library hides chunks
+	Chunk     Chunk         `json:"chunk,omitzero"`      // zero if the client library hides chunks
+	Coalesced bool          `json:"coalesced,omitempty"` // Chunk may stand for several stored ones
 }
+
+// HasStoredChunk reports whether Chunk must equal a chunk on disk.
+func (o *Op) HasStoredChunk() bool { return o.Chunk.Records > 0 && !o.Coalesced }
 
 // Count returns the number of messages that the operation published or delivered.
 func (o *Op) Count() (n uint64) {

@@ -23,8 +23,9 @@ func consumer(filter string, stay time.Duration) behaviour {
 		if rand.N(2) == 0 {
 			from -= min(next, rand.Uint64N(rewindMax))
 		}
-		config := client.ConsumerConfig{Offset: wire.FromOffset(from), Deliver: func(d *client.Delivery) {
-			if end := s.delivered(d); end > next {
+		coalesced := rand.N(2) == 0
+		config := client.ConsumerConfig{Offset: wire.FromOffset(from), StoredChunks: !coalesced, Deliver: func(d *client.Delivery) {
+			if end := s.delivered(d, coalesced); end > next {
 				next = end
 				s.progress(s.begin(history.Deliver, ""))
 			}
@@ -66,7 +67,7 @@ func groupMember() behaviour {
 				return wire.FromOffset(from)
 			},
 			Deliver: func(d *client.Delivery) {
-				next.Store(turn.delivered(d))
+				next.Store(turn.delivered(d, true))
 				turn.progress(turn.begin(history.Deliver, ""))
 			},
 		}, rand.N(2*stayMax))
@@ -100,8 +101,9 @@ func (s *session) subscribing(from uint64, group, filter string) {
 }
 
 // delivered records a chunk and returns the offset after it.
-func (s *session) delivered(d *client.Delivery) uint64 {
+func (s *session) delivered(d *client.Delivery, coalesced bool) uint64 {
 	op, h := s.begin(history.Deliver, ""), &d.Header
+	op.Coalesced = coalesced
 	op.Value = uint64(d.Committed)
 	op.Chunk = chunkOf(harness.Line{Base: h.BaseOffset, Records: h.Records, Time: h.Timestamp, Epoch: h.Epoch, CRC: h.DataCRC})
 	for record := range d.Records() { // a record with an error has no body, and counts as damaged

@@ -118,8 +118,8 @@ func (w *Workload) readReplica(n node, stream *history.Stream) error {
 		ctx, complete := context.WithCancel(context.Background())
 		defer complete()
 		s.subscribing(0, "", "")
-		err = s.consume(ctx, conn, client.ConsumerConfig{Offset: wire.FromOffset(0), Credit: 100, Deliver: func(d *client.Delivery) {
-			if s.delivered(d) >= stats.NextOffset {
+		err = s.consume(ctx, conn, client.ConsumerConfig{Offset: wire.FromOffset(0), Credit: 100, StoredChunks: true, Deliver: func(d *client.Delivery) {
+			if s.delivered(d, false) >= stats.NextOffset {
 				complete()
 			}
 		}}, w.Timeout/2)

@@ -1,0 +1,70 @@
+package cursor
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/sqlfilter"
+)
+
+// ErrFilter refuses a consumer's filter.
+var ErrFilter = errors.New("the filter is refused")
+
+// Filter selects a consumer's messages. Filter values skip whole chunks by their Bloom filters, and an
+// expression then tests each message. The zero Filter selects everything.
+type Filter struct {
+	matcher    *chunk.Matcher
+	expression *sqlfilter.Expression
+	bytes      int
+}
+
+// A parsed expression is charged tokenBytes for each token that it may have, and textWeight times its text.
+const tokenBytes, textWeight = 128, 4
+
+// NewFilter reads a consumer's filter values, of which one may be an expression. With unfiltered, the
+// ordinary values also let through chunks that have a message without a value.
+func NewFilter(values []string, unfiltered bool, view *catalog.State) (f Filter, _ error) {
+	var ordinary [][]byte
+	for _, value := range values {
+		if text, ok := strings.CutPrefix(value, sqlfilter.Prefix); !ok {
+			ordinary = append(ordinary, []byte(value))
+		} else if err := f.parse(text, view); err != nil {
+			return Filter{}, fmt.Errorf("%w: %w", ErrFilter, err)
+		}
+	}
+	if ordinary != nil {
+		f.matcher = new(chunk.NewMatcher(ordinary, unfiltered))
+	}
+	return f, nil
+}
+
+func (f *Filter) parse(text string, view *catalog.State) (err error) {
+	if f.Exact() {
+		return errors.New("it has two expressions; join them with AND or OR")
+	}
+	// The client may reconnect to an older node, which would take the expression for a value and skip chunks.
+	if err := view.Requires(catalog.Release05); err != nil {
+		return err
+	}
+	f.bytes = tokenBytes*min(len(text), sqlfilter.TokensMax) + textWeight*len(text)
+	f.expression, err = sqlfilter.Parse(strings.Clone(text)) // the text may alias a frame
+	return err
+}
+
+// HasValues reports whether the Filter has ordinary filter values.
+func (f *Filter) HasValues() bool { return f.matcher != nil }
+
+// Exact reports whether the Filter has an expression.
+func (f *Filter) Exact() bool { return f.expression != nil }
+
+// ExpressionBytes returns the memory to charge for the expression.
+func (f *Filter) ExpressionBytes() int { return f.bytes }
+
+// Skips reports whether the filter values rule out a whole chunk.
+func (f *Filter) Skips(view *segstore.View) bool {
+	return f.matcher != nil && !f.matcher.Matches(view.Header.FilterAlgorithm, view.Filter())
+}

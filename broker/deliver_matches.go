@@ -1,0 +1,66 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// sendMatches is the turn of a subscription with an expression. Each run of adjacent matches leaves as a chunk
+// at its true offset, so clients need no change. Matches from a sub-batch leave as plain messages.
+func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err error) {
+	if sub.cursor == nil {
+		sub.cursor = &cursor.Cursor{Filter: sub.filter, Wake: sub.reader.Wake}
+		sub.cursor.Adopt(sub.relay, sub.reader, sub.start.Requested)
+	}
+	c := sub.cursor
+	began := c.Offset()
+	t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
+	defer d.cursors.End(c)
+	var sentEnd chunk.Offset
+	for f.canSend() && !t.Over() && end.broken == nil && err == nil {
+		var m cursor.Message
+		if m, end.broken = c.Next(t); m.Records == 0 {
+			continue
+		}
+		r := run{stored: c.Header(), first: m.Offset, entries: 1, records: m.Records, data: m.Raw}
+		extended := m.Unreadable == nil && f.extend(&r)
+		if !extended && f.credit == 0 {
+			c.Unread(&m)
+			break
+		}
+		sentEnd = m.Offset + chunk.Offset(m.Records)
+		sub.progress.deliver(m.Offset, sentEnd)
+		t.Bytes += len(m.Raw)
+		if !extended {
+			t.Bytes += frameOverhead
+			err = d.beginRun(f, &r, m.Unreadable)
+		}
+	}
+	f.finish()
+	if t.SkippedEnd > max(sentEnd, t.JumpedTo) {
+		sub.progress.skip(max(began, t.JumpedTo), t.SkippedEnd)
+	}
+	if t.Counts.Overtaken > 0 {
+		d.overtaken(sub, t.Counts.Overtaken, began, t.JumpedTo)
+	}
+	d.stats.filterSent.Add(t.Counts.FilterSent)
+	d.stats.filterSkipped.Add(t.Counts.FilterSkipped)
+	sub.readTo.Store(int64(c.Offset()))
+	end.bytes = t.Bytes
+	end.atEnd = t.AtEnd || end.broken != nil
+	end.caughtUp = t.CaughtUp
+	return end, err
+}
+
+// beginRun starts a frame with a match. A sub-batch that the node can't unpack may hold matches, and the client
+// may know its codec, so it leaves as it is.
+func (d *deliverer) beginRun(f *framer, r *run, unreadable error) error {
+	if unreadable != nil {
+		d.warn("a sub-batch can't be unpacked, so a subscription gets it unfiltered", "stream", f.sub.use.stream.Name, "offset", r.first, "error", unreadable)
+	}
+	if unreadable != nil || d.cursors.Account.Large(len(r.data)) {
+		return f.sendAlone(r)
+	}
+	f.begin(r)
+	return nil
+}
