@@ -64,6 +64,8 @@ step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
 step outside-module env CASES=all go -C integration/goclient test -run '^TestOutsideModule$' -count 1 -v
+step replay-clients integration clients '^TestReplay$' CASES=all CLIENTS="${CLIENTS:-all}"
+step replay-go env CASES=all go -C integration/goclient test -run '^TestReplay$' -count 1 -v
 step one-address integration clients '^TestOneAddress$' CASES=all CLIENTS="${CLIENTS:-all}"
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v

@@ -36,7 +36,7 @@
 // A consumer prints "message STREAM OFFSET BODY" for each message.
 //
 //	consume               starts at the first message
-//	consume-filtered      asks for "blue" and does no filtering of its own
+//	consume-filtered      asks for the filter value FILTER, and does no filtering of its own
 //	consume-group         joins the group "reader" on a super stream, and reads each
 //	                      partition that it is given from the first message
 //	consume-stored        reads 100 messages after the offset stored for "reader",
@@ -55,6 +55,8 @@
 //
 //	publish-properties    publishes one message with every property, without waiting for input
 //	consume-properties    prints the properties and the body of each message as JSON
+//
+// The program for pika also has the role consume-filtered.
 //
 // The folders spring, spring-cloud and faststream hold applications that publish and consume by
 // themselves. applications_test.go checks what they print. large_test.go does so for the folders

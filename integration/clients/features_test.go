@@ -162,6 +162,7 @@ func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process,
 func filter(t *testing.T, p program, n *harness.Node) {
 	createStream(t, n)
 	p.play(t, "publish-filtered", n.Stream).publish(0, 400)
+	p.env = slices.Concat(p.env, []string{"FILTER=blue"})
 	consumer := p.play(t, "consume-filtered", n.Stream)
 	consumer.receives(100, 200)
 	consumer.receives(300, 400)

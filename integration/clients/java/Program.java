@@ -53,7 +53,7 @@ public class Program {
       }
       case "consume" -> consumer.stream(STREAM).build();
       case "consume-reconnecting" -> consumer.stream(STREAM).subscriptionListener(Program::skipLastHandled).build();
-      case "consume-filtered" -> consumer.stream(STREAM).filter().values("blue").postFilter(m -> true).builder().build();
+      case "consume-filtered" -> consumer.stream(STREAM).filter().values(System.getenv("FILTER")).postFilter(m -> true).builder().build();
       case "consume-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer()
           .noTrackingStrategy().consumerUpdateListener(context -> OffsetSpecification.first()).build();
       case "consume-stored" -> consumer.stream(STREAM).name("reader").manualTrackingStrategy().builder()

@@ -5,7 +5,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import rabbit from "rabbitmq-stream-js-client"
 
-const { ROLE, PORT, CA_FILE, STREAM: stream } = process.env
+const { ROLE, PORT, CA_FILE, FILTER, STREAM: stream } = process.env
 const { Offset } = rabbit
 const GZIP = 1
 const NO_OFFSET = "code 19"
@@ -113,7 +113,7 @@ const roles = {
   },
 
   async "consume-filtered"() {
-    await roles.consume({ values: ["blue"], matchUnfiltered: false, postFilterFunc: () => true })
+    await roles.consume({ values: [FILTER], matchUnfiltered: false, postFilterFunc: () => true })
   },
 
   async "consume-group"() {

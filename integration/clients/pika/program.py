@@ -66,6 +66,8 @@ def consume():
     arguments = {"x-stream-offset": int(os.environ["OFFSET"]) if "OFFSET" in os.environ else "first"}
     if stored:
         arguments["x-stream-automatic-offset-tracking"] = True
+    if ROLE == "consume-filtered":
+        arguments["x-stream-filter"] = os.environ["FILTER"]
     channel.basic_consume(STREAM, on_message, consumer_tag="reader", arguments=arguments)
     channel.start_consuming()
 

@@ -98,7 +98,7 @@ async def consume(filter_input=None, **options):
 
 
 async def consume_filtered():
-    await consume(rstream.FilterConfiguration(["blue"]))
+    await consume(rstream.FilterConfiguration([os.environ["FILTER"]]))
 
 
 async def consume_reconnecting():

@@ -35,7 +35,7 @@ async fn main() -> Result {
         "publish-reconnecting" => publish_reconnecting(broker, stream).await,
         "consume" => print_all(broker.consumer().offset(First).build(stream).await?).await,
         "consume-filtered" => {
-            let filter = FilterConfiguration::new(vec!["blue".into()], false);
+            let filter = FilterConfiguration::new(vec![env::var("FILTER")?], false);
             print_all(broker.consumer().offset(First).filter_input(Some(filter)).build(stream).await?).await
         }
         "consume-group" => {
