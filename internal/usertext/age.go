@@ -1,0 +1,38 @@
+package usertext
+
+import (
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Age reads an age: 2w, 36h, 1h30m. Unlike other durations, it requires a unit. Ages decide what is
+// deleted, and a user who writes 7 probably means days, not seconds.
+func Age(text string) (time.Duration, bool) {
+	age, ok := Duration(text)
+	alone := strings.Trim(text, "0123456789.,_ ") == ""
+	return age, ok && age > 0 && !alone
+}
+
+var protocolAge = regexp.MustCompile(`^(0*[1-9]\d*)([YMDhms])$`)
+
+// MaxAge converts an age to the form of the stream argument max-age, a whole number of one unit. It leaves
+// text in that form unchanged, because a broker compares the text when a client declares the stream again.
+func MaxAge(text string) (string, bool) {
+	if m := protocolAge.FindStringSubmatch(text); m != nil {
+		n, err := strconv.ParseInt(m[1], 10, 64)
+		return text, err == nil && n <= math.MaxInt64/span(m[2]).Milliseconds()
+	}
+	age, ok := Age(text)
+	if !ok {
+		return "", false
+	}
+	for _, unit := range []string{"D", "h", "m", "s"} {
+		if age%span(unit) == 0 {
+			return strconv.FormatInt(int64(age/span(unit)), 10) + unit, true
+		}
+	}
+	return "", false
+}
