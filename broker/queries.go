@@ -68,6 +68,9 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 			if timeline.Forked {
 				stats = append(stats, wire.Stat{Name: wire.StatForked, Value: 1})
 			}
+			if end := stream.Holes.End(); end > 0 {
+				stats = append(stats, wire.Stat{Name: wire.StatGapEnd, Value: int64(end)})
+			}
 		}
 		if stream.Mirrored() {
 			stats = append(stats, wire.Stat{Name: wire.StatMirror, Value: 1})

@@ -15,6 +15,9 @@ const (
 	// StatForked is 1 if the timeline began with a restore, a recovery or a forced promotion, and not
 	// with an empty stream.
 	StatForked = "forked"
+	// StatGapEnd is the end of the last offset gap that such an event has left, if any. The other statistics show
+	// a gap only once a message follows it.
+	StatGapEnd = "gap_end"
 	// PropertyTimeline is a property of Subscribe, with a StatTimeline in decimal. The broker refuses the
 	// subscription if the stream has another timeline, and closes the connection when it gets one.
 	PropertyTimeline = "millrace.timeline"
