@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/routing"
 )
@@ -37,8 +38,11 @@ type Client struct {
 type Options struct {
 	// Reference turns on deduplication, which makes publishing idempotent: a message that is resent after a
 	// reconnect is stored once. Only one client at a time may use a reference on a stream. The earlier one
-	// gets ErrTakenOver.
+	// gets ErrTakenOver. Message.PublishingID extends this across restarts of the program.
 	Reference string
+	// Compression, such as chunk.CompressionZstd, packs the messages that leave together into sub-batches. Not all
+	// clients can read those. A message with a FilterValue is not compressed.
+	Compression chunk.Compression
 	// Routing is routing.Hash or routing.Key. By default a super stream whose partitions are
 	// numbered is routed by hash, and any other by its binding keys.
 	Routing string
@@ -63,6 +67,9 @@ func Connect(ctx context.Context, url string) (*Client, error) {
 func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 	if !routing.Valid(options.Routing) {
 		return nil, fmt.Errorf("routing %q is neither %q nor %q", options.Routing, routing.Hash, routing.Key)
+	}
+	if options.Compression > chunk.CompressionZstd {
+		return nil, fmt.Errorf("compression %d is unknown", options.Compression)
 	}
 	if err := checkReference(options.Reference); err != nil {
 		return nil, err
@@ -108,14 +115,18 @@ func (c *Client) Close() error {
 }
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as
-// "max-age": "7D" and "max-length-bytes": "1000000"; "max-bytes" is another name for the latter. It fails
-// if the stream exists with other arguments.
+// "max-age": "7d" and "max-length-bytes": "20GB"; "max-bytes" is another name for the latter. Ages and sizes
+// are written as on the command line. It fails if the stream exists with other arguments.
 func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[string]string) error {
 	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error { return conn.Create(ctx, name, arguments) })
 }
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
 func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions int, arguments map[string]string) error {
+	// A broker's refusal of these arguments would look like an outage.
+	if _, problem := convertArguments(arguments); problem != "" {
+		return fmt.Errorf("declare %q: %s: %w", name, problem, check(wire.KeyCreateSuperStream, wire.CodePreconditionFailed))
+	}
 	var streams, keys []string
 	for i := range partitions {
 		streams, keys = append(streams, name+"-"+strconv.Itoa(i)), append(keys, strconv.Itoa(i))
@@ -175,7 +186,7 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 // mayPass reports whether a request that has failed may succeed later.
 func mayPass(err error) bool {
 	code := Code(err)
-	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) &&
+	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) && !errors.Is(err, ErrCheckpoint) &&
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
 }
 

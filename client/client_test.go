@@ -27,11 +27,11 @@ type front struct {
 	node *millracetest.Node
 }
 
-func newFront(t *testing.T, options client.Options) *front {
+func newFront(t *testing.T, options client.Options, settings ...millracetest.Option) *front {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	f := &front{t: t, ctx: ctx, node: millracetest.Start(t)}
+	f := &front{t: t, ctx: ctx, node: millracetest.Start(t, settings...)}
 	f.Client = f.open(options)
 	f.must(f.DeclareStream(ctx, "s", nil))
 	return f
@@ -285,11 +285,37 @@ func TestDeclareStream_limits(t *testing.T) {
 	f.must(f.DeclareStream(f.ctx, "small", map[string]string{"max-length-bytes": "1000"}))
 	f.must(f.DeclareStream(f.ctx, "s", map[string]string{"max-bytes": "1000"}))
 	for _, row := range [][4]string{
-		{"new", "max-age", "7d", "such as 7D"}, {"new", "max-bytes", "20GB", "whole number of bytes"}, {"small", "max-bytes", "5", "other arguments"},
+		{"new", "max-age", "7", "such as 7d"}, {"new", "max-bytes", "much", "such as 20GB"}, {"small", "max-bytes", "5", "other arguments"},
 	} {
 		err := f.DeclareStream(f.ctx, row[0], map[string]string{row[1]: row[2]})
 		if client.Code(err) != wire.CodePreconditionFailed || !strings.Contains(err.Error(), row[3]) {
 			t.Errorf("%q: %v", row, err)
+		}
+	}
+}
+
+func TestDeclare_takesTheValuesOfTheCommandLine(t *testing.T) {
+	f := newFront(t, client.Options{Patience: 3 * time.Second})
+	written := map[string]string{"max-age": "7d", "max-bytes": "20GB", "stream-max-segment-size-bytes": "1MiB"}
+	f.must(f.DeclareSuperStream(f.ctx, "all", 2, written))
+	f.must(f.DeclareStream(f.ctx, "one", written))
+	exact := map[string]string{"max-age": "7D", "max-length-bytes": "20000000000", "stream-max-segment-size-bytes": "1048576"}
+	for _, stream := range []string{"all-1", "one"} {
+		if err := f.dial().Create(f.ctx, stream, exact); client.Code(err) != wire.CodeStreamAlreadyExists {
+			t.Errorf("%s: %v", stream, err)
+		}
+	}
+}
+
+func TestDeclareSuperStream_doesNotRetryABadArgument(t *testing.T) {
+	f := newFront(t, client.Options{Patience: time.Second})
+	for key, value := range map[string]string{
+		"max-age": "soon", "max-length-bytes": "0", "stream-max-segment-size-bytes": "4GB", "stream-filter-size-bytes": "5",
+		"initial-cluster-size": "-1", "queue-leader-locator": "near", "stream-initial-offset": "first",
+	} {
+		err := f.DeclareSuperStream(f.ctx, "all", 2, map[string]string{key: value})
+		if client.Code(err) != wire.CodePreconditionFailed || !strings.Contains(err.Error(), key+" is") {
+			t.Errorf("%s: %v", key, err)
 		}
 	}
 }

@@ -31,6 +31,21 @@ func (c *Client) Consume(ctx context.Context, stream, name string, handle Handle
 // ConsumeFrom is Consume with another start, such as wire.FromTimestamp(ms) or wire.OffsetSpec{Type:
 // wire.OffsetNext}. An offset stored under the consumer name takes precedence over start.
 func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
+	return c.consume(ctx, stream, name, BatchOptions{Start: start}, sharedQueue, func(running context.Context, readers []*reader) error {
+		return serve(running, readers, readers[0].work, handle)
+	})
+}
+
+// queueing says where the chunks of a super stream's partitions wait for the handler.
+type queueing int
+
+const (
+	sharedQueue queueing = iota
+	queuePerPartition
+)
+
+// consume subscribes a reader to each partition, and closes them all when run returns.
+func (c *Client) consume(ctx context.Context, stream, name string, options BatchOptions, queues queueing, run func(context.Context, []*reader) error) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	defer context.AfterFunc(c.life, func() { stop(ErrClosed) })()
@@ -52,19 +67,24 @@ func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wir
 		}
 		work := make(chan received, readerCredit*len(r.streams))
 		for _, partition := range r.streams {
-			next := &reader{client: c, stream: partition, name: name, start: start, work: work, stop: stop}
+			if queues == queuePerPartition {
+				work = make(chan received, options.credit())
+			}
+			next := &reader{client: c, stream: partition, name: name, options: options, start: options.Start, work: work, stop: stop}
 			if err := next.subscribe(running, r); err != nil {
 				return causeOr(running, err)
 			}
 			readers = append(readers, next)
 		}
-		return serve(running, readers, work, handle)
+		return run(running, readers)
 	}()
 	if err != nil {
-		return fmt.Errorf("consume %q: %w", stream, err)
+		return consumeError(stream, err)
 	}
 	return nil
 }
+
+func consumeError(stream string, err error) error { return fmt.Errorf("consume %q: %w", stream, err) }
 
 // causeOr returns why ctx has ended, or else err.
 func causeOr(ctx context.Context, err error) error {
@@ -84,7 +104,7 @@ func serve(ctx context.Context, readers []*reader, work <-chan received, handle 
 			return context.Cause(ctx)
 		case <-tick.C:
 			for _, r := range readers {
-				r.logOutage()
+				r.noticeOutage()
 			}
 		case chunk := <-work:
 			if err := chunk.reader.handleChunk(ctx, chunk, handle); err != nil {

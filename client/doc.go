@@ -1,6 +1,7 @@
 // Package client is a Go client for Millrace and for other brokers of the stream protocol.
 //
 // Most programs need only Connect, Client.Publish and Client.Consume. The examples show them.
+// Client.ConsumeBatch adds batches, parallel partitions, retries and a graceful stop.
 // The package has three layers:
 //
 //   - Client publishes and consumes messages with properties, on streams and super streams. It

@@ -36,6 +36,16 @@ type Message struct {
 
 	// RoutingKey picks the partition of a super stream. It is not stored.
 	RoutingKey string
+	// FilterValue lets consumers skip chunks; see BatchOptions.FilterValues. They don't receive it.
+	FilterValue string
+	// PublishingID makes publishing idempotent across restarts of the program. It needs Options.Reference. Take it from
+	// the message's source, such as a row number from 1. A message counts as confirmed, and is not stored, if
+	// an earlier run has stored this id or a higher one.
+	//
+	// A Client's ids must rise within each stream, and all its messages there need one. Once one of them has
+	// failed, it refuses the later ones, because they would make the failed one a duplicate. Open a new Client
+	// then, and go on after Client.LastPublishingID.
+	PublishingID uint64
 
 	// Consume sets the remaining fields, and publishing ignores them.
 	Stream    string // the partition, for a super stream

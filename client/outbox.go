@@ -1,12 +1,16 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -18,20 +22,32 @@ type outbox struct {
 	wake   chan struct{} // tells run that unsent has messages
 
 	mu     sync.Mutex // guards what follows
-	unsent [][]byte
-	// waiting begins with the oldest unsettled message. Messages are numbered from 0 as they are
-	// added, and waiting[0] has the number passed.
+	unsent []outgoing
+	// waiting begins with the oldest unsettled message, and its ids rise.
 	waiting  []awaited
-	passed   uint64
+	passed   uint64        // how many messages have left waiting
+	ownIDs   bool          // the caller chooses the publishing ids; the first message decides
+	lastID   uint64        // of the last message that was added
 	bytes    int           // of waiting
 	progress chan struct{} // closed when passed or err changes; nil while nobody waits
 	err      error         // why the outbox has ended
 	sealed   bool          // the client is closing, so no message may join
 }
 
+// outgoing is a message on its way to the publisher.
+type outgoing struct {
+	encoded []byte
+	filter  string
+	// id is the caller's publishing id. Otherwise add counts from 1, and the publishing id is that much
+	// above the last one that the broker had at the start.
+	id uint64
+}
+
 type awaited struct {
 	confirmation *Confirmation // nil once the message is settled
 	bytes        int
+	id           uint64
+	packed       int // how many messages precede this one in the sub-batch that it ends
 }
 
 // These bound the unconfirmed messages of a stream. The publisher keeps a second copy of them.
@@ -40,10 +56,16 @@ const (
 	outboxBytesMax    = 32 << 20
 )
 
+// These bound a sub-batch. A consumer unpacks all of it to read one message.
+const (
+	subBatchMessagesMax = 1000
+	subBatchBytesMax    = 256 << 10
+)
+
 func newOutbox(stream string) *outbox { return &outbox{stream: stream, wake: make(chan struct{}, 1)} }
 
 // add queues a message as soon as the outbox is below its limits.
-func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirmation) error {
+func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for !o.sealed && (len(o.waiting) >= outboxMessagesMax || o.bytes >= outboxBytesMax) {
@@ -57,14 +79,38 @@ func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirma
 	if o.sealed {
 		return ErrClosed
 	}
-	o.waiting, o.bytes = append(o.waiting, awaited{confirmation, len(message)}), o.bytes+len(message)
-	if o.unsent = append(o.unsent, message); len(o.unsent) == 1 {
-		select {
-		case o.wake <- struct{}{}:
-		default:
-		}
+	if err := o.number(&m); err != nil {
+		return err
+	}
+	o.waiting = append(o.waiting, awaited{confirmation: confirmation, bytes: len(m.encoded), id: m.id})
+	o.bytes += len(m.encoded)
+	if o.unsent = append(o.unsent, m); len(o.unsent) == 1 {
+		o.wakeUp()
 	}
 	return nil
+}
+
+// number checks the caller's id, or assigns the next one.
+func (o *outbox) number(m *outgoing) error {
+	own := m.id != 0
+	switch {
+	case o.lastID > 0 && own != o.ownIDs:
+		return fmt.Errorf("%w: only some of the stream's messages have a PublishingID", ErrOrder)
+	case !own:
+		m.id = o.lastID + 1
+	case m.id <= o.lastID:
+		return fmt.Errorf("%w: %d after %d", ErrOrder, m.id, o.lastID)
+	}
+	o.ownIDs = own
+	o.lastID = m.id
+	return nil
+}
+
+func (o *outbox) wakeUp() {
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
 }
 
 // seal refuses further messages, also those that wait in add. A later flush then covers them all.
@@ -105,14 +151,14 @@ func (o *outbox) await(ctx context.Context) error {
 
 // run publishes until ctx ends or the publisher fails for good, and returns the reason.
 func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
-	var first uint64 // the publishing id of message 0
+	var base atomic.Uint64 // a publishing id less the message's id
 	ended := make(chan error, 1)
 	p, err := awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
 		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax,
-		Confirmed: func(ids []uint64) { o.settle(first, nil, ids...) },
+		Confirmed: func(ids []uint64) { o.settle(base.Load(), nil, ids...) },
 		Refused: func(refused []wire.PublishingError) {
 			for _, r := range refused {
-				o.settle(first, &CodeError{Command: wire.KeyPublish, Code: r.Code}, r.ID)
+				o.settle(base.Load(), &CodeError{Command: wire.KeyPublish, Code: r.Code}, r.ID)
 			}
 		},
 		Ended: func(err error) { ended <- err },
@@ -122,8 +168,8 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	}
 	defer p.Close()
 	defer context.AfterFunc(ctx, p.Close)() // ends a write that is blocked
-	first = p.Last() + 1
-	var batch [][]byte
+	stored := p.Last()
+	var batch []outgoing
 	for {
 		select {
 		case <-ctx.Done():
@@ -134,19 +180,74 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 		}
 		o.mu.Lock()
 		batch, o.unsent = o.unsent, batch[:0]
+		ownIDs := o.ownIDs
+		err := o.err
 		o.mu.Unlock()
-		for _, message := range batch {
-			if id, err := p.Publish(message); errors.Is(err, ErrTooLarge) && p.Err() == nil {
-				o.settle(first, err, id)
-			} else if err != nil {
-				return err
-			}
-		}
-		clear(batch)
-		if err := p.Flush(); err != nil {
+		if err != nil {
 			return err
 		}
+		fresh := batch
+		if ownIDs {
+			p.ownIDs.Store(true)
+			// The broker can't drop these itself, because a sub-batch has only its last message's id.
+			for ; len(fresh) > 0 && fresh[0].id <= stored; fresh = fresh[1:] {
+				o.settle(0, nil, fresh[0].id)
+			}
+		} else {
+			base.Store(stored)
+		}
+		if err := o.write(ctx, p, base.Load(), options.Compression, fresh); err != nil {
+			return err
+		}
+		clear(batch)
 	}
+}
+
+// write sends messages through the publisher.
+func (o *outbox) write(ctx context.Context, p *ReliablePublisher, base uint64, compression chunk.Compression, messages []outgoing) error {
+	for len(messages) > 0 {
+		var packed [][]byte
+		if compression != chunk.CompressionNone {
+			packed = subBatchOf(messages, min(subBatchBytesMax, p.frames.frameMax/2)) // compression may add bytes
+		}
+		n := max(1, len(packed))
+		last := &messages[n-1]
+		messages = messages[n:]
+		var err error
+		switch {
+		case len(packed) > 0:
+			o.mu.Lock()
+			o.waiting[o.index(last.id)].packed = n - 1
+			o.mu.Unlock()
+			err = p.frames.addSubBatch(base+last.id, compression, packed)
+		case last.filter != "":
+			err = p.frames.addFiltered(base+last.id, last.filter, last.encoded)
+		default:
+			err = p.frames.add(base+last.id, last.encoded)
+		}
+		switch {
+		case err == nil:
+		case !errors.Is(err, ErrTooLarge) || p.Err() != nil:
+			return err
+		case p.ownIDs.Load():
+			return cmp.Or(p.Drain(ctx), fmt.Errorf("publishing id %d: %w", last.id, err))
+		default:
+			o.settle(0, err, last.id)
+		}
+	}
+	return p.Flush()
+}
+
+// subBatchOf returns the first messages that fit into a sub-batch, which can't carry a filter value.
+func subBatchOf(messages []outgoing, bytesMax int) (packed [][]byte) {
+	const sizeField = 4
+	for _, m := range messages[:min(len(messages), subBatchMessagesMax)] {
+		if bytesMax -= sizeField + len(m.encoded); bytesMax < 0 || m.filter != "" {
+			break
+		}
+		packed = append(packed, m.encoded)
+	}
+	return packed
 }
 
 // awaitPublisher is NewReliablePublisher, repeated during an outage.
@@ -169,11 +270,15 @@ func awaitPublisher(ctx context.Context, cfg Config, timeout time.Duration, publ
 }
 
 // settle ends the wait for messages by their publishing ids. A nil err confirms them.
-func (o *outbox) settle(first uint64, err error, ids ...uint64) {
+func (o *outbox) settle(base uint64, err error, ids ...uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, id := range ids {
-		if i := id - first - o.passed; i < uint64(len(o.waiting)) && o.waiting[i].confirmation != nil {
+		last := o.index(id - base)
+		if last < 0 || o.waiting[last].confirmation == nil {
+			continue
+		}
+		for i := last - o.waiting[last].packed; i <= last; i++ {
 			if err != nil {
 				o.waiting[i].confirmation.fail(publishError(o.stream, err))
 			}
@@ -181,11 +286,26 @@ func (o *outbox) settle(first uint64, err error, ids ...uint64) {
 			o.waiting[i].confirmation = nil
 		}
 	}
+	if err != nil && o.ownIDs {
+		o.err = cmp.Or(o.err, err)
+		o.wakeUp()
+	}
 	o.advance()
 }
 
-// fail ends the outbox and its messages. It calls forget when the failure is on record for Flush,
-// and before any caller wakes up and tries again.
+// index returns where a message is in waiting, or -1.
+func (o *outbox) index(id uint64) int {
+	if i := id - 1 - o.passed; !o.ownIDs && i < uint64(len(o.waiting)) {
+		return int(i)
+	}
+	if i, found := slices.BinarySearchFunc(o.waiting, id, func(w awaited, id uint64) int { return cmp.Compare(w.id, id) }); found {
+		return i
+	}
+	return -1
+}
+
+// fail ends the outbox and its messages. If a new outbox may follow, it calls forget when the failure is on
+// record for Flush, and before any caller wakes up and tries again.
 func (o *outbox) fail(err error, forget func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -196,7 +316,13 @@ func (o *outbox) fail(err error, forget func()) {
 			w.confirmation.fail(failure)
 		}
 	}
-	forget()
+	switch {
+	case errors.Is(err, ErrTakenOver): // two clients would take turns with the reference
+	case o.ownIDs: // after a higher id, the broker would drop the failed messages as duplicates
+		o.err = fmt.Errorf("%w; open a new Client, and go on after its LastPublishingID", err)
+	default:
+		forget()
+	}
 	for i, w := range o.waiting {
 		if w.confirmation != nil {
 			w.confirmation.settle()

@@ -23,15 +23,15 @@ func (s *fakeServer) client() *Client {
 func TestClient_closeRefusesASendThatWaitsForCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox("s")
-		o.waiting, o.bytes = []awaited{{&Confirmation{}, outboxBytesMax}}, outboxBytesMax
+		o.waiting, o.bytes = []awaited{{confirmation: &Confirmation{}, bytes: outboxBytesMax, id: 1}}, outboxBytesMax
 		c := &Client{cfg: Config{Timeout: hangs}, outboxes: map[string]*outbox{"s": o}}
 		c.life, c.end = context.WithCancel(t.Context())
 		added, closed := make(chan error, 1), make(chan error, 1)
-		go func() { added <- o.add(t.Context(), []byte("x"), &Confirmation{}) }()
+		go func() { added <- o.add(t.Context(), outgoing{encoded: []byte("x")}, &Confirmation{}) }()
 		synctest.Wait()
 		go func() { closed <- c.Close() }()
 		synctest.Wait()
-		o.settle(0, nil, 0)
+		o.settle(0, nil, 1)
 		if added, closed := <-added, <-closed; !errors.Is(added, ErrClosed) || closed != nil {
 			t.Errorf("add returned %v and Close %v, want ErrClosed and nil", added, closed)
 		}

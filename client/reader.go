@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// reader reads one stream or partition for Consume.
+// reader reads one stream or partition for Consume or ConsumeBatch.
 //
 // The handler does not run in the connection's callbacks. The broker's request to hand a partition
 // over would wait there behind every chunk on its way, and the broker would give up on us. So
@@ -23,9 +23,10 @@ import (
 type reader struct {
 	client       *Client
 	stream, name string
+	options      BatchOptions
 	start        wire.OffsetSpec // applies while no offset is known
 	pinned       bool            // start was "next" or "last", and has become an offset
-	work         chan<- received
+	work         chan received
 	stop         context.CancelCauseFunc // ends Consume
 
 	consumer *ReliableConsumer
@@ -40,6 +41,8 @@ type reader struct {
 	via      *Consumer
 	sent     uint64 // the value of next when an offset was last sent
 	sentTime time.Time
+	// assigned is the session whose turn options.Rebalanced was told of, or nil.
+	assigned *session
 }
 
 // received is a chunk that waits for the handler.
@@ -47,6 +50,17 @@ type received struct {
 	reader   *reader
 	turn     uint64
 	delivery *Delivery
+}
+
+func (c received) sameTurn(other received) bool {
+	return c.turn == other.turn && c.delivery.consumer == other.delivery.consumer
+}
+
+// returnCredit asks for another chunk.
+func (c received) returnCredit() {
+	if from := c.delivery.consumer; !from.ended.Load() { // else its id may have been reused
+		from.Credit(1)
+	}
 }
 
 const (
@@ -60,11 +74,13 @@ const (
 
 func (r *reader) subscribe(ctx context.Context, of *routes) error {
 	cfg := ConsumerConfig{
-		Stream: r.stream, Offset: r.start, Credit: readerCredit, ManualCredit: true,
+		Stream: r.stream, Offset: r.start, Credit: r.options.credit(), ManualCredit: true,
+		Expression: r.options.Filter, Properties: r.options.filterProperties(),
 		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop, Rewound: r.rewound,
 	}
 	if r.name != "" {
-		cfg.Properties = map[string]string{"single-active-consumer": "true", "name": r.name}
+		cfg.Properties["single-active-consumer"] = "true"
+		cfg.Properties["name"] = r.name
 		if of.super {
 			cfg.Properties["super-stream"] = of.name
 		}
@@ -86,10 +102,17 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 func (r *reader) rewound(from wire.OffsetSpec) {
 	r.client.options.Log.Warn("the consumer may repeat messages", "stream", r.stream, "consumer", r.name, "error", errForked)
 	r.turn.Add(1)
+	r.forget()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.start = from
 	r.pinned = false
+}
+
+// forget drops the reader's own position.
+func (r *reader) forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.next = 0
 	r.sent = 0
 	r.via = nil
@@ -117,24 +140,90 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 		r.via = nil
 	}
 	next := r.next
+	r.announce(active && ctx.Err() == nil)
 	r.mu.Unlock()
 	if !active {
 		return wire.OffsetSpec{}
 	}
-	from := r.start
-	// A callback can't wait for an answer on its own connection.
-	if err := r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
-		stored, known, err := r.reconcile(ctx, conn, next, *r.consumer.timeline.Load())
-		if known || next > 0 {
-			from = wire.FromOffset(max(next, stored))
-		}
-		return err
-	}); errors.Is(err, errForked) {
+	from, err := r.startOfTurn(ctx, next)
+	if errors.Is(err, errForked) {
 		r.consumer.place.disconnect(err) // the next subscription rewinds
 	} else if err != nil {
 		r.stop(err)
 	}
 	return from
+}
+
+// announce tells the application that its last turn is over, and whether a new one begins. The caller holds mu.
+func (r *reader) announce(assigned bool) {
+	if r.assigned != nil {
+		r.assigned = nil
+		r.options.Rebalanced(r.stream, false)
+	}
+	if assigned && r.options.Rebalanced != nil {
+		r.assigned = r.consumer.place.newest()
+		r.options.Rebalanced(r.stream, true)
+	}
+}
+
+// startOfTurn returns where the reader goes on. next is how far it has come itself.
+func (r *reader) startOfTurn(ctx context.Context, next uint64) (from wire.OffsetSpec, err error) {
+	from = r.start
+	var saved Checkpoint
+	if r.options.Resume != nil {
+		if saved, err = r.loadCheckpoint(ctx); err != nil {
+			return from, err
+		}
+		// Only the broker remembers what "next" or "last" meant in the first run.
+		if saved.Next == 0 && !isRelative(r.options.Start) {
+			return r.options.Start, nil
+		}
+		next = saved.Next
+	}
+	// A callback can't wait for an answer on its own connection.
+	err = r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
+		if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
+			return err
+		}
+		stored, known, err := r.reconcile(ctx, conn, next, *r.consumer.timeline.Load())
+		switch {
+		case saved.Next > 0:
+			from = wire.FromOffset(saved.Next)
+		case known || next > 0:
+			from = wire.FromOffset(max(next, stored))
+		}
+		return err
+	})
+	return from, err
+}
+
+// loadCheckpoint asks the application for its position, which replaces the reader's own.
+func (r *reader) loadCheckpoint(ctx context.Context) (saved Checkpoint, err error) {
+	if ctx.Err() != nil {
+		return saved, context.Cause(ctx)
+	}
+	r.forget()
+	err = r.retry(ctx, func() (err error) {
+		if saved, err = r.options.Resume(ctx, r.stream); err != nil {
+			return fmt.Errorf("resume %q: %w", r.stream, err)
+		}
+		return nil
+	})
+	return saved, causeOr(ctx, err)
+}
+
+// retry calls the application, and with options.Retry repeats that until it succeeds or ctx ends.
+func (r *reader) retry(ctx context.Context, call func() error) error {
+	for wait := pauseFirst; ; wait = min(2*wait, retryPauseMax) {
+		err := call()
+		if err == nil || !r.options.Retry || errors.Is(err, errDrainTimeout) {
+			return err
+		}
+		r.client.options.Log.Warn("the consumer has failed and will try again", "stream", r.stream, "consumer", r.name, "error", err)
+		if !pause(ctx, wait) {
+			return nil
+		}
+	}
 }
 
 // reconcile returns the stored position. If next is higher, it stores that first, because a broker
@@ -177,9 +266,7 @@ func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) er
 	r.mu.Lock()
 	r.store()
 	r.mu.Unlock()
-	if from := c.delivery.consumer; !from.ended.Load() { // else its id may have been reused
-		from.Credit(1)
-	}
+	c.returnCredit()
 	return nil
 }
 
@@ -187,19 +274,31 @@ func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) er
 func (r *reader) handleRecord(ctx context.Context, c received, record Record, handle Handler) (current bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	from := c.delivery.consumer
-	if r.name != "" && (c.turn != r.turn.Load() || from.ended.Load()) {
+	if r.isVoid(c) {
 		return false, nil
 	}
 	if err := handle(ctx, messageOf(r.stream, record)); err != nil || r.name == "" {
 		return true, err
 	}
-	r.next = uint64(record.Offset) + 1
-	r.via = from
+	r.advance(c, uint64(record.Offset))
 	if time.Since(r.sentTime) >= storeEvery {
 		r.store()
 	}
 	return true, nil
+}
+
+// isVoid reports whether another member of the group may be reading a chunk.
+func (r *reader) isVoid(c received) bool {
+	turnOver := c.turn != r.turn.Load() || c.delivery.consumer.ended.Load()
+	return r.name != "" && turnOver
+}
+
+// advance notes that the messages up to an offset are done. The caller holds mu.
+func (r *reader) advance(c received, offset uint64) {
+	if r.name != "" {
+		r.next = offset + 1
+		r.via = c.delivery.consumer
+	}
 }
 
 // store sends the offset if it has changed. Only a live subscription proves that the offset is still
@@ -219,6 +318,7 @@ func (r *reader) close(ctx context.Context) error {
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
 	next, via := r.next, r.via
+	r.announce(false)
 	r.mu.Unlock()
 	// The old offsets mean nothing to a stream that was deleted.
 	if ended := r.consumer.Err(); via == nil || isPermanent(ended) {
@@ -248,8 +348,15 @@ func (r *reader) close(ctx context.Context) error {
 	return nil
 }
 
-// logOutage logs when the reader has lost its broker or found one.
-func (r *reader) logOutage() {
+// noticeOutage ends a turn whose connection is lost. It logs when the reader has lost its broker or found one.
+func (r *reader) noticeOutage() {
+	r.mu.Lock()
+	if s := r.assigned; s != nil {
+		if s.conn.Err() != nil || s != r.consumer.place.newest() {
+			r.announce(false)
+		}
+	}
+	r.mu.Unlock()
 	outage, log := r.consumer.Outage(), r.client.options.Log
 	switch {
 	case outage != nil && !r.out:

@@ -35,12 +35,16 @@ func (p *readPosition) isStale(offset uint64) bool {
 	return p.rewound && offset >= p.next
 }
 
+// newest returns the session that may read, or nil.
+func (p *readPosition) newest() *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.owner
+}
+
 // disconnect ends the newest session.
 func (p *readPosition) disconnect(cause error) {
-	p.mu.Lock()
-	s := p.owner
-	p.mu.Unlock()
-	if s != nil {
+	if s := p.newest(); s != nil {
 		s.conn.fail(cause)
 	}
 }

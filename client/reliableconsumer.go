@@ -227,11 +227,15 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 	return nil
 }
 
+// isRelative reports whether a start moves with the stream's end.
+func isRelative(start wire.OffsetSpec) bool {
+	return start.Type == wire.OffsetNext || start.Type == wire.OffsetLast
+}
+
 // pinOffset turns "next" and "last" into a number, if the broker can tell it.
 func (c *Conn) pinOffset(ctx context.Context, stream string, offset wire.OffsetSpec) (wire.OffsetSpec, error) {
-	moves := offset.Type == wire.OffsetNext || offset.Type == wire.OffsetLast
 	resolves := slices.ContainsFunc(c.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
-	if !moves || !resolves {
+	if !isRelative(offset) || !resolves {
 		return offset, nil
 	}
 	at, err := c.ResolveOffset(ctx, stream, offset)

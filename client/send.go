@@ -71,12 +71,12 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 		return fail(err)
 	}
 	type routed struct {
-		stream  string
-		encoded []byte
+		stream string
+		outgoing
 	}
 	all := make([]routed, 0, 1)
 	for i := range messages {
-		encoded, err := messages[i].encode()
+		m, err := c.prepare(&messages[i])
 		if err != nil {
 			return fail(err)
 		}
@@ -85,7 +85,7 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 			return fail(err)
 		}
 		for _, stream := range streams {
-			all = append(all, routed{stream, encoded})
+			all = append(all, routed{stream, m})
 		}
 	}
 	confirmation := &Confirmation{done: make(chan struct{}), report: report}
@@ -98,11 +98,48 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 				return fail(err)
 			}
 		}
-		if err := o.add(ctx, m.encoded, confirmation); err != nil {
+		if err := o.add(ctx, m.outgoing, confirmation); err != nil {
 			return fail(err)
 		}
 	}
 	return confirmation, nil
+}
+
+var errNoReference = errors.New("publishing ids need Options.Reference")
+
+func (c *Client) prepare(m *Message) (outgoing, error) {
+	if m.PublishingID != 0 && c.options.Reference == "" {
+		return outgoing{}, errNoReference
+	}
+	if err := checkNames(m.FilterValue); err != nil {
+		return outgoing{}, err
+	}
+	encoded, err := m.encode()
+	return outgoing{encoded: encoded, filter: m.FilterValue, id: m.PublishingID}, err
+}
+
+// LastPublishingID returns the id after which a restarted publisher goes on, or 0 if the stream has none of
+// Options.Reference. For a super stream it is the lowest of the partitions' last ids.
+func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, error) {
+	if c.options.Reference == "" {
+		return 0, errNoReference
+	}
+	r, err := c.routesOf(ctx, stream)
+	if err != nil {
+		return 0, publishError(stream, err)
+	}
+	ids := make([]uint64, len(r.streams))
+	if err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) (err error) {
+		for i, partition := range r.streams {
+			if ids[i], err = conn.QuerySequence(ctx, c.options.Reference, partition); err != nil {
+				return err
+			}
+		}
+		return nil
+	}); err != nil {
+		return 0, publishError(stream, err)
+	}
+	return slices.Min(ids), nil
 }
 
 func publishError(stream string, err error) error {
@@ -124,13 +161,10 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	c.running.Go(func() {
 		err := o.run(c.life, cfg, c.options)
 		o.fail(err, func() {
-			// The next call starts afresh. It must not take a reference back, or two clients would take turns.
-			if !errors.Is(err, ErrTakenOver) {
-				c.mu.Lock()
-				defer c.mu.Unlock()
-				delete(c.outboxes, stream)
-				clear(c.routes)
-			}
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			delete(c.outboxes, stream)
+			clear(c.routes)
 		})
 	})
 	return o, nil

@@ -30,7 +30,8 @@ type programs struct {
 	read   map[string]func() string // what each consumer has got
 }
 
-func startPrograms(at rig.Site) *programs {
+// behindOneAddress returns programs that have only their client.
+func behindOneAddress(at rig.Site) *programs {
 	t := at.T
 	p := &programs{t: t, read: map[string]func() string{}}
 	p.leadTo(at)
@@ -38,21 +39,34 @@ func startPrograms(at rig.Site) *programs {
 	var err error
 	p.client, err = client.Open(t.Context(), client.Config{Addr: p.addr}, client.Options{Reference: "shop"})
 	harness.Must(t, err)
+	t.Cleanup(func() { p.client.Close() })
+	return p
+}
+
+func startPrograms(at rig.Site) *programs {
+	t := at.T
+	p := behindOneAddress(at)
 	var running sync.WaitGroup
-	t.Cleanup(func() {
-		running.Wait()
-		p.client.Close()
-	})
-	for _, name := range []string{"group", ""} {
+	t.Cleanup(running.Wait)
+	for _, name := range []string{"group", "batches", ""} {
 		var got atomic.Value
 		got.Store("")
 		read := func() string { return got.Load().(string) }
 		p.read[name] = read
-		running.Go(func() {
-			if err := p.client.Consume(t.Context(), "s", name, func(_ context.Context, m client.Message) error {
+		handle := func(_ context.Context, batch []client.Message) error {
+			for _, m := range batch {
 				got.Store(read() + string(m.Body))
-				return nil
-			}); err != nil {
+			}
+			return nil
+		}
+		running.Go(func() {
+			var err error
+			if name == "batches" {
+				err = p.client.ConsumeBatch(t.Context(), "s", name, client.BatchOptions{}, handle)
+			} else {
+				err = p.client.Consume(t.Context(), "s", name, func(ctx context.Context, m client.Message) error { return handle(ctx, []client.Message{m}) })
+			}
+			if err != nil {
 				t.Errorf("consumer %q: %v", name, err)
 			}
 		})
@@ -75,7 +89,7 @@ func (p *programs) publish(letters string) {
 func (p *programs) want(named, unnamed string) {
 	p.t.Helper()
 	rig.Retry(p.t, 30*time.Second, func() error {
-		for name, want := range map[string]string{"group": named, "command": named, "": unnamed} {
+		for name, want := range map[string]string{"group": named, "batches": named, "command": named, "": unnamed} {
 			if got := p.read[name](); got != want {
 				return fmt.Errorf("consumer %q has %q, want %q", name, got, want)
 			}
@@ -87,6 +101,7 @@ func (p *programs) want(named, unnamed string) {
 // storeFirstOffset makes the named consumers' stored offsets lower than their positions.
 func storeFirstOffset(site rig.Site) {
 	site.Run("tracking set s group 0 --yes")
+	site.Run("tracking set s batches 0 --yes")
 	site.Run("tracking set s command 0 --yes")
 }
 
@@ -192,7 +207,7 @@ func TestRunning_rewindWhileConnected(t *testing.T) {
 	p := startPrograms(site)
 	p.want("abc", "abc")
 	conn := site.Connect()
-	for _, name := range []string{"group", "command"} {
+	for _, name := range []string{"group", "batches", "command"} {
 		rig.Eventually(t, name+" stores its offset", func() bool {
 			offset, _ := conn.QueryOffset(t.Context(), name, "s")
 			return offset == 2

@@ -1,0 +1,223 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// BatchHandler processes one or more messages of one stream or partition, in their order. If it returns
+// nil, they all count as done, and otherwise none does. It may keep the slice.
+type BatchHandler func(context.Context, []Message) error
+
+// BatchOptions adjust ConsumeBatch. The zero value is valid.
+type BatchOptions struct {
+	// Start is where a consumer without a position begins; default the first message.
+	Start wire.OffsetSpec
+	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB.
+	Size int
+	// Linger is how long a batch waits to fill up. By default it takes only what has arrived.
+	Linger time.Duration
+	// Retry logs an error of the handler or of Resume, and repeats the call after a pause that grows to 5 s.
+	// Only that partition waits. Without Retry, the error ends ConsumeBatch.
+	Retry bool
+	// DrainTimeout is how long running handlers may take once ConsumeBatch is ending; default 20 s.
+	// Their context ends after that.
+	DrainTimeout time.Duration
+
+	// Filter is an SQL expression, such as "region = 'eu' AND total > 100". The broker delivers only the
+	// messages that match. A broker other than Millrace 0.5 or later gives ErrExpression.
+	Filter string
+	// FilterValues lets any broker skip the chunks in which no message has one of these as its
+	// Message.FilterValue. The remaining chunks may hold other messages too.
+	FilterValues []string
+
+	// Resume, if set, returns the position that the application has saved for a partition. It is called each
+	// time the consumer gets the partition, and takes precedence over the broker's stored offset.
+	Resume func(ctx context.Context, partition string) (Checkpoint, error)
+	// Rebalanced, if set, is called when the consumer gets a partition, and when it loses it. Neither it nor Resume
+	// runs during that partition's handler. After a lost connection, another member may have the partition already.
+	Rebalanced func(partition string, assigned bool)
+}
+
+const (
+	batchSizeDefault = 1000
+	// batchBytesMax bounds the memory of a batch of large messages.
+	batchBytesMax = 8 << 20
+	// drainTimeoutDefault leaves time to store the offsets within the 30 s that Kubernetes allows.
+	drainTimeoutDefault = 20 * time.Second
+	retryPauseMax       = 5 * time.Second
+)
+
+var errDrainTimeout = errors.New("the handler did not finish within DrainTimeout")
+
+// ConsumeBatch is Consume for a service. It differs in three ways:
+//
+//   - handle gets batches, and an offset is stored only after its whole batch is done.
+//   - Each partition has a goroutine, so handle must be safe for concurrent use. The calls for one
+//     partition run one at a time, in order.
+//   - When ctx ends, the running calls may finish, and no other begins. So a stop repeats no message.
+func (c *Client) ConsumeBatch(ctx context.Context, stream, name string, options BatchOptions, handle BatchHandler) error {
+	if err := options.check(name); err != nil {
+		return consumeError(stream, err)
+	}
+	options.Start = cmp.Or(options.Start, wire.OffsetSpec{Type: wire.OffsetFirst})
+	options.Size = cmp.Or(options.Size, batchSizeDefault)
+	options.DrainTimeout = cmp.Or(options.DrainTimeout, drainTimeoutDefault)
+	return c.consume(ctx, stream, name, options, queuePerPartition, func(running context.Context, readers []*reader) error {
+		return serveBatches(running, readers, options.DrainTimeout, handle)
+	})
+}
+
+func (o *BatchOptions) check(name string) error {
+	needsGroup := o.Resume != nil || o.Rebalanced != nil
+	switch {
+	case o.Size < 0, o.Linger < 0, o.DrainTimeout < 0:
+		return errors.New("the options Size, Linger and DrainTimeout must not be negative")
+	case needsGroup && name == "":
+		return errors.New("the options Resume and Rebalanced need a consumer name")
+	}
+	return checkNames(o.FilterValues...)
+}
+
+// credit returns how many chunks of a stream may be on their way or queued.
+func (o *BatchOptions) credit() uint16 {
+	if o.Filter != "" {
+		return expressionCredit
+	}
+	return readerCredit
+}
+
+// filterProperties returns FilterValues as properties of a subscription.
+func (o *BatchOptions) filterProperties() map[string]string {
+	properties := map[string]string{}
+	for i, value := range o.FilterValues {
+		properties["filter."+strconv.Itoa(i)] = value
+	}
+	return properties
+}
+
+// serveBatches runs a batcher for each reader, until running ends or one of them fails. It waits for them all.
+func serveBatches(running context.Context, readers []*reader, drainTimeout time.Duration, handle BatchHandler) (err error) {
+	handling, cancel := context.WithCancelCause(context.WithoutCancel(running))
+	defer cancel(nil)
+	results := make(chan error)
+	for _, r := range readers {
+		b := &batcher{reader: r, handle: func(batch []Message) error {
+			err := handle(handling, batch)
+			if err != nil && handling.Err() != nil {
+				return errDrainTimeout
+			}
+			return err
+		}}
+		go func() {
+			err := b.run(running)
+			r.stop(err)
+			results <- err
+		}()
+	}
+	<-running.Done()
+	defer time.AfterFunc(drainTimeout, func() { cancel(errDrainTimeout) }).Stop()
+	for range readers {
+		err = errors.Join(err, <-results)
+	}
+	return cmp.Or(err, context.Cause(running))
+}
+
+// batcher collects the chunks of one reader into batches, and calls the handler.
+type batcher struct {
+	reader *reader
+	handle func([]Message) error
+
+	batch []Message
+	bytes int              // of batch
+	from  received         // the last chunk; all of batch came in its turn and by its subscription
+	due   <-chan time.Time // the end of the batch's Linger
+}
+
+// run returns nil when ctx ends. It drops the open batch, whose offset is not stored.
+func (b *batcher) run(ctx context.Context) (err error) {
+	tick := time.NewTicker(stallCheckEvery)
+	defer tick.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+			b.reader.noticeOutage()
+		case <-b.due:
+			err = b.flush(ctx)
+		case chunk := <-b.reader.work:
+			err = b.add(ctx, chunk)
+		}
+	}
+	return err
+}
+
+// add takes a chunk's messages. It returns the credit although some of them still wait, because a batch
+// may need more chunks than there are credits.
+func (b *batcher) add(ctx context.Context, c received) error {
+	options := &b.reader.options
+	if len(b.batch) > 0 && !c.sameTurn(b.from) {
+		if err := b.flush(ctx); err != nil {
+			return err
+		}
+	}
+	b.from = c
+	for record, err := range c.delivery.Records() {
+		if err != nil {
+			return errors.Join(b.flush(ctx), err)
+		}
+		b.batch = append(b.batch, messageOf(b.reader.stream, record))
+		b.bytes += len(record.Message)
+		if len(b.batch) == options.Size || b.bytes >= batchBytesMax {
+			if err := b.flush(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	c.returnCredit()
+	switch {
+	case len(b.batch) == 0:
+	case options.Linger == 0 && len(b.reader.work) == 0:
+		return b.flush(ctx)
+	case options.Linger > 0 && b.due == nil:
+		b.due = time.After(options.Linger)
+	}
+	return nil
+}
+
+// flush passes the batch to the handler. The group can take the partition away between two attempts.
+func (b *batcher) flush(ctx context.Context) error {
+	r, batch := b.reader, b.batch
+	b.batch = nil
+	b.bytes = 0
+	b.due = nil
+	if len(batch) == 0 {
+		return nil
+	}
+	first, last := batch[0].Offset, batch[len(batch)-1].Offset
+	return r.retry(ctx, func() error {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if ctx.Err() != nil || r.isVoid(b.from) {
+			return nil
+		}
+		attempt := batch
+		if r.options.Retry {
+			attempt = slices.Clone(batch) // the handler may sort or shorten it
+		}
+		if err := b.handle(attempt); err != nil {
+			return fmt.Errorf("offsets %d to %d of %q: %w", first, last, r.stream, err)
+		}
+		r.advance(b.from, last)
+		r.store()
+		return nil
+	})
+}
