@@ -91,7 +91,7 @@ func retiredWordIn(name string) string {
 }
 
 func goFoldersOfAllModules(t *testing.T) (folders []string) {
-	for _, module := range []string{".", "integration/goclient", "integration/peers", "packaging"} {
+	for _, module := range []string{".", "examples", "integration/goclient", "integration/peers", "packaging"} {
 		folders = append(folders, goFoldersOf(t, filepath.Join(root, module))...)
 	}
 	return folders
