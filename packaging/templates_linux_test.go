@@ -136,6 +136,7 @@ func TestTemplates_bucket(t *testing.T) {
 	contains(t, pods("bucket: {url: 's3://backups/prod', credentialsSecret: keys}"), `"secretName":"keys"`, `"mountPath":"/etc/millrace/bucket"`,
 		`{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"/etc/millrace/bucket/credentials"}`)
 	contains(t, pods("{bucket: {url: 's3://backups/prod'}, settings: {bucket.credentials: env}}"), `{"name":"MILLRACE_BUCKET__CREDENTIALS","value":"env"}`)
+	contains(t, pods("extraEnv: [{name: AWS_PROFILE, value: prod}]"), `{"name":"AWS_PROFILE","value":"prod"}`)
 	if folder := pods("bucket: {url: 'file:///saved'}"); strings.Contains(folder, "BUCKET__CREDENTIALS") {
 		t.Errorf("the pods have credentials for a folder:\n%s", folder)
 	}

@@ -14,6 +14,7 @@
 #   distant   a relayed replay with 2 and 10 ms between the nodes, and the limit of the delaying proxy
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
+#   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
 #   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
@@ -156,6 +157,10 @@ bench_distant() {
 
 bench_bucket() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestBucket$' -count 1 -timeout 0 -v -args -bucket "${ROUNDS:-3}" -bucket-gb "${GB:-0}"
+}
+
+bench_folder() {
+  TMPDIR=$dir go test ./bucket/history -run '^TestSeek_speed$' -count 1 -timeout 0 -v -args -seek-parts "${PARTS:-500000}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }

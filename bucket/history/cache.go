@@ -48,6 +48,8 @@ type cache struct {
 	requests chan struct{} // a token for each request to the store
 	turn     chan struct{} // its token lets a load look for memory
 	received atomic.Uint64 // the bytes that all loads have downloaded
+	// misses counts the lookups that have found no part, by a hash of the stream. The next list then reads a folder anew.
+	misses [256]atomic.Uint64
 
 	mu            sync.Mutex // guards the fields below, and those of part indexes, parts, blocks and requests
 	bytes         int64

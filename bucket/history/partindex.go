@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/backup/archive"
@@ -150,7 +152,7 @@ var errMissing = errors.New("no part in the bucket has it")
 
 // locate returns the part that contains offset o, and lists the bucket if that part is not cached. below is a lower
 // bound for the start of the local log.
-func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, below chunk.Offset) (*part, error) {
+func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, below chunk.Offset) (_ *part, err error) {
 	known := func() *part {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -166,6 +168,8 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 	if p := known(); p != nil { // another reader has listed it meanwhile
 		return p, nil
 	}
+	ctx = c.settledBelow(ctx, l, below)
+	defer func() { c.noteMiss(l, err) }()
 	for _, limit := range []int{pageKeys, pageKeysMax} {
 		page, more, err := listParts(ctx, folder, l.stream, o, limit)
 		if err != nil {
@@ -188,6 +192,23 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 		}
 	}
 	return nil, fmt.Errorf("offset %d: %w", o, errMissing)
+}
+
+// settledBelow tells the store that the parts before the log's start are complete.
+func (c *cache) settledBelow(ctx context.Context, l label, below chunk.Offset) context.Context {
+	version := [2]uint64{uint64(l.since), c.missesOf(l).Load()}
+	return objects.WithSettled(ctx, objects.Settled{Through: path.Base(layout.PartsAfter(l.stream, below)), Version: version})
+}
+
+// noteMiss withdraws that promise if a part is missing or corrupt, because it may be put back or replaced.
+func (c *cache) noteMiss(l label, err error) {
+	if errors.Is(err, errMissing) || errors.Is(err, errDamaged) {
+		c.missesOf(l).Add(1)
+	}
+}
+
+func (c *cache) missesOf(l label) *atomic.Uint64 {
+	return &c.misses[uint64(l.stream)%uint64(len(c.misses))]
 }
 
 // settled returns the parts of a listed page that are safe to cache. Where parts overlap, the one with the highest

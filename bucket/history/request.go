@@ -186,7 +186,7 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 	}
 	if w.since > 0 {
 		older := func(_, after retention.Mark) bool { return after.Time < w.since }
-		last, next, err := c.search(ctx, folder, s.Incarnation, retention.Mark{Offset: w.from}, r.below, older)
+		last, next, err := c.search(ctx, folder, labelOf(s), retention.Mark{Offset: w.from}, r.below, older)
 		if err != nil {
 			return nil, err
 		}

@@ -20,14 +20,15 @@ import (
 
 // search returns the end of the last part after from for which passes is true, or from. It stops
 // at the offset below. next is the end of the part that does not pass, or zero.
-func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.Incarnation, from retention.Mark, below chunk.Offset, passes retention.Passes) (last, next retention.Mark, _ error) {
+func (c *cache) search(ctx context.Context, folder objects.Store, l label, from retention.Mark, below chunk.Offset, passes retention.Passes) (last, next retention.Mark, _ error) {
 	if err := enter(ctx, c.requests); err != nil {
 		return from, next, err
 	}
 	defer func() { <-c.requests }()
+	ctx = c.settledBelow(ctx, l, below)
 	last = from
 	for last.Offset < below {
-		parts, more, err := listAll(ctx, folder, stream, last.Offset, pageKeys)
+		parts, more, err := listAll(ctx, folder, l.stream, last.Offset, pageKeys)
 		if err != nil {
 			return from, next, err
 		}
@@ -48,7 +49,7 @@ func (c *cache) search(ctx context.Context, folder objects.Store, stream chunk.I
 		// testing the second one needs its start, which the first one's key supplies.
 		for page, high := last.Offset-began, below; high > last.Offset && high-last.Offset > page; {
 			middle := last.Offset + (high-last.Offset)/2
-			pair, _, err := listAll(ctx, folder, stream, middle, 2)
+			pair, _, err := listAll(ctx, folder, l.stream, middle, 2)
 			if err != nil {
 				return from, next, err
 			}
@@ -110,10 +111,11 @@ func (h *Stream) Search(ctx context.Context, from retention.Mark, below chunk.Of
 	folder, err := h.service.folder(s)
 	last, next := from, retention.Mark{}
 	if err == nil {
-		last, next, err = h.service.cache.search(ctx, folder, h.incarnation, from, below, passes)
+		last, next, err = h.service.cache.search(ctx, folder, labelOf(s), from, below, passes)
 	}
 	if err == nil && last == from && next.Offset == 0 {
 		err = fmt.Errorf("offset %d: %w", from.Offset, errMissing)
+		h.service.cache.noteMiss(labelOf(s), err)
 	}
 	if err != nil {
 		return from, fmt.Errorf("%w: %w", segstore.ErrHistory, err)

@@ -47,7 +47,9 @@ type Config struct {
 	// Claimed reports whether the cluster has recently renewed its claim, the object in Store that
 	// shows that it owns its folder.
 	Claimed func() bool
-	Warn    func(message string, args ...any)
+	// Expiring, if set, reports whether the bucket may soon delete a stream's objects by a rule of its own.
+	Expiring func(*catalog.Stream) bool
+	Warn     func(message string, args ...any)
 }
 
 // Service is one node's reader of the bucket.
@@ -201,6 +203,9 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
 	saved.LacksBelow = stored.Damage().Next
 	saved.Firm = b != nil && firm(s, b) && h.service.config.Claimed()
+	if expiring := h.service.config.Expiring; expiring != nil && expiring(s) {
+		saved.Firm = false
+	}
 	return saved, true
 }
 

@@ -1,13 +1,18 @@
 package objects
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -22,27 +27,81 @@ const (
 	fileBytesMax = 1 << 20
 	// roleTimeout bounds a request to a metadata service.
 	roleTimeout = 10 * time.Second
+	// renewalPause follows a failed renewal, so that not every request waits for another one.
+	renewalPause = 10 * time.Second
+
+	defaultProfile = "default"
 )
 
+// getenv drops the newline that a variable often has if it comes from a file.
+func getenv(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
 // openCredentials never falls back on another source, or on anonymous access.
-func openCredentials(source, region string) (*credentials.Credentials, error) {
+func openCredentials(source, region string) (*renewing, error) {
+	profile := getenv("AWS_PROFILE")
+	// The variable may be meant for other programs, so a file that the settings name need not have that profile.
+	file := &credentialsFile{path: source, profiles: slices.Compact([]string{cmp.Or(profile, defaultProfile), defaultProfile})}
 	switch source {
 	case "", "env":
-		id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-		if id == "" || secret == "" {
-			return nil, errors.New("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file, or say role")
+		v := credentials.Value{
+			AccessKeyID: getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: getenv("AWS_SESSION_TOKEN"),
+			SignerType: credentials.SignatureV4,
 		}
-		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
+		if v.AccessKeyID != "" && v.SecretAccessKey != "" {
+			return &renewing{source: &credentials.Static{Value: v}}, nil
+		}
+		if profile == "" {
+			return nil, errors.New("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or name a file, or say role")
+		}
+		home, _ := os.UserHomeDir() // without one, the error names the file
+		file.path = cmp.Or(getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(cmp.Or(home, "/"), ".aws", "credentials"))
+		file.profiles = []string{profile}
 	case "role":
-		return roleCredentials(region), nil
+		return &renewing{source: roleCredentials(region)}, nil
 	}
-	file := &credentialsFile{path: source}
-	_, err := file.Retrieve()
-	return credentials.New(file), err
+	keys := &renewing{source: file}
+	_, err := keys.Retrieve()
+	return keys, err
+}
+
+// renewing keeps the last keys of a source whose renewal fails, until they expire. The library calls its
+// methods under one lock.
+type renewing struct {
+	source  credentials.Provider
+	last    credentials.Value
+	retryAt time.Time
+	failure atomic.Pointer[error] // of the last renewal, or nil
+}
+
+func (r *renewing) valid() bool {
+	expired := !r.last.Expiration.IsZero() && time.Now().After(r.last.Expiration)
+	return r.last.AccessKeyID != "" && !expired
+}
+
+func (r *renewing) IsExpired() bool {
+	pausing := r.valid() && time.Now().Before(r.retryAt)
+	return r.source.IsExpired() && !pausing
+}
+
+func (r *renewing) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+
+func (r *renewing) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	v, err := r.source.RetrieveWithCredContext(c)
+	switch {
+	case err == nil:
+		r.last = v
+		r.failure.Store(nil)
+	case r.valid():
+		r.retryAt = time.Now().Add(renewalPause)
+		r.failure.Store(&err)
+	default:
+		return v, err
+	}
+	return r.last, nil
 }
 
 // roleCredentials asks the service that the environment names, as Amazon's tools do: that of EKS, of ECS, or else of EC2.
-func roleCredentials(region string) *credentials.Credentials {
+func roleCredentials(region string) credentials.Provider {
 	authorities, _ := usertext.Authorities("") // only a file can fail
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities}, DisableKeepAlives: true}
 	transport.Proxy = func(r *http.Request) (*url.URL, error) {
@@ -58,13 +117,14 @@ func roleCredentials(region string) *credentials.Credentials {
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") == "" && os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") == "":
 		role.Endpoint = os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
 	}
-	return credentials.New(role)
+	return role
 }
 
 // credentialsFile reads keys from a file. The library's reader would also run programs that the file names.
 type credentialsFile struct {
-	path string
-	read time.Time
+	path     string
+	profiles []string // the first one that has keys counts
+	read     time.Time
 }
 
 func (f *credentialsFile) IsExpired() bool { return time.Since(f.read) > fileLife }
@@ -78,28 +138,34 @@ func (f *credentialsFile) Retrieve() (credentials.Value, error) {
 	if err != nil {
 		return credentials.Value{}, err
 	}
-	value, ok := parseCredentials(string(text))
-	if !ok {
-		return value, fmt.Errorf("%s needs the lines aws_access_key_id = … and aws_secret_access_key = …, outside any profile or in [default]", f.path)
+	for _, profile := range f.profiles {
+		if value, ok := parseCredentials(string(text), profile); ok {
+			f.read = time.Now()
+			return value, nil
+		}
 	}
-	f.read = time.Now()
-	return value, nil
+	return credentials.Value{}, fmt.Errorf("%s needs the lines aws_access_key_id = … and aws_secret_access_key = … in [%s]", f.path, strings.Join(f.profiles, "] or ["))
 }
 
-// parseCredentials reads Amazon's credentials file, or a file of environment variables.
-func parseCredentials(text string) (_ credentials.Value, ok bool) {
-	v, other := credentials.Value{SignerType: credentials.SignatureV4}, false
+// assignment matches a name, and a value in quotes or up to a comment.
+var assignment = regexp.MustCompile(`^(\w+)\s*[=:]\s*("[^"]*"|'[^']*'|.*?)(?:\s+[#;].*)?$`)
+
+// parseCredentials reads a profile of Amazon's credentials file. Lines outside any profile, as in a file of
+// environment variables, belong to the default one.
+func parseCredentials(text, profile string) (_ credentials.Value, ok bool) {
+	v, section := credentials.Value{SignerType: credentials.SignatureV4}, defaultProfile
 	for line := range strings.Lines(text) {
-		line = strings.TrimPrefix(strings.TrimSpace(line), "export ")
-		if strings.HasPrefix(line, "[") {
-			other = line != "[default]"
+		line = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "export "))
+		if header, is := strings.CutPrefix(line, "["); is {
+			header, _, _ = strings.Cut(header, "]")
+			section = strings.TrimPrefix(strings.TrimSpace(header), "profile ")
 		}
-		if other {
+		match := assignment.FindStringSubmatch(line)
+		if section != profile || match == nil {
 			continue
 		}
-		name, value, _ := strings.Cut(line, "=")
-		value = strings.Trim(value, " \t\"'")
-		switch strings.ToLower(strings.TrimSpace(name)) {
+		value := strings.Trim(match[2], " \t\"'")
+		switch strings.ToLower(match[1]) {
 		case "aws_access_key_id":
 			v.AccessKeyID = value
 		case "aws_secret_access_key":

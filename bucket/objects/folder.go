@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"iter"
 	"math"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -21,9 +19,10 @@ import (
 
 // folder keeps each object in a file. It never creates its root, because a missing root may be a disk that is not mounted.
 type folder struct {
-	root  string
-	calls chan struct{} // one for each call of the file system that runs
-	tidy  sync.Once
+	root    string
+	calls   chan struct{} // one for each call of the file system that runs
+	tidy    sync.Once
+	indexes indexes
 }
 
 const (
@@ -37,7 +36,9 @@ const (
 	readBytes = 256 << 10
 )
 
-func newFolder(root string) *folder { return &folder{root: root, calls: make(chan struct{}, callsMax)} }
+func newFolder(root string) *folder {
+	return &folder{root: root, calls: make(chan struct{}, callsMax), indexes: indexes{byDir: map[string]*index{}}}
+}
 
 // detach runs a call of the file system, and gives it up if it hangs, as a network disk can.
 func detach[T any](ctx context.Context, f *folder, bytes int, call func() (T, error)) (none T, _ error) {
@@ -61,6 +62,9 @@ func detach[T any](ctx context.Context, f *folder, bytes int, call func() (T, er
 	}()
 	select {
 	case err := <-done:
+		if errors.Is(err, fs.ErrPermission) {
+			err = fmt.Errorf("%w; all users of the folder must be in its group, and that group needs the rights of chmod -R g+rwX", err)
+		}
 		return result, err
 	case <-ctx.Done():
 		return none, context.Cause(ctx)
@@ -121,6 +125,7 @@ func (f *folder) write(key string, content io.Reader) error {
 		return err
 	}
 	defer os.Remove(file.Name()) //nolint:errcheck // it is gone after the rename
+	f.share(file.Name(), 0o660)
 	_, err = io.Copy(file, content)
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
@@ -151,6 +156,7 @@ func (f *folder) makeDirs(dir string) error {
 		if err := os.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return f.absent(err)
 		}
+		f.share(name, 0o770)
 	}
 	return nil
 }
@@ -252,64 +258,3 @@ func (r *fileReader) Read(p []byte) (int, error) {
 }
 
 func (*fileReader) Close() error { return nil }
-
-func (f *folder) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
-	return func(yield func(Object, error) bool) {
-		n := 0
-		dir := prefix[:strings.LastIndex(prefix, "/")+1]
-		if dir != "" && !fs.ValidPath(strings.TrimSuffix(dir, "/")) {
-			yield(Object{}, permanent{errors.New("a folder can't hold this prefix")})
-			return
-		}
-		f.walk(ctx, dir, prefix, after, func(o Object, err error) bool {
-			n++
-			return yield(o, err) && err == nil && n != limit
-		})
-	}
-}
-
-// walk lists a folder whose key is empty or ends with a slash. It returns false once yield has.
-func (f *folder) walk(ctx context.Context, dir, prefix, after string, yield func(Object, error) bool) bool {
-	keys, err := detach(ctx, f, 0, func() ([]string, error) { return f.keysIn(dir, prefix, after) })
-	if err != nil {
-		return yield(Object{}, err)
-	}
-	for _, key := range keys {
-		if strings.HasSuffix(key, "/") {
-			if !f.walk(ctx, key, prefix, after, yield) {
-				return false
-			}
-			continue
-		}
-		size, err := detach(ctx, f, 0, func() (int64, error) {
-			info, err := os.Stat(filepath.Join(f.root, key))
-			if err != nil {
-				return 0, f.absent(err)
-			}
-			return info.Size(), nil
-		})
-		if !errors.Is(err, ErrNotFound) && !yield(Object{Key: key, Size: size}, err) {
-			return false
-		}
-	}
-	return true
-}
-
-// keysIn returns the entries of one folder that may lead to listed keys, in order. Those of folders end with a slash.
-func (f *folder) keysIn(dir, prefix, after string) (keys []string, _ error) {
-	entries, err := os.ReadDir(filepath.Join(f.root, dir))
-	if err := f.absent(err); err != nil && !errors.Is(err, ErrNotFound) {
-		return nil, err
-	}
-	for _, e := range entries {
-		key := dir + e.Name()
-		if e.IsDir() {
-			key += "/"
-		}
-		if strings.HasPrefix(key, prefix) && key != uploadsDir+"/" && (key > after || e.IsDir() && strings.HasPrefix(after, key)) {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys, nil
-}

@@ -187,6 +187,7 @@ func TestS3_warnings(t *testing.T) {
 
 // TestCredentials gives every metadata service a loopback address, so no request can leave the machine.
 func TestCredentials(t *testing.T) {
+	const profiles = "[prod]\naws_access_key_id=prod\naws_secret_access_key=s\n[default]\naws_access_key_id=plain\naws_secret_access_key=s"
 	var asked atomic.Int32
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
@@ -221,17 +222,20 @@ func TestCredentials(t *testing.T) {
 		{file("[other]\naws_access_key_id=no\n[default]\naws_access_key_id = filed\r\naws_secret_access_key=s=\n[last]\naws_access_key_id=no"), nil, "Credential=filed/"},
 		{file("export AWS_ACCESS_KEY_ID='shell'\nAWS_SECRET_ACCESS_KEY=s"), nil, "Credential=shell/"},
 		{file("aws_secret_access_key=" + objectstest.Secret), nil, "needs the lines"},
+		{"env", []string{"AWS_ACCESS_KEY_ID", "own\n", "AWS_SECRET_ACCESS_KEY", "s\n", "AWS_SESSION_TOKEN", "t\n"}, "Credential=own/"},
+		{file("[ default ] # note\naws_access_key_id: colon ; note\naws_secret_access_key: s="), nil, "Credential=colon/"},
+		{file(profiles), []string{"AWS_PROFILE", "prod"}, "Credential=prod/"},
+		{file(profiles), []string{"AWS_PROFILE", "absent"}, "Credential=plain/"},
+		{"env", []string{"AWS_PROFILE", "prod", "AWS_SHARED_CREDENTIALS_FILE", file(profiles)}, "Credential=prod/"},
+		{"env", []string{"AWS_PROFILE", "absent", "AWS_SHARED_CREDENTIALS_FILE", file(profiles)}, "[absent]"},
+		{"env", []string{"AWS_PROFILE", "prod", "AWS_ACCESS_KEY_ID", "own", "AWS_SECRET_ACCESS_KEY", "s"}, "Credential=own/"},
 		{"role", nil, "Credential=ec2/"},
 		{"role", []string{"AWS_CONTAINER_CREDENTIALS_FULL_URI", service.URL + "/ecs"}, "Credential=ecs/"},
 		{"role", []string{"AWS_CONTAINER_CREDENTIALS_FULL_URI", service.URL + "/pod", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file("t")}, "Credential=pod/"},
 		{"role", []string{"AWS_WEB_IDENTITY_TOKEN_FILE", file("t"), "AWS_ROLE_ARN", "arn"}, "Credential=sts/"},
 	} {
-		for _, variable := range os.Environ() {
-			if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
-				t.Setenv(name, "")
-			}
-		}
-		for pair := range slices.Chunk(append(row.env, "AWS_EC2_METADATA_SERVICE_ENDPOINT", service.URL, "AWS_ENDPOINT_URL_STS", service.URL), 2) {
+		onlyMock(t, service.URL)
+		for pair := range slices.Chunk(row.env, 2) {
 			t.Setenv(pair[0], pair[1])
 		}
 		asked.Store(0)

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,16 +9,18 @@ import (
 	"path"
 	"strings"
 
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Config holds the settings bucket.url, bucket.endpoint, bucket.region, bucket.ca and bucket.credentials.
+// Config holds the settings bucket.url, bucket.endpoint, bucket.region, bucket.ca, bucket.credentials and bucket.encryption.
 type Config struct {
 	URL         string
-	Endpoint    string // "" is Amazon's
+	Endpoint    string // "" is Amazon's, and "env" is EnvironmentEndpoint
 	Region      string
 	CA          string // a file of authorities
 	Credentials string // "env" or "", "role", or a file
+	Encryption  string // "", "AES256", "aws:kms" or "aws:kms:KEY"
 }
 
 // Location is a parsed URL.
@@ -88,10 +91,13 @@ func Open(c Config) (*Client, error) {
 	checked := new(Checked)
 	client := &Client{Store: Retrying(checked), Counts: &checked.Counts, Location: location}
 	if location.Bucket == "" {
+		if c.Encryption != "" {
+			return nil, errors.New("bucket.encryption needs an s3:// URL; for a folder, encrypt its file system")
+		}
 		checked.Store = newFolder(location.Path)
 		return client, nil
 	}
-	if client.s3, err = openS3(c, location.Bucket); err != nil {
+	if client.s3, err = openS3(c, location); err != nil {
 		return nil, err
 	}
 	checked.Store = Within(client.s3, location.Path)
@@ -105,7 +111,31 @@ func (c *Client) Close() {
 	}
 }
 
+// EnvironmentEndpoint returns the endpoint that Amazon's tools would use in place of Amazon's own, or "".
+func EnvironmentEndpoint(getenv func(string) string) string {
+	return strings.TrimSpace(cmp.Or(getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL")))
+}
+
+func parseEncryption(text string) (encrypt.ServerSide, error) {
+	switch key, named := strings.CutPrefix(text, "aws:kms:"); {
+	case text == "":
+		return nil, nil
+	case text == "AES256":
+		return encrypt.NewSSE(), nil
+	case text == "aws:kms":
+		return encrypt.NewSSEKMS("", nil)
+	case named && key != "":
+		return encrypt.NewSSEKMS(key, nil)
+	}
+	return nil, errors.New("bucket.encryption must be AES256, aws:kms, or aws:kms:KEY with the key's id, alias or ARN")
+}
+
 func parseEndpoint(text string) (host string, secure bool, _ error) {
+	if text == "env" {
+		if text = EnvironmentEndpoint(getenv); text == "" {
+			return "", false, errors.New("bucket.endpoint is env, so set AWS_ENDPOINT_URL")
+		}
+	}
 	if text == "" {
 		return "s3.amazonaws.com", true, nil
 	}

@@ -11,13 +11,14 @@ import (
 	"io"
 	"iter"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/internal/wait"
@@ -25,16 +26,26 @@ import (
 
 // s3Store is a whole bucket. It uses only what all stores agree on: single uploads with Content-MD5.
 type s3Store struct {
-	core      minio.Core
-	bucket    string
-	transport *http.Transport
+	core       minio.Core
+	bucket     string
+	transport  *http.Transport
+	keys       *renewing
+	encryption encrypt.ServerSide // nil leaves it to the bucket
+
+	prefix string // of the Client's keys; it is empty or ends with a slash
+	// checked is the last upload of Check, and expiring the last other one that had an expiry.
+	checked, expiring atomic.Pointer[Upload]
 }
 
 // idleConnectionsMax lets readers of history keep their connections.
 const idleConnectionsMax = 64
 
-func openS3(c Config, bucket string) (*s3Store, error) {
+func openS3(c Config, l Location) (*s3Store, error) {
 	host, secure, err := parseEndpoint(c.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	encryption, err := parseEncryption(c.Encryption)
 	if err != nil {
 		return nil, err
 	}
@@ -46,16 +57,20 @@ func openS3(c Config, bucket string) (*s3Store, error) {
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: authorities}, TLSHandshakeTimeout: silenceMax,
 		MaxIdleConnsPerHost: idleConnectionsMax, IdleConnTimeout: time.Minute, DisableCompression: true,
 	}
-	region := cmp.Or(c.Region, os.Getenv("AWS_REGION")) // without one, the library asks the store
-	credentials, err := openCredentials(c.Credentials, region)
+	region := cmp.Or(c.Region, getenv("AWS_REGION")) // without one, the library asks the store
+	keys, err := openCredentials(c.Credentials, region)
 	if err != nil {
 		return nil, fmt.Errorf("bucket.credentials: %w", err)
 	}
-	client, err := minio.New(host, &minio.Options{Creds: credentials, Secure: secure, Region: region, Transport: transport, MaxRetries: 1})
+	client, err := minio.New(host, &minio.Options{Creds: credentials.New(keys), Secure: secure, Region: region, Transport: transport, MaxRetries: 1})
 	if err != nil {
 		return nil, fmt.Errorf("bucket.endpoint: %w", err)
 	}
-	return &s3Store{minio.Core{Client: client}, bucket, transport}, nil
+	client.SetS3EnableDualstack(strings.Contains(host, ".dualstack.")) // firewalls and VPC endpoints often pass only the plain hosts
+	return &s3Store{
+		core: minio.Core{Client: client}, bucket: l.Bucket, transport: transport, keys: keys, encryption: encryption,
+		prefix: strings.TrimPrefix(l.Path+"/", "/"),
+	}, nil
 }
 
 // explain turns the library's error into ours.
@@ -108,8 +123,11 @@ func (s *s3Store) Put(ctx context.Context, key string, data []byte) error {
 	var sent sentBytes
 	ctx, cancel := wait.WithIdleTimeout(ctx, timeoutFor(len(data)), errSilent, sent.Load)
 	defer cancel()
-	_, err := s.core.Client.PutObject(ctx, s.bucket, key, bytes.NewReader(data), int64(len(data)),
-		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, SendContentMd5: true, Progress: &sent})
+	info, err := s.core.Client.PutObject(ctx, s.bucket, key, bytes.NewReader(data), int64(len(data)),
+		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, SendContentMd5: true, Progress: &sent, ServerSideEncryption: s.encryption})
+	if err == nil {
+		s.noteUpload(key, &info)
+	}
 	return explain(ctx, err)
 }
 
@@ -125,7 +143,8 @@ func (s *s3Store) Delete(ctx context.Context, key string) error {
 func (s *s3Store) Copy(ctx context.Context, from, to string) error {
 	ctx, cancel := limited(ctx, 0)
 	defer cancel()
-	_, err := s.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: s.bucket, Object: to}, minio.CopySrcOptions{Bucket: s.bucket, Object: from})
+	_, err := s.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: s.bucket, Object: to, Encryption: s.encryption},
+		minio.CopySrcOptions{Bucket: s.bucket, Object: from})
 	return explain(ctx, err)
 }
 
@@ -217,30 +236,4 @@ func (s *s3Store) List(ctx context.Context, prefix, after string, limit int) ite
 			yield(Object{}, context.Cause(w.ctx))
 		}
 	}
-}
-
-// Warnings describes the bucket's own rules that work against ours. It says nothing about those that it may not read.
-func (c *Client) Warnings(ctx context.Context) (warnings []string) {
-	if c.s3 == nil {
-		return nil
-	}
-	ctx, cancel := limited(ctx, 0)
-	defer cancel()
-	if rules, err := c.s3.core.GetBucketLifecycle(ctx, c.s3.bucket); err == nil {
-		ours := strings.TrimPrefix(c.Location.Path+"/", "/")
-		for _, r := range rules.Rules {
-			theirs := cmp.Or(r.RuleFilter.Prefix, r.RuleFilter.And.Prefix, r.Prefix)
-			switch class := r.Transition.StorageClass; {
-			case r.Status != "Enabled", !strings.HasPrefix(ours, theirs) && !strings.HasPrefix(theirs, ours):
-			case !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull():
-				warnings = append(warnings, fmt.Sprintf("the lifecycle rule %q deletes objects that streams still need; remove it", r.ID))
-			case class == "GLACIER" || class == "DEEP_ARCHIVE":
-				warnings = append(warnings, fmt.Sprintf("the lifecycle rule %q moves objects to %s, where they can't be read; remove it", r.ID, class))
-			}
-		}
-	}
-	if versioning, err := c.s3.core.GetBucketVersioning(ctx, c.s3.bucket); err == nil && versioning.Enabled() {
-		warnings = append(warnings, "the bucket keeps versions, so purged messages stay in it until a lifecycle rule deletes noncurrent versions")
-	}
-	return warnings
 }

@@ -20,7 +20,7 @@ func TestS3_putTimesOutOnlyOnSilence(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network := new(nettest.Network)
 			l, errListen := network.Listen(address)
-			s, err := openS3(Config{Endpoint: "http://" + address, Region: "test", Credentials: "env"}, "bucket")
+			s, err := openS3(Config{Endpoint: "http://" + address, Region: "test", Credentials: "env"}, Location{Bucket: "bucket"})
 			if err := errors.Join(errListen, err); err != nil {
 				t.Fatal(err)
 			}

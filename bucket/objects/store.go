@@ -139,17 +139,20 @@ type Counts struct {
 	Sent, Received     atomic.Uint64 // bytes of objects
 }
 
-func (c *Checked) count(kind Kind, key string, err error) error {
+func (c *Counts) count(kind Kind, key string, err error) error {
 	c.Requests[kind].Add(1)
 	return c.fail(kind, key, err)
 }
 
-func (c *Checked) fail(kind Kind, key string, err error) error {
+func (c *Counts) fail(kind Kind, key string, err error) error {
 	if err == nil {
 		return nil
 	}
 	if !errors.Is(err, ErrNotFound) && !errors.Is(err, context.Canceled) {
 		c.Failures[kind].Add(1)
+	}
+	if key == "" {
+		return fmt.Errorf("%s: %w", kind, err)
 	}
 	return fmt.Errorf("%s %q: %w", kind, key, err)
 }

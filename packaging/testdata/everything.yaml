@@ -30,3 +30,4 @@ definitionsSecret: definitions
 userId: 1000620000
 extraVolumes: [{name: authorities, configMap: {name: authorities}}]
 extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]
+extraEnv: [{name: AWS_PROFILE, value: prod}]

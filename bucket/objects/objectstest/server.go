@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -69,6 +70,21 @@ func Down(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 func Archived(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 	w.WriteHeader(http.StatusForbidden)
 	_, _ = io.WriteString(w, "<Error><Code>InvalidObjectState</Code></Error>")
+}
+
+// Expiring returns an Interceptor for a bucket with the lifecycle rule "tidy", whose settings the client may
+// not read. date returns when a request's object expires, or the zero time.
+func Expiring(date func(*http.Request) time.Time) Interceptor {
+	return func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if query := r.URL.Query(); query.Has("lifecycle") || query.Has("versioning") {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		if at := date(r); !at.IsZero() {
+			w.Header().Set("X-Amz-Expiration", `expiry-date="`+at.UTC().Format(http.TimeFormat)+`", rule-id="tidy"`)
+		}
+		store.ServeHTTP(w, r)
+	}
 }
 
 // Flags returns the flags by which a node or a command reaches a store.

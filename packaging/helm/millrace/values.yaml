@@ -112,3 +112,6 @@ userId: 10001
 # Further volumes and their mounts, such as one with the file for tls.client_ca.
 extraVolumes: []
 extraVolumeMounts: []
+
+# Further variables in the form of a container's env, such as HTTPS_PROXY or AWS_PROFILE.
+extraEnv: []

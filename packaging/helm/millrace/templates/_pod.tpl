@@ -61,6 +61,9 @@ spec:
           valueFrom:
             fieldRef: {fieldPath: status.podIP}
         {{- include "millrace.settings" . | trim | nindent 8 }}
+        {{- range .Values.extraEnv }}
+        - {{ toJson . }}
+        {{- end }}
       ports:
         - {name: stream, containerPort: 5552}
         - {name: http, containerPort: 7080}
