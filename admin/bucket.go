@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -26,12 +27,48 @@ type BucketHealth struct {
 	// Unreadable says why consumers have lately failed to read messages that only the bucket has.
 	Unreadable []string `json:"unreadable,omitempty"`
 
+	// Tiered means that the node has a local limit, so saved messages leave a disk that fills up.
+	Tiered bool          `json:"tiered,omitempty"`
+	Expiry *BucketExpiry `json:"expiry,omitempty"`
+
 	// Only the metrics show these. The maps are by kind of request.
 	Requests, Failures map[string]uint64 `json:"-"`
 	Sent, Received     uint64            `json:"-"`
 	Saved              uint64            `json:"-"` // bytes of the streams that the node leads
 	CacheBytes         int64             `json:"-"`
 	WaitingReaders     int               `json:"-"`
+}
+
+// BucketExpiry describes a lifecycle rule of the bucket that deletes objects before their messages expire.
+type BucketExpiry struct {
+	Rule          string    `json:"rule"`
+	FirstLoss     time.Time `json:"first_loss"`
+	Streams       int       `json:"streams"` // the endangered streams that the node leads
+	Names         []string  `json:"names"`   // the first few of them
+	StopsEviction bool      `json:"stops_eviction,omitempty"`
+}
+
+// Add counts an endangered stream.
+func (e *BucketExpiry) Add(name string) {
+	e.Streams++
+	if len(e.Names) < namedMax {
+		e.Names = append(e.Names, name)
+	}
+}
+
+func (b *BucketHealth) expiryText() string {
+	if b == nil || b.Expiry == nil {
+		return ""
+	}
+	e := b.Expiry
+	return fmt.Sprintf("the bucket's lifecycle rule %q deletes saved messages of %s from %s on", e.Rule, some(e.Names, e.Streams), e.FirstLoss.Format(time.DateOnly)) +
+		when(e.StopsEviction, "; new messages stay on the disks meanwhile")
+}
+
+// tieredDiskRemedy advises no shorter retention, because that would delete from the bucket too.
+func (h *Health) tieredDiskRemedy() string {
+	return when(h.Bucket != nil && h.Bucket.Tiered,
+		"saved messages leave the disk by themselves, so look for streams that are not saved with millrace bucket status; or free or add space on NODE")
 }
 
 // AddLate counts a stream that is late.

@@ -1629,6 +1629,16 @@ components:
             late: {type: array, items: {type: string}}
             failure: {type: string}
             unreadable: {type: array, items: {type: string}, description: why consumers have lately failed to read the history of some streams}
+            tiered: {type: boolean, description: the node has a local limit}
+            expiry:
+              type: object
+              description: A lifecycle rule deletes objects before their messages expire.
+              properties:
+                rule: {type: string}
+                first_loss: {type: string, format: date-time}
+                streams: {type: integer, description: the endangered streams that the node leads}
+                names: {type: array, items: {type: string}, description: some of them}
+                stops_eviction: {type: boolean}
             upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
         stuck_members:
@@ -1792,7 +1802,7 @@ components:
               disk_bytes: {type: integer}
               first_time: {type: string, format: date-time, description: of messages}
               last_time: {type: string, format: date-time}
-              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
+              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays until enough newer messages follow; size, age, trim: it is to go'}
               goes: {type: boolean, description: 'it goes now, or as soon as held_by ends. Other units beyond a limit count in goes_later: they wait for a newer unit, or for the end of a restore''s grace'}
               held_by: {type: string, description: what delays the deletion}
               in_bucket: {type: boolean, description: 'only the bucket has these messages; they go in smaller steps, and last_time is an upper bound'}

@@ -111,6 +111,8 @@ func (c *condition[T]) remedyFor(t *T) string {
 	return cmp.Or(c.particular(t), c.remedy)
 }
 
+const shortDiskRemedy = "free or add space on NODE, shorten a stream with millrace stream retention, or delete its oldest messages with millrace stream trim"
+
 // nodeConditions are the problems of a single node.
 var nodeConditions = []condition[Health]{{
 	kind: "node_failed", level: LevelCritical, unready: true,
@@ -165,13 +167,13 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return when(h.DiskLevel == levelAlarm, "disk alarm: publishers are stopped until there is more space, unless their streams can move to other nodes")
 	},
-	remedy: "free or add space on NODE, or shorten a stream with millrace stream retention",
+	remedy: shortDiskRemedy, particular: (*Health).tieredDiskRemedy,
 }, {
 	kind: "disk_low", level: LevelWarning,
 	text: func(h *Health) string {
 		return when(h.DiskLevel == levelLow, "the disk is low: retention runs to free space")
 	},
-	remedy: "free or add space on NODE, or shorten a stream with millrace stream retention",
+	remedy: shortDiskRemedy, particular: (*Health).tieredDiskRemedy,
 }, {
 	kind: "memory_alarm", level: LevelWarning,
 	text:   func(h *Health) string { return because("memory alarm, publishers are stopped", h.Memory) },
@@ -230,6 +232,10 @@ var nodeConditions = []condition[Health]{{
 	kind: "bucket_unreadable", level: LevelCritical,
 	text:   func(h *Health) string { return h.Bucket.unreadableText() },
 	remedy: "millrace bucket check tries the bucket from every node; if that works, millrace bucket verify --read names the objects to put back",
+}, {
+	kind: "bucket_expiring", level: LevelCritical,
+	text:   func(h *Health) string { return h.Bucket.expiryText() },
+	remedy: "remove the rule from the bucket, or limit it to other prefixes; the nodes delete expired messages themselves",
 }, {
 	kind: "bucket_failing", level: LevelWarning,
 	text:   func(h *Health) string { return h.Bucket.upkeepText() },

@@ -71,7 +71,7 @@ type Unit struct {
 	FirstTime   *time.Time `json:"first_time,omitempty"` // of messages
 	LastTime    *time.Time `json:"last_time,omitempty"`
 	// Verdict is "stays", "trim", or the exceeded limit: "size" or "age". It is "newest" for
-	// a unit that exceeds the size limit but stays until a newer unit has a message.
+	// a unit that exceeds the size limit but stays until enough newer messages follow.
 	Verdict string `json:"verdict"`
 	Goes    bool   `json:"goes"`
 	HeldBy  string `json:"held_by,omitempty"` // what delays the deletion

@@ -26,6 +26,7 @@ const (
 	unsavedPath = "/peer/bucket"
 	flushPath   = unsavedPath + "/flush"
 	lagsPath    = unsavedPath + "/lags"
+	evictPath   = unsavedPath + "/evict"
 	checkPath   = unsavedPath + "/check"
 	resumePath  = unsavedPath + "/resume"
 	streamsPath = unsavedPath + "/resume-streams"
@@ -57,6 +58,7 @@ func (s *Service) extend(server *admin.Server) {
 			err := s.saving.Flush(r.Context(), streams)
 			return flushed{admin.ErrorText(err), errors.Is(err, saving.ErrStarting)}, nil
 		})),
+		post(evictPath, withBody(s.evictLed)),
 		post(lagsPath, func(*admin.Request) (any, error) { return s.saving.Lags(), nil }),
 		post(resumePath, withBody(s.resume)),
 		post(streamsPath, withBody(func(r *admin.Request, q saving.Resume) (any, error) {
@@ -144,6 +146,9 @@ func (s *Service) check(ctx context.Context) Check {
 	if err == nil {
 		err = s.saving.FindClaim(ctx)
 		result.Warnings = s.store.Warnings(ctx)
+	}
+	if warning := s.endpointWarning(); warning != "" {
+		result.Warnings = append(result.Warnings, warning)
 	}
 	result.Error = admin.ErrorText(err)
 	return result

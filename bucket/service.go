@@ -14,6 +14,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,7 +46,7 @@ func Open(c *config.Bucket) (*objects.Client, error) {
 	if c.URL == "" {
 		return nil, nil
 	}
-	return objects.Open(objects.Config{URL: c.URL, Endpoint: c.Endpoint, Region: c.Region, CA: c.CA, Credentials: c.Credentials})
+	return objects.Open(objects.Config{URL: c.URL, Endpoint: c.Endpoint, Region: c.Region, CA: c.CA, Credentials: c.Credentials, Encryption: c.Encryption})
 }
 
 // Service is one node's share of saving, with its calls.
@@ -55,6 +56,8 @@ type Service struct {
 	store  *objects.Client // nil without bucket.url
 	saving *saving.Service
 	past   *history.Service
+
+	lifecycle lifecycleWatch
 }
 
 // NewHistory returns the service that reads old messages from the bucket. store comes from Open, and may be nil. The
@@ -87,10 +90,25 @@ func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *h
 		c.URL = store.Location.String()
 	}
 	s := &Service{parts: parts, peers: server.Peers, store: store, past: past}
+	if store != nil && store.Location.Bucket != "" {
+		s.lifecycle = lifecycleWatch{store: store, view: parts.Cluster.View, interval: settings.Interval}
+	}
+	if warning := s.endpointWarning(); warning != "" {
+		parts.Log.Warn(warning)
+	}
 	c.Lags = s.lags
 	s.saving = saving.New(c)
 	s.extend(server)
 	return s
+}
+
+// endpointWarning explains why AWS_ENDPOINT_URL has no effect, or returns "". A variable that is meant for
+// other programs must not redirect a cluster that saves to Amazon.
+func (s *Service) endpointWarning() string {
+	if s.store == nil || s.store.Location.Bucket == "" || s.parts.Config.Bucket.Endpoint != "" || objects.EnvironmentEndpoint(os.Getenv) == "" {
+		return ""
+	}
+	return `the node saves to Amazon although AWS_ENDPOINT_URL is set; bucket.endpoint = "env" follows that variable`
 }
 
 // Run saves streams until ctx ends.
@@ -98,6 +116,7 @@ func (s *Service) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { s.past.Run(ctx) })
 	group.Go(func() { (&expirer{parts: &s.parts, past: s.past, saving: s.saving}).run(ctx) })
+	group.Go(func() { s.lifecycle.run(ctx) })
 	s.saving.Run(ctx)
 	group.Wait()
 	if s.store != nil {
@@ -205,6 +224,8 @@ func (s *Service) Health() *admin.BucketHealth {
 			h.AddLate(stream.Name, u.Err)
 		}
 	}
+	h.Tiered = s.Tiered()
+	h.Expiry = s.expiryHealth(view)
 	reading := s.past.Report()
 	h.Unreadable = reading.Failures
 	h.CacheBytes = reading.CacheBytes

@@ -34,6 +34,10 @@ func (n *Node) openBucket(context.Context) (err error) {
 			b := n.startup.bucket.Load()
 			return b != nil && b.Claimed()
 		},
+		Expiring: func(s *catalog.Stream) bool {
+			b := n.startup.bucket.Load()
+			return b == nil || b.Expiring(s)
+		},
 		Warn: n.log.Named("bucket").Warn,
 	}, n.objects, n.limits.bucket)
 	return nil

@@ -64,7 +64,7 @@ func (a *diskAlarm) fail() *broker.Broker {
 
 // reclaim frees the space of deleted streams, once the metadata says which they are.
 func (s *storage) reclaim(wanted uint64) {
-	if k := s.keeper.Load(); k != nil {
+	if k := s.keeper.Load(); k != nil && !s.evictsFirst() {
 		k.Reclaim(wanted)
 	}
 }

@@ -63,6 +63,10 @@ func (n *Node) serveOperators(context.Context) error {
 	saver := bucket.New(server, n.AdminParts(), n.objects, n.storage.history, n.limits.bucket)
 	n.startup.bucket.Store(saver)
 	n.tasks.run(saver.Run)
+	if saver.Tiered() {
+		n.storage.tiered.Store(saver)
+		n.tasks.run(n.storage.evictWhileFull)
+	}
 	withFeeds := n.AdminParts()
 	withFeeds.SourceStreams = mirrors.SourceStreams
 	n.http.management.Open(management.New(server, withFeeds))

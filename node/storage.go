@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/config"
@@ -49,6 +50,7 @@ type storage struct {
 	history    *history.Service // set before open
 	stopped    hosting.Stopped
 	keeper     atomic.Pointer[hosting.Keeper] // nil before follow
+	tiered     atomic.Pointer[bucket.Service] // nil without a local limit, and during the start
 
 	repairer *hosting.Repairer
 	comparer hosting.Comparer

@@ -62,13 +62,19 @@ type Progress struct {
 	// Expired is where retention would start the log if tiered storage did not hold it back
 	// (Settings.Floor), or 0.
 	Expired chunk.Offset
+	// Evicting is where the log will start once the bucket's parts reach it, or 0. Changes rises with it.
+	Evicting chunk.Offset
 }
 
 // Progress returns the replica's current Progress without waiting for the replica's event
 // loop.
 func (r *Replica) Progress() Progress {
 	commit, _ := r.committed.get()
-	return Progress{r.ElectionState().Leads, uint64(commit) + r.stores.stored(), r.counters.bytes.Load(), chunk.Offset(r.retention.expired.Load())}
+	evicting := r.retention.evicting.Load()
+	return Progress{
+		Epoch: r.ElectionState().Leads, Changes: uint64(commit) + r.stores.stored() + evicting, Bytes: r.counters.bytes.Load(),
+		Expired: chunk.Offset(r.retention.expired.Load()), Evicting: chunk.Offset(evicting),
+	}
 }
 
 // Copy describes what a replica holds, whether that is committed or not.

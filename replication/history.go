@@ -133,10 +133,13 @@ func (r *retainer) boundLocally() error {
 	saved, ok := c.saved()
 	_, next := c.run.protocol.Commit()
 	floor := saved.LocalFloor(c.run.log.First(), next, chunk.Offset(r.expired.Load()))
-	if !ok || floor == 0 {
+	if !ok {
 		return nil
 	}
-	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: &floor}
+	if err := r.evict(&saved); err != nil || floor == 0 {
+		return err
+	}
+	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: &floor, Local: true}
 	now, known := c.node.time.TimeForAge(s.LocalAge, c.now)
 	if known {
 		policy.AgeMax = s.LocalAge.Milliseconds()

@@ -76,9 +76,9 @@ func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, erro
 	})
 }
 
-// endsUnit reports whether a query of this turn asks for a new unit, and the newest one has messages.
+// endsUnit reports whether an eviction or a query of this turn asks for a new unit, and the newest one has messages.
 func (r *retainer) endsUnit() bool {
-	if !slices.ContainsFunc(r.queries, func(q retentionQuery) bool { return q.query.EndUnit }) {
+	if _, ended := r.evictionEnd(); ended && !slices.ContainsFunc(r.queries, func(q retentionQuery) bool { return q.query.EndUnit }) {
 		return false
 	}
 	for _, s := range slices.Backward(r.core.run.log.Segments()) {

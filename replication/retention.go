@@ -28,6 +28,8 @@ type retainer struct {
 	queries     []retentionQuery
 	// sourceFirst is where the source of a mirror begins, or 0 until this node has copied from it.
 	sourceFirst chunk.Offset
+	evictBelow  chunk.Offset  // the highest offset that Evict has asked for in this epoch
+	evicting    atomic.Uint64 // Progress.Evicting; any goroutine may read this
 
 	// A node with a wrong clock may have written a timestamp in the future. Timestamps never decrease,
 	// so all later messages repeat it until that time comes. Meanwhile these two fields measure age by
@@ -70,6 +72,8 @@ func (r *retainer) apply() {
 	r.queries, r.due = nil, false
 	if c.epoch == 0 {
 		storeIfChanged(&r.expired, 0)
+		storeIfChanged(&r.evicting, 0)
+		r.evictBelow = 0
 		r.publishPast(nil)
 	}
 	if !c.healthy() {

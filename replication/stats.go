@@ -281,7 +281,8 @@ func (r *Replica) AwaitTimestampAt(ctx context.Context, o chunk.Offset) (at chun
 }
 
 // Sizes describes the whole stream under a limit on size. Neither it nor its result waits for the disk or the bucket.
-func (r *Replica) Sizes(bytesMax, unitBytes uint64) *retention.Sizes {
+func (r *Replica) Sizes(bytesMax, segmentBytes uint64) *retention.Sizes {
+	unitBytes := uint64(retention.UnitBytes(int64(segmentBytes), int64(bytesMax)))
 	s := &retention.Sizes{BytesMax: bytesMax, UnitBytes: unitBytes, Holes: *r.holes.Load()}
 	log := r.log.Load()
 	if log == nil {

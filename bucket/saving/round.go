@@ -71,7 +71,7 @@ func (r *round) run(ctx context.Context) error {
 	stored := &r.stream.Stored
 	saved := catalog.SavedRestorePoint{Epoch: r.epoch, Time: max(r.restorePoint.Time, 0), Next: r.restorePoint.Next, Terms: termsOf(r.config, r.stream)}
 	saved.Sum = sumOf(r.restorePoint, stored.First, saved.Terms)
-	if saved.Sum == stored.RestorePoint.Sum && !r.unsure {
+	if saved.Sum == stored.RestorePoint.Sum && !r.unsure && !r.evictionWaits(stored.Next) {
 		r.saved = true
 		return nil
 	}
@@ -274,7 +274,8 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		return u, f, nil
 	case f.buffer.Len() >= fullBytes:
 		r.full++
-	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax):
+	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax),
+		r.evictionWaits(last.Next):
 		r.small++
 	default:
 		return u, f, nil
@@ -295,6 +296,9 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	}()
 	return upload{f.part, f.data, done}, nil, nil
 }
+
+// evictionWaits reports whether a filling disk needs parts beyond an offset.
+func (r *round) evictionWaits(parted chunk.Offset) bool { return parted < r.log.Progress().Evicting }
 
 func (r *round) put(ctx context.Context, key string, data []byte) error {
 	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil {

@@ -69,6 +69,8 @@ type Progress struct {
 	Bytes uint64
 	// Expired is where the stream's limits and trims want it to begin, or 0.
 	Expired chunk.Offset
+	// Evicting is where the log will start once the parts reach it, or 0. Even a small remainder below it becomes a part.
+	Evicting chunk.Offset
 }
 
 // RestorePoint is a consistent state of a log.

@@ -110,7 +110,7 @@ type Config struct {
 
 // Bucket holds the settings of the continuous backup and tiered storage. It is off without a URL.
 type Bucket struct {
-	URL, Endpoint, Region, CA, Credentials string
+	URL, Endpoint, Region, CA, Credentials, Encryption string
 	// Streams is a regular expression for the names of the streams to save.
 	Streams               string
 	Interval, KeepDeleted time.Duration

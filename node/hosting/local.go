@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -182,6 +183,7 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 	}
 	if bytes, ok := a.MaxLength(); ok {
 		s.RetainBytes = bytes
+		s.Log.SegmentBytes = retention.UnitBytes(s.Log.SegmentBytes, bytes)
 	}
 	if seconds, ok := a.MaxAgeSeconds(); ok {
 		s.RetainAge = time.Duration(min(seconds, ageSecondsMax)) * time.Second
@@ -189,10 +191,6 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 	}
 	return s
 }
-
-// localUnits is the number of retention units (runs of segments that are deleted together) into which
-// bucket.local_max_bytes is divided at least. An age is divided likewise.
-const localUnits = 4
 
 // boundLocally adds the local limits of a stream in tiered storage. Retention deletes only whole
 // units from the disk, so boundLocally also lowers the size and age at which a new unit begins.
@@ -202,7 +200,5 @@ func boundLocally(s *replication.Settings, b *config.Bucket) {
 	if s.LocalAge > 0 {
 		s.Log.MaxAge = min(cmp.Or(s.Log.MaxAge, s.LocalAge), s.LocalAge)
 	}
-	if s.LocalBytes > 0 {
-		s.Log.SegmentBytes = min(cmp.Or(s.Log.SegmentBytes, segstore.SegmentBytesDefault), max(s.LocalBytes/localUnits, segstore.SegmentBytesMin))
-	}
+	s.Log.SegmentBytes = retention.UnitBytes(s.Log.SegmentBytes, s.LocalBytes)
 }

@@ -21,7 +21,7 @@ const (
 	// delete it only once another has begun. Roll never returns this, because it does not know the
 	// replicas.
 	RollDamage
-	// RollTrim: an operator wants to delete every message, those of the newest unit too. Roll
+	// RollTrim: a trim or an eviction is to take the messages of the newest unit too. Roll
 	// never returns this either.
 	RollTrim
 )

@@ -36,12 +36,17 @@ type Saved struct {
 	LacksBelow chunk.Offset
 }
 
+// MayEvict reports whether saved messages may leave a log. They stay until the catalog has recorded the
+// expired ones, because their totals are counted from the local segments.
+func (s *Saved) MayEvict(start, expired chunk.Offset) bool {
+	return s.Firm && start >= s.LacksBelow && expired <= s.First.Offset
+}
+
 // LocalFloor returns the offset below which the local limits may delete from a log. next follows
 // the last committed message. That message stays, so finding the stream's end needs no request to the
-// bucket. LocalFloor returns 0 until the catalog has recorded the expired messages, because their
-// totals are counted from the local segments.
+// bucket. LocalFloor returns 0 unless MayEvict holds.
 func (s *Saved) LocalFloor(start, next, expired chunk.Offset) chunk.Offset {
-	if !s.Firm || start < s.LacksBelow || next == 0 || expired > s.First.Offset {
+	if next == 0 || !s.MayEvict(start, expired) {
 		return 0
 	}
 	return min(s.Next.Offset, next-1)

@@ -21,6 +21,30 @@ type Policy struct {
 	// Floor is set if the stream is saved to a bucket (tiered storage). The log start does not
 	// pass it.
 	Floor *chunk.Offset
+	// Local means that the removed messages stay in the bucket, so an oversized unit need not wait.
+	Local bool
+}
+
+const (
+	// unitsMin is the least number of units into which a limit on size is divided.
+	unitsMin = 4
+	// unitBytesMin is the size of the smallest segment.
+	unitBytesMin = 64 << 10
+)
+
+// UnitBytes returns the size at which a unit ends under a limit on size, which may be 0 for none.
+func UnitBytes(segmentBytes, bytesMax int64) int64 {
+	if bytesMax <= 0 {
+		return segmentBytes
+	}
+	return min(segmentBytes, max(bytesMax/unitsMin, unitBytesMin))
+}
+
+// oversized reports whether a unit has more than twice the size that BytesMax gives to new ones. It was written
+// under a higher limit, or by release 0.4 or earlier. Deleting it as soon as the stream exceeds the limit could leave a
+// single message, so it stays until the newer units alone reach the limit.
+func (p *Policy) oversized(unitBytes int64) bool {
+	return !p.Local && unitBytes/2 > UnitBytes(unitBytes, p.BytesMax)
 }
 
 // Source makes a mirror keep the messages that its source stream still has, even beyond the
@@ -54,7 +78,8 @@ type RetainInput struct {
 // leader that fails directly after a roll leaves such an empty unit. AgeMax can still remove
 // those messages, because a roll by age starts an empty unit after them.
 //
-// Retain keeps the longest run of newest units that fits the policy. Where MayStart does not allow the
+// Retain keeps the longest run of newest units that fits the policy, and perhaps one oversized unit.
+// Where MayStart does not allow the
 // log to start there, or the policy's floor does not, it starts at the highest unit below where both
 // do.
 func Retain(in *RetainInput) int {
@@ -126,7 +151,8 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 		if expired(in, starts, keep-1) {
 			return keep, TooOld
 		}
-		if in.Policy.BytesMax > 0 && bytes+older > in.Policy.BytesMax {
+		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
+		if in.Policy.BytesMax > 0 && bytes+older > in.Policy.BytesMax && !waits {
 			return keep, TooMuch
 		}
 		bytes += older

@@ -42,6 +42,7 @@ func logOf(segs ...seg) []manifest.Summary {
 func TestRetain(t *testing.T) {
 	four := logOf(
 		seg{100, 1000, true, false}, seg{100, 2000, true, true}, seg{100, 3000, true, true}, seg{50, 4000, true, true})
+	oversized := logOf(seg{9_000_000, 1, true, true}, seg{9_000_000, 2, true, true}, seg{1_000_000, 3, true, true})
 	runs := logOf( // two units of two segments, then the newest
 		seg{100, 1000, true, false}, seg{20, 1500, false, true},
 		seg{100, 2000, true, true}, seg{0, 0, false, true},
@@ -64,6 +65,10 @@ func TestRetain(t *testing.T) {
 		{"both limits, size stricter", RetainInput{Segments: four, Policy: Policy{BytesMax: 60, AgeMax: 1000}, Now: 3500}, 3},
 		{"units go as wholes", RetainInput{Segments: runs, Policy: Policy{BytesMax: 200}}, 2},
 		{"a unit's age is that of its last user chunk", RetainInput{Segments: runs, Policy: Policy{AgeMax: 500}, Now: 2400}, 2},
+		{"an oversized unit stays for a few newer messages", RetainInput{Segments: oversized, Policy: Policy{BytesMax: 2_000_000}}, 1},
+		{"also one that is just within the limit", RetainInput{Segments: oversized, Policy: Policy{BytesMax: 9_500_000}}, 1},
+		{"it goes when they reach the limit", RetainInput{Segments: oversized, Policy: Policy{BytesMax: 1_000_000}}, 2},
+		{"or when it is too old", RetainInput{Segments: oversized, Policy: Policy{BytesMax: 2_000_000, AgeMax: 1}, Now: 4}, 2},
 		{"one segment", RetainInput{Segments: four[3:], Policy: Policy{BytesMax: 1}}, 0},
 		{"an empty log", RetainInput{Policy: Policy{BytesMax: 1}}, 0},
 	} {

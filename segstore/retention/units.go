@@ -16,7 +16,7 @@ const (
 	// Stays: it is within the policy.
 	Stays Decision = iota
 	// Newest means that the unit exceeds the size limit, but stays until a newer unit has a
-	// message.
+	// message. An oversized unit stays until the newer ones reach the limit.
 	Newest
 	// TooMuch and TooOld mean that this unit or a newer one exceeds the limit. Units go
 	// oldest first.
@@ -98,10 +98,18 @@ func Units(in *RetainInput) []Unit {
 	starts := unitStarts(rolled.Segments)
 	keep, why := wanted(rolled, starts)
 	gone := Retain(in)
+	var rest int64 // the bytes of a unit and all newer ones
+	for i := range units {
+		rest += units[i].UserBytes
+	}
 	for i := range units {
 		switch u := &units[i]; {
 		case i >= keep:
-			if in.Policy.BytesMax > 0 && u.UserBytes > in.Policy.BytesMax {
+			counted := u.UserBytes
+			if in.Policy.oversized(counted) {
+				counted = rest
+			}
+			if in.Policy.BytesMax > 0 && counted > in.Policy.BytesMax {
 				u.Verdict = Newest
 			}
 		case u.From < gone:
@@ -116,6 +124,7 @@ func Units(in *RetainInput) []Unit {
 				u.Hold = HoldFloor
 			}
 		}
+		rest -= units[i].UserBytes
 	}
 	return units
 }

@@ -86,7 +86,7 @@ func bucketCheck(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "try each kind of request from every node", Args: command.Arguments(0, 0),
 		Long: `Every node writes, copies, reads, lists and deletes some small objects, and looks for the cluster's claim.
-The command also warns of lifecycle rules and of versioning, if the nodes may read those settings.
+The command also warns of lifecycle rules and of versioning, and says which of those it could not check.
 The exit code is 8 if a node fails.`,
 		Example: command.Examples("millrace bucket check", ""),
 	}

@@ -30,9 +30,10 @@ func streamRetention(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
 		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
-first. A new unit begins whenever a segment is full or old enough.
+first. A new unit begins whenever a segment is full, and after a quarter of each limit.
 
 max-bytes never takes the newest unit with messages, so the stream may be larger than that.
+A unit of more than half the limit stays until the newer ones alone reach the limit.
 max-age takes every unit whose last message is too old, including the newest: a stream that
 nobody writes to becomes empty. A message may stay a quarter of max-age longer, until its
 whole unit is too old.
@@ -276,7 +277,7 @@ func fate(u *admin.Unit, mode retentionMode) string {
 	case u.HeldBy != "":
 		return why + ", held: " + u.HeldBy
 	case u.Verdict == "newest":
-		return "stays as long as no newer unit begins"
+		return "stays until enough newer messages follow"
 	case u.InBucket:
 		return "stays in the bucket"
 	}

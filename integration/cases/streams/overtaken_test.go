@@ -23,7 +23,7 @@ import (
 // consumer sees the jump in the offsets, and the node counts and logs it.
 func TestOvertaken_slowConsumer(t *testing.T) {
 	t.Parallel()
-	const limit = 3_000_000
+	const limit = 5_000_000 // no unit reaches half of it, even with a last chunk of 1 MB
 	r := newRetained(t)
 	r.Create("s", "max-length-bytes", fmt.Sprint(limit), "stream-max-segment-size-bytes", fmt.Sprint(1_000_000))
 	r.Publish("s", 10)

@@ -27,7 +27,7 @@ type Bucket struct {
 // AddFlags declares the flags.
 func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	b.getenv = t.Getenv
-	flags.StringVar(&b.config.Endpoint, "bucket-endpoint", "", "the store's address as https://HOST or http://HOST, with an optional port; default Amazon's")
+	flags.StringVar(&b.config.Endpoint, "bucket-endpoint", "", "the store's address as https://HOST or http://HOST, with an optional port; default AWS_ENDPOINT_URL, else Amazon's")
 	flags.StringVar(&b.config.Region, "bucket-region", "", "the bucket's region; default AWS_REGION, else the store is asked")
 	flags.StringVar(&b.config.CA, "bucket-ca", "", "file with the authorities that the store's TLS certificate comes from")
 	flags.StringVar(&b.config.Credentials, "bucket-credentials", "", "env, role, or a file in the form of ~/.aws/credentials; default env")
@@ -48,6 +48,7 @@ func (b *Bucket) Find(ctx context.Context, url string, timeout time.Duration) ([
 	or := func(flag, name string) string { return cmp.Or(flag, b.getenv("MILLRACE_BUCKET__"+name)) }
 	c := b.config
 	c = objects.Config{URL: url, Endpoint: or(c.Endpoint, "ENDPOINT"), Region: or(c.Region, "REGION"), CA: or(c.CA, "CA"), Credentials: or(c.Credentials, "CREDENTIALS")}
+	c.Endpoint = cmp.Or(c.Endpoint, objects.EnvironmentEndpoint(b.getenv))
 	sources, err := restoring.Find(ctx, c, timeout)
 	if err != nil && strings.HasPrefix(url, "s3:") {
 		return nil, terminal.Explain(err).Suggest("--bucket-endpoint, --bucket-region, --bucket-ca, --bucket-credentials    give them as the nodes had them")
