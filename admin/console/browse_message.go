@@ -7,8 +7,12 @@ import (
 	"github.com/millrace/millrace/wire/amqp"
 )
 
-// shownBytesMax bounds the body of a Message in a list, and its properties.
-const shownBytesMax = 16 << 10
+const (
+	// shownBytesMax bounds the body of a Message in a list, and its properties.
+	shownBytesMax = 16 << 10
+	// encodedBytesMax bounds the texts in the JSON of a downloaded message's properties, and of its AMQP value.
+	encodedBytesMax = 16 << 20
+)
 
 // Message is a message prepared for display.
 type Message struct {
@@ -31,16 +35,22 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 		m.Truncated = m.Truncated || len(content) > bytesMax
 		return bytes.Clone(content[:min(len(content), bytesMax)])
 	}
+	encode := func(value any) []byte {
+		budget := jsonBudget{bytesLeft: min(bytesMax, encodedBytesMax)}
+		text := indented(budget.fit(value))
+		m.Truncated = m.Truncated || budget.exceeded()
+		return shorten(text)
+	}
 	switch {
 	case decoded.Text != nil:
 		m.Body = shorten([]byte(*decoded.Text))
 	case decoded.Value != nil:
-		m.Body, m.Value = shorten(indented(decoded.Value)), true
+		m.Body = encode(decoded.Value)
+		m.Value = true
 	default:
 		m.Body, m.Binary = shorten(decoded.Binary), true
 	}
-	decoded.Text, decoded.Binary, decoded.Value = nil, nil, nil
-	if properties := string(shorten(indented(decoded))); properties != "{}" {
+	if properties := string(encode(decoded)); properties != "{}" {
 		m.Properties = properties
 	}
 	return m

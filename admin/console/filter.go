@@ -3,9 +3,11 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math/big"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -111,31 +113,37 @@ func (f *Filter) Matches(raw []byte) bool {
 	if !bytes.Contains(body, f.text) {
 		return false
 	}
-	if len(f.fields) > 0 {
-		if !ok {
-			if value := amqp.Decode(raw).Value; value != nil {
-				body = indented(value)
-			}
-		}
-		if !allHold(f.fields, jsonValue(body)) {
-			return false
-		}
+	if len(f.fields) > 0 && !f.fieldsHold(body, ok) {
+		return false
 	}
 	return len(f.properties) == 0 || allHold(f.properties, propertyGroups(raw)...)
 }
 
-// jsonValue returns nil if text is not JSON.
-func jsonValue(text []byte) (value any) {
-	dec := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))))
-	dec.UseNumber()
-	_ = dec.Decode(&value)
-	return value
+// fieldsHold takes a plain body, or else the whole message.
+func (f *Filter) fieldsHold(body []byte, plain bool) bool {
+	if !plain {
+		if value := amqp.Decode(body).Value; value != nil {
+			return allHold(f.fields, value)
+		}
+	}
+	text := firstJSON(body)
+	return text != nil && !slices.ContainsFunc(f.fields, func(c condition) bool {
+		cursor := jsonCursor{rest: text}
+		return !cursor.holds(&c, c.path)
+	})
 }
 
+// propertyGroups names the standard properties as the console shows them. amqp.ValuesMax bounds the result.
 func propertyGroups(raw []byte) []any {
 	m := amqp.Decode(raw)
-	groups, _ := jsonValue(indented([]any{m.Properties, m.ApplicationProperties, m.Annotations})).([]any)
-	return groups
+	standard := map[string]any{}
+	for field, value := range reflect.ValueOf(m.Properties).Fields() {
+		if !value.IsNil() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			standard[name] = value.Interface()
+		}
+	}
+	return []any{standard, m.ApplicationProperties, m.Annotations}
 }
 
 // allHold reports whether each condition holds in one of the values.
@@ -155,10 +163,8 @@ func (c *condition) holds(value any, path []string) bool {
 	}
 	switch value := value.(type) {
 	case []any:
-		if len(path) > 0 {
-			if i, err := strconv.Atoi(path[0]); err == nil && i >= 0 && i < len(value) {
-				return c.holds(value[i], path[1:])
-			}
+		if i := listIndex(path); i >= 0 && i < len(value) {
+			return c.holds(value[i], path[1:])
 		}
 		return slices.ContainsFunc(value, func(item any) bool { return c.holds(item, path) })
 	case map[string]any:
@@ -167,15 +173,29 @@ func (c *condition) holds(value any, path []string) bool {
 		}
 		field, ok := value[path[0]]
 		return ok && c.holds(field, path[1:])
+	case amqp.Bytes:
+		return slices.Equal(path, []string{"base64"}) && c.holds(base64.StdEncoding.EncodeToString(value.Base64), nil)
+	case string:
+		return len(path) == 0 && c.compare(value, true)
 	}
-	return len(path) == 0 && c.compare(cmp.Or(value, any("null")))
+	return len(path) == 0 && c.compare(string(indented(value)), false)
 }
 
-func (c *condition) compare(value any) bool {
-	text := fmt.Sprint(value)
+// listIndex returns the number with which a path begins, or a negative one.
+func listIndex(path []string) int {
+	if len(path) > 0 && strings.Trim(path[0], "0123456789") == "" { // an error of Atoi allocates
+		if i, err := strconv.Atoi(path[0]); err == nil {
+			return i
+		}
+	}
+	return -1
+}
+
+// compare takes a text, or the JSON of a number, a boolean or null.
+func (c *condition) compare(text string, isText bool) bool {
 	order := strings.Compare(text, c.value)
 	// The text "007" differs from 7, but it is less than 10.
-	if _, isText := value.(string); c.number != nil && c.sign != "~" {
+	if c.number != nil && c.sign != "~" {
 		ranks := c.sign != "=" && c.sign != "!="
 		switch number := numberOf(text); {
 		case number == nil && ranks:

@@ -1,8 +1,11 @@
 package console
 
 import (
+	"bytes"
+	"encoding/json"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/wire/amqp"
 )
@@ -52,14 +55,28 @@ func TestFilter(t *testing.T) {
 	}
 }
 
+// Nothing panics, and the text of JSON gives the same result as its tree.
 func FuzzFilter(f *testing.F) {
 	f.Add(`items.0.sku~"a" total>=1e2`, sampleMessage())
+	for _, text := range []string{"a", "a=2", "a.1=2", "a.1.b", "a.7=2", "a.b~]", `a.b="\"]"`} {
+		for _, body := range []string{
+			`{"a":2,"a":1}`, ` { "\u0061" : [ [ 1 , 2 ] ] } {}`, `{"a":[{"1":2,"7":2},{"b":"\"]"},[]]}`, `[{"a":{}},{"a":[0,2,3]}]`, `{"x":"\\","a":2}`, `{"a":2`, `]`,
+		} {
+			f.Add(text, []byte(body))
+		}
+	}
 	f.Fuzz(func(t *testing.T, text string, message []byte) {
 		conditions, err := parseConditions(text)
 		if err == nil && (len(conditions) == 0) != (strings.TrimSpace(text) == "") {
 			t.Errorf("%q has %d conditions", text, len(conditions))
 		}
-		(&Filter{fields: conditions}).Matches(message)
+		got := (&Filter{fields: conditions}).Matches(message)
+		var tree any
+		decoder := json.NewDecoder(bytes.NewReader(message))
+		decoder.UseNumber()
+		if decoder.Decode(&tree) == nil && utf8.Valid(message) && got != allHold(conditions, tree) {
+			t.Errorf("%s gives %v in %s, but not in its tree", text, got, message)
+		}
 		(&Filter{properties: conditions}).Matches(message)
 	})
 }

@@ -149,6 +149,9 @@ func short(text []byte) []byte {
 	return text
 }
 
+// clipped keeps just enough of a huge header's value that the conversion fails, so the rest is not copied.
+func clipped(data []byte) []byte { return data[:min(len(data), headersBytesMax)] }
+
 func octet(v amqp10.Value) (uint8, bool) {
 	n, ok := v.Unsigned()
 	return uint8(n), ok && n <= 255
@@ -205,9 +208,9 @@ func (d *Delivery) readID(v amqp10.Value, header string) []byte {
 	case v.Code == amqp10.UUID:
 		return d.keep(appendUUID(d.texts, v.Content))
 	case v.Is(amqp10.Binary):
-		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.Bytes, Data: text})
+		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.Bytes, Data: clipped(text)})
 	case len(text) > amqp091.ShortMax:
-		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.String, Data: text})
+		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.String, Data: clipped(text)})
 	default:
 		return text
 	}
@@ -224,7 +227,8 @@ func appendUUID(dst, uuid []byte) []byte {
 
 // readAddress returns the name in the address of a queue, and any other address as it is.
 func (d *Delivery) readAddress(address []byte) []byte {
-	if !hasPrefix(address, queuePrefix) {
+	const encodedBytesMax = len(queuePrefix) + len("%00")*amqp091.ShortMax // a longer name is dropped anyway
+	if !hasPrefix(address, queuePrefix) || len(address) > encodedBytesMax {
 		return address
 	}
 	name := d.texts
@@ -291,7 +295,7 @@ var numberTypes = [256]amqp091.Type{
 func (d *Delivery) putValue(v amqp10.Value, depth int) {
 	number := func(kind amqp091.Type, bits uint64) { d.headers = amqp091.AppendNumber(d.headers, kind, bits) }
 	text := func(kind amqp091.Type, data []byte) {
-		d.headers = amqp091.AppendValue(d.headers, amqp091.Value{Type: kind, Data: data})
+		d.headers = amqp091.AppendValue(d.headers, amqp091.Value{Type: kind, Data: clipped(data)})
 	}
 	switch on, isBool := v.Boolean(); {
 	case v.Text() != nil:

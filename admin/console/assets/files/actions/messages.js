@@ -94,7 +94,8 @@ export function publishByKey({ vhost, name }) {
  */
 async function whole({ vhost }, m) {
   const [found] = m.truncated ? (await get(messagesPath({ vhost, stream: m.stream, offset: m.offset, whole: true }))).messages : [m];
-  if (found?.offset !== m.offset || found.truncated) throw new Error(`The message at offset ${m.offset} can't be read in full. Retention may have deleted it.`);
+  if (found?.offset !== m.offset) throw new Error(`The message at offset ${m.offset} can't be read in full. Retention may have deleted it.`);
+  if (found.truncated) throw new Error(`The message at offset ${m.offset} is too large for the console. Read it with millrace consume.`);
   return found;
 }
 
