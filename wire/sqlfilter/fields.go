@@ -22,6 +22,8 @@ var standardProperties = []string{
 const (
 	priorityIndex   = 1 // in the header
 	defaultPriority = 4
+	// priorityAnnotation stands in for the header in messages that an older RabbitMQ took over AMQP 0-9-1.
+	priorityAnnotation = "x-basic-priority"
 )
 
 func applicationField(name string) field { return field{amqp10.SectionApplicationProperties, name} }
@@ -40,9 +42,9 @@ func qualifiedField(section, name string) (f field, ok bool) {
 
 // A projection copies the fields that an expression names from a message into a row.
 type projection struct {
-	columns            []field
-	header, properties []listColumn   // ordered by index
-	application        map[string]int // the column of each name
+	columns                  []field
+	header, properties       []listColumn   // ordered by index
+	annotations, application map[string]int // the column of each name
 }
 
 // A listColumn gives the column for one item of a section that is a list.
@@ -58,6 +60,7 @@ func (p *projection) add(f field) int {
 	switch f.section {
 	case amqp10.SectionHeader:
 		p.header = append(p.header, listColumn{index: priorityIndex, column: column})
+		p.annotations = map[string]int{priorityAnnotation: column}
 	case amqp10.SectionProperties:
 		p.properties = append(p.properties, listColumn{index: slices.Index(standardProperties, f.name), column: column})
 		slices.SortFunc(p.properties, func(a, b listColumn) int { return a.index - b.index })
@@ -72,9 +75,15 @@ func (p *projection) add(f field) int {
 
 // read fills a row of NULLs. The values point into the message.
 func (p *projection) read(message []byte, row []value) {
+	p.readSections(message, row)
 	for _, priority := range p.header {
-		row[priority.column] = signedValue(defaultPriority)
+		if row[priority.column].kind == kindNull {
+			row[priority.column] = signedValue(defaultPriority)
+		}
 	}
+}
+
+func (p *projection) readSections(message []byte, row []value) {
 	for {
 		section, encoded, ok := amqp10.SplitDescriptor(message)
 		if !ok || section >= amqp10.SectionData {
@@ -87,35 +96,32 @@ func (p *projection) read(message []byte, row []value) {
 		switch {
 		case section == amqp10.SectionHeader && v.Is(amqp10.List):
 			readList(v.Items(), p.header, row)
+		case section == amqp10.SectionAnnotations && v.Is(amqp10.Map):
+			readMap(v.Items(), amqp10.Symbol, p.annotations, row)
 		case section == amqp10.SectionProperties && v.Is(amqp10.List):
 			readList(v.Items(), p.properties, row)
 		case section == amqp10.SectionApplicationProperties && v.Is(amqp10.Map):
-			readMap(v.Items(), p.application, row)
+			readMap(v.Items(), amqp10.String, p.application, row)
 		}
 	}
 }
 
-// readList keeps a column's default if the list has no value for it.
 func readList(items amqp10.Items, columns []listColumn, row []value) {
 	for index := 0; len(columns) > 0 && items.More(); index++ {
-		item := items.Next()
-		if index < columns[0].index {
-			continue
+		if item := items.Next(); index == columns[0].index {
+			row[columns[0].column] = decode(item)
+			columns = columns[1:]
 		}
-		if v := decode(item); v.kind != kindNull {
-			row[columns[0].column] = v
-		}
-		columns = columns[1:]
 	}
 }
 
-// readMap takes the first value of a key that occurs twice. Only strings are keys.
-func readMap(items amqp10.Items, columns map[string]int, row []value) {
+// readMap fills only columns that are NULL, so it takes the first value of a key that occurs twice.
+func readMap(items amqp10.Items, keyType byte, columns map[string]int, row []value) {
 	for missing := len(columns); missing > 0 && items.More(); {
 		key := items.Next()
 		item := items.Next()
 		column, wanted := columns[string(key.Content)]
-		if !wanted || !key.Is(amqp10.String) || row[column].kind != kindNull {
+		if !wanted || !key.Is(keyType) || row[column].kind != kindNull {
 			continue
 		}
 		if row[column] = decode(item); row[column].kind != kindNull {

@@ -32,7 +32,7 @@ type token struct {
 var (
 	keywords = []string{"AND", "OR", "NOT", "LIKE", "ESCAPE", "IN", "IS", "NULL", "TRUE", "FALSE", "UTC"}
 	// reserved are the words of AMQP's filter specification that RabbitMQ does not implement.
-	reserved = []string{"DATE", "EXISTS", "LEFT", "LOWER", "RIGHT", "SUBSTRING", "UPPER"}
+	reserved = []string{"DATE", "EXISTS", "INF", "LEFT", "LOWER", "NAN", "RIGHT", "SUBSTRING", "UPPER"}
 )
 
 // tokenRules are tried in order.

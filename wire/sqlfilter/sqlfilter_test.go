@@ -13,14 +13,17 @@ import (
 	"github.com/millrace/millrace/wire/amqp"
 )
 
-const now = 5000
+const (
+	now       = 5000
+	priority7 = "\x00\x53\x70\xc0\x04\x02\x41\x50\x07" // a header section
+)
 
 func withProperties(pairs ...any) []byte {
 	return amqp.AppendData(amqp.AppendSection(nil, amqp.SectionApplicationProperties, amqp.Map(pairs)), make([]byte, 100))
 }
 
 func sample() []byte {
-	m := []byte("\x00\x53\x70\xc0\x04\x02\x41\x50\x07") // a header with the priority 7
+	m := []byte(priority7)
 	m = amqp.AppendSection(m, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-key"), "k"})
 	standard := amqp.Properties{MessageID: uint64(math.MaxUint64), Subject: "order.paid", ContentType: amqp.Symbol("text/plain"), CreationTime: amqp.Timestamp(4000)}
 	m = amqp.AppendSection(m, amqp.SectionProperties, standard.List())
@@ -56,7 +59,7 @@ var truths = map[string][]string{
 		`p.message_id = 18446744073709551615`, `p.message_id % 10 = 5`, `raw = 0xFF61`, `region = 0x6575`, `empty = ''`,
 		`1 + 2 * 3 = 7`, `10 - 3 - 2 = 5`, `7 / 2 = 3.5`, `-7 % 4 = -3`, `total = 120.0`, `total <> '120'`, `total != 1`, `total <= 120`,
 		`TRUE OR TRUE AND FALSE`, `NOT total = 1`, `x OR TRUE`, `(total >= 120) = paid`, `total IN ('a', x, 60 * 2)`, `total NOT IN (x)`,
-		`x IS NULL AND region = 'eu'`, `none IS NULL`, `list IS NULL`, `nan IS NULL`, `p.to IS NULL`, `[x-key] IS NULL`, `empty IS NOT NULL`,
+		`x IS NULL AND region = 'eu'`, `none IS NULL`, `list IS NULL`, `[nan] IS NULL`, `p.to IS NULL`, `[x-key] IS NULL`, `empty IS NOT NULL`,
 		`p.subject LIKE 'order.%'`, `note LIKE 'it''s_100!%' ESCAPE '!'`, `raw LIKE '%a'`, `region NOT LIKE 'e'`, `'%' LIKE '%%' ESCAPE '%'`,
 	},
 	"FALSE": {
@@ -75,6 +78,15 @@ func TestMatch(t *testing.T) {
 			if got := truthOf(t, text, sample()); got != want {
 				t.Errorf("%s is %s, want %s", text, got, want)
 			}
+		}
+	}
+}
+
+func TestMatch_priorityInAnAnnotation(t *testing.T) {
+	annotations := amqp.AppendSection(nil, amqp.SectionAnnotations, amqp.Map{amqp.Symbol(priorityAnnotation), uint32(2)})
+	for header, text := range map[string]string{"": "h.priority = 2", priority7: "h.priority = 7"} {
+		if got := truthOf(t, text, append([]byte(header), annotations...)); got != "TRUE" {
+			t.Errorf("%s is %s", text, got)
 		}
 	}
 }
@@ -182,6 +194,7 @@ func TestParse_errors(t *testing.T) {
 		``:                         "character 1: expected a field or a constant, found the end",
 		`'é' = 1 and b`:            "character 9: write AND for the keyword, or [and]",
 		`date > 1`:                 "write [date]",
+		`a < INF`:                  "INF is not supported",
 		`a == 1`:                   `found "="`,
 		`a = NULL`:                 `found "NULL"`,
 		`1 < a < 3`:                "expected AND, OR or the end",
