@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/compress"
+	"github.com/millrace/millrace/wire/sqlfilter"
 )
 
 // This file reads a page of messages for a person who looks through a stream.
@@ -39,7 +40,16 @@ type browseQuery struct {
 	After    chunk.Offset // a search backwards ends at this offset
 	Count    int
 	Filter   Filter
-	BytesMax int // of each body, and of its properties
+	Where    *sqlfilter.Expression // may be nil
+	NowMS    int64                 // the value of UTC() in Where
+	BytesMax int                   // of each body, and of its properties
+}
+
+func (q *browseQuery) selects(raw []byte) bool {
+	if q.Where != nil && !q.Where.Match(raw, q.NowMS) {
+		return false
+	}
+	return q.Filter.Matches(raw)
 }
 
 // MessagePage is the result of a browseQuery. It has every matching message from From to Next-1, oldest first.
@@ -219,7 +229,7 @@ func (s *scan) addEntry(entry chunk.Entry, at int64) error {
 	add := func(raw []byte) {
 		if offset >= s.page.Next && !s.full() {
 			s.page.Next = offset + 1
-			if s.query.Filter.Matches(raw) {
+			if s.query.selects(raw) {
 				s.keep(messageOf(offset, at, raw, s.query.BytesMax))
 			}
 		}

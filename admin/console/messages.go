@@ -6,12 +6,14 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/sqlfilter"
 )
 
 // readsAtOnce bounds the memory and the disk time that browsing takes from consumers.
@@ -35,6 +37,14 @@ func ifAllowed(action catalog.Action, verb string, next admin.Handler) admin.Han
 	}
 }
 
+// messages asks the stream's leader for a page. A leader before 0.5 would ignore an expression.
+func (c *Console) messages(r *admin.Request) (any, error) {
+	if err := r.View.Requires(catalog.Release05); err != nil && r.Query("where") != "" {
+		return nil, err
+	}
+	return c.askLeader(r)
+}
+
 type readSlots chan struct{}
 
 func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replication.Replica) (any, error) {
@@ -51,7 +61,7 @@ func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replic
 	}
 }
 
-// queryOf reads ?count=, the filters ?match=, ?field= and ?property=, and one of the positions
+// queryOf reads ?count=, the filters ?match=, ?field=, ?property= and ?where=, and one of the positions
 // ?offset=, ?time= and ?before=. Without a position, a request gets the last messages that
 // match. ?after= ends a search backwards early. ?whole=true asks for a single message, however large.
 func queryOf(r *admin.Request) (browseQuery, error) {
@@ -78,6 +88,10 @@ func queryOf(r *admin.Request) (browseQuery, error) {
 		q.Count, q.BytesMax = 1, math.MaxInt
 	}
 	q.Filter, err = NewFilter(r.Query("match"), r.Query("field"), r.Query("property"))
+	if where := r.Query("where"); where != "" && err == nil {
+		q.Where, err = sqlfilter.Parse(where)
+		q.NowMS = time.Now().UnixMilli()
+	}
 	if err != nil {
 		return q, fmt.Errorf("%w: %w", admin.ErrBadQuery, err)
 	}

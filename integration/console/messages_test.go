@@ -65,7 +65,7 @@ func TestMessages_pages(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", query, got, want)
 		}
 	}
-	for _, query := range []string{"count=0", "count=101", "field=a==", "property=.", "before=x", "after=x", "offset=-1", "time=noon", "offset=99999999999999999999"} {
+	for _, query := range []string{"count=0", "count=101", "field=a==", "property=.", "where=a+and+b", "before=x", "after=x", "offset=-1", "time=noon", "offset=99999999999999999999"} {
 		withPassword(t, n, "guest", "guest").want(400, "GET", path+query)
 	}
 }
@@ -125,7 +125,7 @@ func TestMessages_publish(t *testing.T) {
 			t.Errorf("%.40v is accepted", refused)
 		}
 	}
-	for _, query := range []string{"field=to%3Deu", "property=region%3Deu+subject~owned"} {
+	for _, query := range []string{"field=to%3Deu", "property=region%3Deu+subject~owned", "where=" + url.QueryEscape("region < 'f' AND UTC() > 0")} {
 		var page console.MessagePage
 		harness.Must(t, n.Call("GET", path+"&"+query, nil, &page))
 		if len(page.Messages) != 1 || string(page.Messages[0].Body) != `{"to":"eu"}` || page.End != 2 {

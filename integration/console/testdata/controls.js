@@ -55,6 +55,11 @@ export async function messages() {
   await page.keyboard.press("Enter");
   await see("2 found");
   assert.deepEqual(await offsets(), ["772", "771"]);
+  await page.getByLabel("SQL expression").fill("h.priority > 4");
+  await page.keyboard.press("Enter");
+  await see("0 found");
+  await page.goBack();
+  await see("2 found");
   await page.goBack();
   await message("1,950").waitFor();
 

@@ -6,7 +6,7 @@
 
 /** @typedef {import("../actions/messages.js").Message} Message */
 /**
- * @typedef {Partial<Record<"match" | "field" | "property" | "offset" | "time" | "before" | "count", string>>} Query
+ * @typedef {Partial<Record<"match" | "field" | "property" | "where" | "offset" | "time" | "before" | "count", string>>} Query
  * offset and before have one position for each stream, separated by commas.
  */
 /** @typedef {{messages: Message[], from: number, next: number, end: number, older?: number, newer?: number, searched?: number, reached_ms?: number}} Page */
@@ -39,7 +39,7 @@ export const defaultCount = 25;
 const plainAtOnce = 4;
 
 /** @param {Query} q */
-export const isFiltered = (q) => Boolean(q.match || q.field || q.property);
+export const isFiltered = (q) => Boolean(q.match || q.field || q.property || q.where);
 /** @param {Query} q */
 export const isLatest = (q) => !q.offset && !q.time && !q.before;
 
@@ -148,7 +148,7 @@ export function startSearch(streams, query, read, tell) {
   const forward = Boolean(query.offset || query.time);
   const direction = forward ? 1 : -1;
   const wanted = Number(query.count ?? defaultCount);
-  const { match, field, property } = query;
+  const { match, field, property, where } = query;
   let lanes = lanesOf(streams, query);
   let round = 0; // a stop or another run ends the one before
   const report = (state) => tell({ ...resultOf(lanes, wanted, direction), state });
@@ -158,7 +158,7 @@ export function startSearch(streams, query, read, tell) {
     const place = forward ? { offset: lane.at, time: lane.at === undefined ? query.time : undefined } : { before: lane.at, after: lane.earlier?.began };
     // Most of many partitions add few messages to a page.
     const count = lane.began === undefined ? Math.min(Math.ceil((plainAtOnce * wanted) / lanes.length), wanted) : wanted - lane.found.length;
-    return read({ stream: lane.stream, ...place, count, match, field, property })
+    return read({ stream: lane.stream, ...place, count, match, field, property, where })
       .then((page) => joined(advanced(lane, page, forward)), (error) => ({ ...lane, error }));
   }
 

@@ -25,7 +25,7 @@ const followMs = 2000;
 const nowhere = { offset: undefined, time: undefined, before: undefined };
 
 /** @param {Record<string, string>} params @returns {Query} */
-const queryOf = ({ match, field, property, offset, time, before, count: wanted }) => ({ match, field, property, offset, time, before, count: wanted });
+const queryOf = ({ match, field, property, where, offset, time, before, count: wanted }) => ({ match, field, property, where, offset, time, before, count: wanted });
 
 /**
  * Converts Unix milliseconds for an input of the type datetime-local.
@@ -61,7 +61,7 @@ function Form({ topic, query }) {
   }
   return html`
     <button class="fold" aria-expanded=${String(open)} onClick=${() => setOpen(!open)}>
-      Search <code>${[query.match, query.field, query.property].filter(Boolean).join(" ")}</code>
+      Search <code>${[query.match, query.field, query.property, query.where].filter(Boolean).join(" ")}</code>
     </button>
     <form class="search" onSubmit=${submit}>
       <label class="field">Containing<input type="search" ...${bind("match")} /></label>
@@ -70,6 +70,7 @@ function Form({ topic, query }) {
       ${!topic.partitions && html`<label class="field">From offset<input type="number" min="0" ...${bind("offset", { time: "" })} /></label>`}
       <label class="field">From time<input type="datetime-local" step="1" ...${bind("time", { offset: "" })} /></label>
       <label class="field">Count<input type="number" min="1" max="100" placeholder=${defaultCount} ...${bind("count")} /></label>
+      <label class="field expression">SQL expression<input type="search" placeholder="region IN ('eu', 'uk') AND p.subject LIKE 'order.%'" ...${bind("where")} /></label>
       <button class="primary">Show</button>
     </form>`;
 }
@@ -143,11 +144,11 @@ function useNews({ at, partitions }, { lanes, newer }) {
  * @param {Query} query
  * @param {Result} result
  */
-function consumeCommand({ at, partitions }, { match, field, property }, { messages }) {
+function consumeCommand({ at, partitions }, { match, field, property, where }, { messages }) {
   const range = partitions
     ? { offset: `@${messages[0].timestamp_ms}`, until: `@${messages.at(-1).timestamp_ms + 1}` }
     : { offset: String(messages[0].offset), count: messages.length };
-  return command("consume", [at.stream ?? at.name], { ...range, match, field, property, vhost: at.vhost });
+  return command("consume", [at.stream ?? at.name], { ...range, match, field, property, where, vhost: at.vhost });
 }
 
 /** @param {{topic: Topic, query: Query, result: Result, search: ReturnType<typeof startSearch>}} props */
