@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -29,22 +30,33 @@ func endToEnd(l bench.Load, perSecond int) load {
 	return load{latency: true, round: func(r *round) { r.measure(r.driver.endToEnd(r, paced(l, r.rate(perSecond), r.span))) }}
 }
 
-// read fills new streams, and measures the first read of them. The amount is what the slowest broker
-// takes in about four rounds: 2 million messages of 100 B.
+// read fills a stream with 2 million messages, and reads it again and again.
 func read(l bench.Load) load {
 	return load{round: func(r *round) {
-		const bytesPerSecond, overheadBytes = 500e6, 200
-		fill, share := l, l
-		share.Messages = uint64(r.span.Seconds()*bytesPerSecond) / uint64((l.Size+overheadBytes)*l.Streams)
-		fill.Messages = share.Messages * uint64(l.Streams)
-		runner := r.newRunner(l.Streams, nil)
-		r.complete(runner.Produce(r.ctx, fill))
-		r.measure(func() (bench.Result, error) { return runner.Consume(r.ctx, share) })
-		// One read is too short for a profile.
-		for begin := time.Now(); r.startProfiler != nil && time.Since(begin) < r.span; {
-			r.complete(runner.Consume(r.ctx, share))
-		}
+		all := l
+		all.Messages = uint64(2e6 * r.span.Seconds() / defaultSpan.Seconds())
+		runner := r.newRunner(1, nil)
+		r.complete(runner.Produce(r.ctx, all))
+		flushDisk(r.t)
+		once := func(context.Context) (bench.Result, error) { return runner.Consume(r.ctx, all) }
+		r.measure(func() (bench.Result, error) { return repeat(r.ctx, r.span, l.Size, once) })
 	}}
+}
+
+// repeat adds up passes over a stream, for a time or for roundBytesMax. A pass may stop when its
+// context ends, and measures its own time.
+func repeat(ctx context.Context, span time.Duration, size int, pass func(context.Context) (bench.Result, error)) (sum bench.Result, err error) {
+	ctx, cancel := context.WithTimeout(ctx, span)
+	defer cancel()
+	for err == nil && ctx.Err() == nil && sum.Messages*uint64(size) < roundBytesMax {
+		var one bench.Result
+		one, err = pass(ctx)
+		sum.Messages += one.Messages
+		sum.Seconds += one.Seconds
+		sum.OutOfOrder += one.OutOfOrder
+	}
+	sum.PerSecond = float64(sum.Messages) / sum.Seconds
+	return sum, err
 }
 
 // A manyStreamsDriver can publish to many streams of a single node over few connections.
@@ -53,13 +65,8 @@ type manyStreamsDriver interface {
 	senders(r *round, streams []string) (send func(stream int, body []byte) error, drain func() error)
 }
 
-// manyStreams returns as many streams as -streams says. A broker that outlives the round keeps them.
-func (r *round) manyStreams() []string {
-	if r.many == nil {
-		r.many = r.driver.(manyStreamsDriver).create(r, *streamCount)
-	}
-	return r.many
-}
+// manyStreams creates as many streams as -streams says.
+func (r *round) manyStreams() []string { return r.driver.(manyStreamsDriver).create(r, *streamCount) }
 
 // quietStreams sends a message a second to each of many streams, spread evenly over the second.
 func quietStreams(r *round) {
@@ -71,7 +78,7 @@ func quietStreams(r *round) {
 		return bench.Result{Messages: l.Messages}, errors.Join(err, drain())
 	}
 	r.complete(sendFor(time.Second)) // a stream's first message may create files
-	r.measure(func() (bench.Result, error) { return sendFor(2 * r.span) })
+	r.measure(func() (bench.Result, error) { return sendFor(r.span) })
 }
 
 // spread sends 10,000 messages a second to many streams in turn, and measures their confirms. If
@@ -92,12 +99,12 @@ func spread(writesMax int) load {
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams
 		case writesMax > 0 && !r.subject.isOtherBroker():
-			streams, span = r.manyStreams(), 8*r.span
+			streams, span = r.manyStreams(), 2*r.span
 		default:
 			streams = r.manyStreams()
 		}
 		traffic.Streams = len(streams)
-		warmUp, measured := paced(traffic, 10_000, r.span/4), paced(traffic, r.rate(10_000), span)
+		warmUp, measured := paced(traffic, 10_000, r.span/warmUpShare), paced(traffic, r.rate(10_000), span)
 		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
 		confirms := newArrivals(len(due))
 		send, drain := r.senders(streams, func(stream int, ids []uint64) {

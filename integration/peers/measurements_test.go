@@ -16,6 +16,8 @@ var (
 	rate         = metric{"rate", "/s"}
 	written      = metric{"written by all nodes", " MB/s"}
 	cpu          = metric{"CPU per message", " µs"}
+	clientCPU    = metric{"the client's CPU per message", " µs"}
+	segments     = metric{"TCP segments per message", ""}
 	p50          = metric{"p50", " ms"}
 	p99          = metric{"p99", " ms"}
 	p999         = metric{"p99.9", " ms"}
@@ -35,7 +37,7 @@ type measurements map[metric]float64
 
 // better reports whether a is a better value than b.
 func (f metric) better(a, b float64) bool {
-	if f == rate || f.unit == written.unit || f.unit == messagesLeft.unit {
+	if f.unit == rate.unit || f.unit == written.unit || f.unit == messagesLeft.unit {
 		return a > b
 	}
 	return a < b
@@ -44,9 +46,9 @@ func (f metric) better(a, b float64) bool {
 // format writes a value with three significant digits and its unit.
 func (f metric) format(value float64) string {
 	switch {
-	case f == rate && value >= 1e6:
+	case f.unit == rate.unit && value >= 1e6:
 		return number(value/1e6) + "M" + f.unit
-	case f == rate && value >= 1e3:
+	case f.unit == rate.unit && value >= 1e3:
 		return number(value/1e3) + "k" + f.unit
 	}
 	return number(value) + f.unit

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,21 +19,14 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// mixedRows measure a live stream of 1,000 messages a second beside other work.
-var mixedRows = []row{
-	{"L3", "1,000/s beside a publisher at full speed", millrace1, load{round: besideFullSpeed, cold: true}, []line{
-		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal},
-		{plainP50, nil, noGoal}, {plainP99, nil, noGoal}, {againstPlain, nil, atMost(1.5)}}},
-	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, replays{
-		caps: caps{readBytes: diskReadBytes}, readers: 1, streamBytes: 900e6, span: 4 * time.Second,
-	}.load(), []line{
-		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, rabbit1, noGoal}}},
-	{"L2", "the same for a minute, with 8 replays of 4 GB in 1 GB of memory", millrace1, replays{
+// This file measures a live stream of 1,000 messages a second beside other work.
+
+var (
+	oneReplay    = replays{caps: caps{readBytes: diskReadBytes}, readers: 1, streamBytes: 2e9, span: defaultSpan}
+	eightReplays = replays{
 		caps: caps{readBytes: diskReadBytes, memoryBytes: 1 << 30}, readers: 8, streamBytes: 4e9, span: 50 * time.Second, sharedSpan: 10 * time.Second,
-	}.load(), []line{
-		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(2)},
-		{replayed, rabbit1, atLeast(0.8 * diskReadBytes / 1e6)}, {sharedP50, nil, noGoal}, {sharedP99, nil, noGoal}}},
-}
+	}
+)
 
 var (
 	aloneP50     = metric{"confirm p50 alone", " ms"}
@@ -92,7 +86,7 @@ func (r *round) publishLive(conn *client.Conn, stream string, span time.Duration
 // besideFullSpeed measures the live stream, and then plain appends, while another stream takes all it can.
 func besideFullSpeed(r *round) {
 	live, conn := r.newRunner(1, nil).Streams[0], r.dial(r.addrs[0])
-	busy, span := r.newRunner(1, nil), 2*r.span
+	busy, span := r.newRunner(1, nil), r.span/4 // the busy stream grows through all three phases
 	ctx, stop := context.WithCancel(r.ctx)
 	ended := make(chan error, 1)
 	go func() {
@@ -126,13 +120,16 @@ type replays struct {
 func (p replays) load() load { return load{whole: p.measure, needs: p.caps.possible} }
 
 // measure takes one broker after the other, because all rounds of a broker read the same stream.
+// The plain appends of the subject disk run beside Millrace's replay, under the same caps.
 func (p replays) measure(t *testing.T, run *run, into *result) {
 	for _, s := range into.subjects() {
+		if s == disk {
+			continue
+		}
 		t.Run(s.name, func(t *testing.T) {
 			var r *round
 			groups := p.caps.groups(t)
 			groups.around(t, func() { r = run.newRound(t, s) })
-			groups.enter(t, r.pids...) // RabbitMQ may have run before
 			defer r.limitTime(time.Duration(*rounds) * scaled(p.span+p.sharedSpan+time.Minute))()
 
 			live, old, fill := r.newRunner(1, nil).Streams[0], r.newRunner(1, nil), large
@@ -142,17 +139,22 @@ func (p replays) measure(t *testing.T, run *run, into *result) {
 			for range *rounds {
 				r.measurements = measurements{}
 				flushDisk(t)
-				r.measurements[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span)).Confirm.P50
-				evict(t, run.dataDir(r))
-				p.round(r, live, old.Streams[0], fill.Messages)
+				r.measurements[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span/2)).Confirm.P50
+				p.during(r, old.Streams[0], fill.Messages, func(conn *client.Conn, received *atomic.Int64) { p.round(r, live, conn, received) })
 				t.Log(r.measurements)
 				into.rounds[s] = append(into.rounds[s], r.measurements)
+				if s == into.subject && slices.Contains(into.subjects(), disk) {
+					into.rounds[disk] = append(into.rounds[disk], p.plainRound(r, groups, old.Streams[0], fill.Messages))
+				}
 			}
 		})
 	}
 }
 
-func (p replays) round(r *round, live, old string, messages uint64) {
+// during runs work while the replays read from the disk. It passes the connection of the last one, and
+// a counter of the bytes that all have received.
+func (p replays) during(r *round, old string, messages uint64, work func(*client.Conn, *atomic.Int64)) {
+	evict(r.t, r.dataDir)
 	var received atomic.Int64
 	var conn *client.Conn
 	for i := range uint64(p.readers) {
@@ -166,6 +168,20 @@ func (p replays) round(r *round, live, old string, messages uint64) {
 		check(r.t, err)
 	}
 	time.Sleep(scaled(headStart))
+	work(conn, &received)
+}
+
+func (p replays) plainRound(r *round, groups cappedGroups, old string, messages uint64) measurements {
+	var plain bench.Latency
+	p.during(r, old, messages, func(*client.Conn, *atomic.Int64) {
+		groups.around(r.t, func() {
+			plain = r.complete(diskDriver{}.endToEnd(r, paced(single, liveRate, scaled(p.span)))()).Confirm
+		})
+	})
+	return measurements{confirmP50: plain.P50, confirmP99: plain.P99}
+}
+
+func (p replays) round(r *round, live string, conn *client.Conn, received *atomic.Int64) {
 	own, begin, before := r.dial(r.addrs[0]), time.Now(), received.Load()
 	beside := r.complete(r.publishLive(own, live, scaled(p.span))).Confirm
 	r.measurements[replayed] = float64(received.Load()-before) / 1e6 / time.Since(begin).Seconds()
@@ -177,14 +193,6 @@ func (p replays) round(r *round, live, old string, messages uint64) {
 		r.measurements[sharedP50] = shared.P50
 		r.measurements[sharedP99] = shared.P99
 	}
-}
-
-// dataDir returns the folder of a broker with one node.
-func (run *run) dataDir(r *round) string {
-	if len(r.nodes) > 0 {
-		return r.nodes[0].DataDir
-	}
-	return run.rabbit.dir
 }
 
 // evict takes a folder's files out of the page cache. It leaves the cache of other programs alone.

@@ -143,6 +143,37 @@ func (natsDriver) endToEnd(r *round, l bench.Load) work {
 	}
 }
 
+func (d natsDriver) fillSingly(r *round, l bench.Load) (stream string, fill work) {
+	stream = d.create(r, 1)[0]
+	c := dialNATS(r, r.addrs[0], 1)
+	return stream, func() (bench.Result, error) {
+		begin := time.Now()
+		err := pace(r.ctx, l, func(_ int, body []byte) error {
+			_, err := c.Publish(r.ctx, stream, body)
+			return err
+		})
+		return bench.Result{Messages: l.Messages, PerSecond: float64(l.Messages) / time.Since(begin).Seconds()}, err
+	}
+}
+
+// replayer uses an ordered consumer with the client's default buffer, which sends no acknowledgements.
+func (natsDriver) replayer(r *round, addr, stream string) func(context.Context, func()) error {
+	c := dialNATS(r, addr, 1)
+	return func(ctx context.Context, arrived func()) error {
+		consumer, err := c.OrderedConsumer(r.ctx, stream, jetstream.OrderedConsumerConfig{})
+		if err != nil {
+			return err
+		}
+		consuming, err := consumer.Consume(func(jetstream.Msg) { arrived() })
+		if err != nil {
+			return err
+		}
+		<-ctx.Done()
+		consuming.Stop()
+		return r.ctx.Err()
+	}
+}
+
 // subscribeNATS opens the cheapest kind of consumer: it is pushed to, sends no acknowledgements and
 // keeps its state in memory. NATS puts it on a random node, so it is created until the leader has it.
 func subscribeNATS(r *round, leader, stream string, deliver nats.MsgHandler) {

@@ -1,8 +1,10 @@
 package peers
 
 import (
+	"cmp"
+	"encoding/xml"
+	"iter"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,19 +17,64 @@ const (
 	pageEnd   = "<!-- to here -->\n"
 )
 
-// headlineTable returns the headlines of the rows that were measured.
-func headlineTable(results []*result) string {
-	text := "| | Millrace | RabbitMQ |\n|---|---|---|\n"
-	for _, h := range headlines {
-		for _, r := range results {
-			at := slices.IndexFunc(r.lines, func(l line) bool { return l.peer == rabbit1 || l.peer == rabbit3 })
-			if r.id == h.id && at >= 0 {
-				l := r.lines[at]
-				text += "| " + strings.Join([]string{h.text, r.cell(r.subject, l.metric), r.cell(l.peer, l.metric)}, " | ") + " |\n"
+// chartName is the file beside the page.
+const chartName = "performance.svg"
+
+// A pageLine compares a headline with one peer. Only a headline's first one has its text.
+type pageLine struct {
+	line
+	text string
+}
+
+func pageLines(results []*result) iter.Seq2[*result, pageLine] {
+	return func(yield func(*result, pageLine) bool) {
+		for _, h := range headlines {
+			at := slices.IndexFunc(results, func(r *result) bool { return r.id == h.id })
+			if at < 0 {
+				continue
+			}
+			for _, l := range results[at].lines {
+				if l.metric != h.metric {
+					continue
+				}
+				if !yield(results[at], pageLine{l, h.text}) {
+					return
+				}
+				h.text = ""
 			}
 		}
 	}
+}
+
+func pageTable(results []*result) string {
+	text := "| work | Millrace | peer | ratio |\n|---|---|---|---|\n"
+	for r, l := range pageLines(results) {
+		ours := ""
+		if l.text != "" {
+			ours = r.cell(r.subject, l.metric)
+		}
+		peer, quotient := r.comparison(l.line)
+		text += "| " + strings.Join([]string{l.text, ours, peer, quotient}, " | ") + " |\n"
+	}
 	return text
+}
+
+// barsOf leaves out the lines that lack a result.
+func barsOf(results []*result) (bars []bar) {
+	work := ""
+	for r, l := range pageLines(results) {
+		work = cmp.Or(l.text, work)
+		advantage, ok := r.ratio(l.line)
+		if !ok {
+			continue
+		}
+		if l.metric.better(0, 1) {
+			advantage = 1 / advantage
+		}
+		bars = append(bars, bar{work: work, peer: l.peer.name, advantage: advantage})
+		work = ""
+	}
+	return bars
 }
 
 // pageWith returns the page with new results.
@@ -39,14 +86,39 @@ func pageWith(t *testing.T, measurements string) []byte {
 	if !found {
 		t.Fatalf("%s lacks the lines %q and %q", pagePath, pageBegin, pageEnd)
 	}
-	return []byte(before + pageBegin + goalColumn.ReplaceAllString(measurements, "$1") + pageEnd + after)
+	return []byte(before + pageBegin + measurements + pageEnd + after)
 }
 
-// goalColumn matches a line of the table of all results. The goals are for contributors, so the page lacks that column.
-var goalColumn = regexp.MustCompile(`(?m)^((?:\|[^|\n]*){6}\|)[^|\n]*\|$`)
-
 func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {
-	if page := string(pageWith(t, "|1|2|3|4|5|6|goal|\n")); !strings.Contains(page, pageBegin+"|1|2|3|4|5|6|\n"+pageEnd) || !strings.Contains(page, "## Method") {
+	if page := string(pageWith(t, "figures\n")); !strings.Contains(page, pageBegin+"figures\n"+pageEnd) || !strings.Contains(page, "## Method") {
 		t.Errorf("the page has become:\n%s", page)
 	}
+}
+
+// Millrace has twice each peer's figure, which wins a rate and loses a time.
+func TestPage_showsWinsAndLosses(t *testing.T) {
+	var results []*result
+	for _, row := range pageRows {
+		r := &result{row: row, rounds: map[*subject][]measurements{}}
+		for _, l := range row.lines {
+			r.rounds[row.subject] = append(r.rounds[row.subject], measurements{l.metric: 4})
+			r.rounds[l.peer] = append(r.rounds[l.peer], measurements{l.metric: 2})
+		}
+		results = append(results, r)
+	}
+	text, bars := pageTable(results), barsOf(results)
+	for _, h := range headlines {
+		want := 0.5
+		if h.metric.unit == rate.unit {
+			want = 2
+		}
+		drawn := slices.ContainsFunc(bars, func(b bar) bool { return b.work == h.text && b.advantage == want })
+		if !drawn || !strings.Contains(text, h.text+" | 4") {
+			t.Errorf("%s: the chart has %v, and the table is\n%s", h.text, bars, text)
+		}
+	}
+	if strings.Contains(text, "Millrace 0.") {
+		t.Errorf("the page compares with an earlier release:\n%s", text)
+	}
+	check(t, xml.Unmarshal([]byte(chart(bars)), new(struct{})))
 }

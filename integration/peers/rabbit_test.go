@@ -2,17 +2,15 @@ package peers
 
 import (
 	"fmt"
-	"log"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/speed"
 )
 
 // debianRabbit is the script behind Debian's wrapper, which would switch to the system's user and folders.
@@ -37,34 +35,20 @@ var findRabbit = sync.OnceValues(func() (rabbitInstallation, error) {
 	return rabbitInstallation{debianRabbit, "/usr/bin"}, nil
 })
 
-// A rabbitCluster is one or more RabbitMQ nodes with their own folders, ports and epmd. It serves
-// several rounds, because it takes seconds to start.
+// A rabbitCluster is one or more RabbitMQ nodes with their own folders, ports and epmd.
 type rabbitCluster struct {
 	broker
 	rabbitInstallation
-	subject  *subject
-	dir      string
 	epmdPort int
-	kills    []func()
 }
 
-// useRabbit starts RabbitMQ unless it is running. A round that fails stops it.
-func useRabbit(t *testing.T, run *run, s *subject) *broker {
-	t.Cleanup(func() {
-		if t.Failed() {
-			run.stopRabbit()
-		}
-	})
-	if run.rabbit != nil && run.rabbit.subject == s {
-		return &run.rabbit.broker
-	}
-	run.stopRabbit()
+func startRabbit(t *testing.T, run *run, s *subject) *broker {
 	installation, err := findRabbit()
 	check(t, err)
 	dir, err := os.MkdirTemp("", "millrace-rabbitmq-")
 	check(t, err)
-	c := &rabbitCluster{broker: broker{driver: streamDriver{}, stop: run.stopRabbit}, rabbitInstallation: installation, subject: s, dir: dir, epmdPort: freePort(t)}
-	run.rabbit = c
+	t.Cleanup(func() { await(t, "the end of RabbitMQ's writes", func() error { return os.RemoveAll(dir) }) })
+	c := &rabbitCluster{broker: broker{driver: streamDriver{}, dataDir: dir}, rabbitInstallation: installation, epmdPort: freePort(t)}
 	c.startProcess(t, "epmd", exec.Command(filepath.Join(c.bin, "epmd"), "-address", "127.0.0.1", "-port", strconv.Itoa(c.epmdPort)))
 	for i := range s.nodes { // one after another, so that all join the first
 		addr := c.startNode(t, fmt.Sprintf("rabbit%d", i+1))
@@ -78,11 +62,18 @@ func useRabbit(t *testing.T, run *run, s *subject) *broker {
 		})
 		c.addrs = append(c.addrs, addr)
 	}
+	c.awaitStart(t, func() error { // the start ends with this port
+		conn, err := net.Dial("tcp", c.amqp10Addr)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 	return &c.broker
 }
 
 // rabbitConfig has a large read buffer, and enough credit for the largest window of a publisher.
-const rabbitConfig = `listeners.tcp = none
+const rabbitConfig = `listeners.tcp.1 = %[2]s
 stream.listeners.tcp.1 = 127.0.0.1:%[1]d
 stream.tcp_listen_options.nodelay = true
 stream.tcp_listen_options.buffer = 1048576
@@ -100,12 +91,13 @@ log.console.level = warning
 const erlangFlags = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} -osiris port_range {15000,15999}"
 
 func (c *rabbitCluster) startNode(t *testing.T, name string) (addr string) {
-	base, port := filepath.Join(c.dir, name), freePort(t)
-	check(t, os.WriteFile(base+".conf", fmt.Appendf(nil, rabbitConfig, port), 0o600))
+	base, port := filepath.Join(c.dataDir, name), freePort(t)
+	c.amqp10Addr = loopback(freePort(t))
+	check(t, os.WriteFile(base+".conf", fmt.Appendf(nil, rabbitConfig, port, c.amqp10Addr), 0o600))
 	check(t, os.WriteFile(base+".plugins", []byte("[rabbitmq_stream].\n"), 0o600))
 	cmd := exec.Command(c.server)
 	cmd.Env = []string{
-		"PATH=" + c.bin + ":" + os.Getenv("PATH"), "HOME=" + c.dir, "LANG=C.UTF-8",
+		"PATH=" + c.bin + ":" + os.Getenv("PATH"), "HOME=" + c.dataDir, "LANG=C.UTF-8",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then replaces itself with the broker
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + strconv.Itoa(c.epmdPort),
 		"RABBITMQ_NODENAME=" + name + "@localhost", "RABBITMQ_DIST_PORT=" + strconv.Itoa(freePort(t)),
@@ -122,22 +114,8 @@ func (c *rabbitCluster) startNode(t *testing.T, name string) (addr string) {
 }
 
 func (c *rabbitCluster) startProcess(t *testing.T, name string, cmd *exec.Cmd) {
-	cmd.Dir = c.dir
+	cmd.Dir = c.dataDir
 	logTo(t, cmd, name)
-	kill, err := speed.Start(cmd)
-	check(t, err)
-	c.kills, c.pids = append(c.kills, kill), append(c.pids, cmd.Process.Pid)
-}
-
-func (run *run) stopRabbit() {
-	if run.rabbit == nil {
-		return
-	}
-	for _, kill := range slices.Backward(run.rabbit.kills) {
-		kill()
-	}
-	if err := os.RemoveAll(run.rabbit.dir); err != nil {
-		log.Print(err)
-	}
-	run.rabbit = nil
+	startProcess(t, cmd)
+	c.pids = append(c.pids, cmd.Process.Pid)
 }

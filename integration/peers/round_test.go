@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -71,12 +72,10 @@ func (r *round) play(l load) {
 	defer r.limitTime(expected)()
 	if !l.cold {
 		warmUp := *r
-		warmUp.span, warmUp.measurements, warmUp.startProfiler = r.span/8, measurements{}, nil
+		warmUp.span, warmUp.measurements, warmUp.startProfiler = r.span/warmUpShare, measurements{}, nil
 		warmUp.isWarmUp = true
 		l.round(&warmUp)
-	}
-	if l.latency {
-		r.span *= 2
+		flushDisk(r.t)
 	}
 	l.round(r)
 }
@@ -87,9 +86,12 @@ func (r *round) measure(work work) {
 	if r.startProfiler != nil {
 		r.startProfiler()
 	}
+	clientBefore, segmentsBefore := ownCPUTime(r.t), sentSegments(r.t)
 	before, begin := cpuTimes(r.pids), time.Now()
 	result := r.complete(work())
 	r.stalledShare = r.freezes.stalledShare(begin, time.Now())
+	r.measurements[clientCPU] = 1e6 * (ownCPUTime(r.t) - clientBefore).Seconds() / float64(result.Messages)
+	r.measurements[segments] = (sentSegments(r.t) - segmentsBefore) / float64(result.Messages)
 	for pid, after := range cpuTimes(r.pids) {
 		r.measurements[cpu] += 1e6 * (after - before[pid]).Seconds() / float64(result.Messages)
 	}
@@ -111,6 +113,22 @@ func (r *round) complete(result bench.Result, err error) bench.Result {
 		r.t.Fatalf("%d messages handled, %d refused, %d chunks out of order", result.Messages, result.Refused, result.OutOfOrder)
 	}
 	return result
+}
+
+func ownCPUTime(t *testing.T) time.Duration {
+	used, err := speed.CPUTime(os.Getpid())
+	check(t, err)
+	return used
+}
+
+// sentSegments counts the TCP segments of the whole machine.
+func sentSegments(t *testing.T) float64 {
+	text, err := os.ReadFile("/proc/net/snmp")
+	check(t, err)
+	lines := strings.Split(string(text), "\nTcp:") // first the names, and then the values
+	count, err := strconv.ParseFloat(strings.Fields(lines[2])[slices.Index(strings.Fields(lines[1]), "OutSegs")], 64)
+	check(t, err)
+	return count
 }
 
 // cpuTimes returns the CPU time of each process and of all its descendants. It leaves out processes

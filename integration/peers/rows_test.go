@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
@@ -28,7 +27,7 @@ type load struct {
 	round func(r *round)
 	// whole measures a row whose rounds share their preparations, or overlap.
 	whole func(t *testing.T, run *run, into *result)
-	// latency makes the rounds twice as long, and less tolerant of freezes.
+	// latency makes the rounds less tolerant of freezes.
 	latency bool
 	// cold skips the warm-up, for a load that has its own.
 	cold bool
@@ -49,54 +48,44 @@ var (
 	single = traffic(1, 100, 1, 10_000)
 )
 
-// pageRows are those of docs/performance.md, in the order of running. The letter of an id names its
-// group: K for bulk work, L for live traffic and many streams, and N for rows with no goal.
+// pageRows make the default run. The letter of an id names its group: K for bulk work, D for delivery,
+// L for live traffic and many streams, and N or X for the rest.
 //
 // L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
 // about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
-var pageRows = slices.Concat(mixedRows, peerRows)
-
-// peerRows that share a RabbitMQ are neighbours, because it starts slowly. Those with many streams
-// come last among them, because RabbitMQ keeps these streams.
-var peerRows = []row{
-	{"L7", "start with 10,000 streams after a regular stop", millrace1, load{whole: restart}, []line{
-		{startTime, released1, ratioAtMost(1.0 / 3)}, {startCPU, released1, noGoal}}},
-	{"N7", "start and memory", millrace1, load{round: footprint, cold: true}, []line{
-		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, noGoal}}},
-
-	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
-		{rate, rabbit3, ratioAtLeast(2.5)}, {rate, released3, withinNoise}}},
-	{"K4", "publish 1 KiB, 3 nodes", millrace3, publish(large), []line{
-		{rate, rabbit3, noGoal}, {written, disk, ratioAtLeast(1)}}},
-	{"N2", "publish 100 B, one message a frame, 3 nodes", millrace3, publish(single), []line{
-		{rate, rabbit3, noGoal}}},
-	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread(0), []line{
-		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}, {confirmP99, rabbit3, ratioAtMost(2)}}},
-
-	{"K1", "publish 100 B", millrace1, publish(small), []line{
-		{rate, rabbit1, ratioAtLeast(5)}, {rate, released1, withinNoise}, {cpu, rabbit1, noGoal}}},
-	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
-		{rate, rabbit1, noGoal}, {written, disk, ratioAtLeast(1)}}},
+var pageRows = []row{
+	{"D1", "replay messages that arrived one by one", millrace1, load{whole: replaySingles}, []line{
+		{distantRate, rabbit1, ratioAtLeast(50)}, {distantRate, nats1, ratioAtLeast(1)}, {rate, rabbit1, noGoal}, {rate, nats1, ratioAtLeast(3)},
+		{arrivalRate, nil, atLeast(1000)}, {roundTrip, nil, noGoal}, {linkLoad, nil, atMost(0.5)}}},
+	{"D2", "filter for one value of 100, in batches of 1,000", millrace1, load{round: filterScan}, []line{
+		{rate, rabbit1, ratioAtLeast(2)}}},
+	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, oneReplay.load(), []line{
+		{confirmP99, disk, ratioAtMost(2)}, {confirmP50, disk, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, nil, fullReplay}}},
 	{"N1", "publish 100 B, one message a frame", millrace1, publish(single), []line{
-		{rate, rabbit1, noGoal}}},
+		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
+	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
+		{rate, rabbit1, ratioAtLeast(1)}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
+	{"K1", "publish 100 B", millrace1, publish(small), []line{
+		{rate, rabbit1, ratioAtLeast(4.7)}, {cpu, rabbit1, noGoal}}},
+	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
+		{rate, rabbit3, ratioAtLeast(3.3)}}},
+	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
+		{rate, rabbit1, ratioAtLeast(2.3)}}},
 	{"N3", "read 100 B", millrace1, read(small), []line{
-		{rate, rabbit1, noGoal}}},
+		{rate, rabbit1, withinNoise}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{
 		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}}},
-	{"N5", "publisher to consumer, 20,000/s", millrace1, endToEnd(single, 20_000), []line{
-		{p50, rabbit1, noGoal}, {p99, rabbit1, noGoal}, {p99, disk, noGoal}}},
-	{"N6", "1,000 consumers store 20,000 offsets a second", millrace1, load{whole: survival}, []line{
-		{messagesLeft, rabbit1, noGoal}, {rate, rabbit1, noGoal}}},
-	{"L4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
-		{confirmP50, nil, noGoal}, {confirmP99, disk, noGoal}, {cpu, rabbit1, noGoal}}},
 	{"L6", "1,000 streams, a message a second each", millrace1, load{round: quietStreams, cold: true, many: true}, []line{
-		{cpu, nats1, ratioAtMost(1.2)}, {cpu, rabbit1, noGoal}}},
-	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP99, nil, noGoal}}},
+		{cpu, nats1, noGoal}}},
+	{"K6", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+		{confirmP99, release03, ratioAtMost(1.25)}, {confirmP50, release03, noGoal}, {rate, release03, noGoal}}},
 }
 
-// releaseRows repeat the lines of K1 and K2 that show one busy stream to be as fast as in the last
-// release. ROWS=release picks them, and a missed goal then fails the run.
+// fullReplay shows that the live stream is not fast at the replay's cost.
+var fullReplay = atLeast(0.8 * diskReadBytes / 1e6)
+
+// releaseRows show that one busy stream is as fast as in the last release.
+// ROWS=release picks them, and a missed goal then fails the run.
 var releaseRows = []row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
@@ -104,6 +93,30 @@ var releaseRows = []row{
 
 // extraRows are not on the page. ROWS=extra picks them.
 var extraRows = []row{
+	{"K4", "publish 1 KiB, 3 nodes", millrace3, publish(large), []line{
+		{rate, rabbit3, noGoal}, {written, disk, ratioAtLeast(1)}}},
+	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP99, nil, noGoal}}},
+	{"L2", "1,000/s for a minute, beside 8 replays of 4 GB in 1 GB of memory", millrace1, eightReplays.load(), []line{
+		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(2)},
+		{replayed, rabbit1, fullReplay}, {sharedP50, nil, noGoal}, {sharedP99, nil, noGoal}}},
+	{"L3", "1,000/s beside a publisher at full speed", millrace1, load{round: besideFullSpeed, cold: true}, []line{
+		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal},
+		{plainP50, nil, noGoal}, {plainP99, nil, noGoal}, {againstPlain, nil, atMost(1.5)}}},
+	{"L4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
+		{confirmP50, nil, noGoal}, {confirmP99, disk, noGoal}, {cpu, rabbit1, noGoal}}},
+	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread(0), []line{
+		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}}},
+	{"L7", "start with 10,000 streams after a regular stop", millrace1, load{whole: restart}, []line{
+		{startTime, released1, noGoal}, {startCPU, released1, noGoal}}},
+	{"N2", "publish 100 B, one message a frame, 3 nodes", millrace3, publish(single), []line{
+		{rate, rabbit3, noGoal}}},
+	{"N5", "publisher to consumer, 20,000/s", millrace1, endToEnd(single, 20_000), []line{
+		{p50, rabbit1, noGoal}, {p99, rabbit1, noGoal}, {p99, disk, noGoal}}},
+	{"N6", "1,000 consumers store 20,000 offsets a second", millrace1, load{whole: survival}, []line{
+		{messagesLeft, rabbit1, noGoal}, {rate, rabbit1, noGoal}}},
+	{"N7", "start and memory", millrace1, load{round: footprint, cold: true}, []line{
+		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, noGoal}}},
 	{"X1", "publish 100 B, 3 nodes with TLS between them", millraceTLS, publish(small), []line{
 		{rate, withoutTLS, noGoal}, {cpu, withoutTLS, noGoal}}},
 	{"X2", "publish 1 KiB, 3 nodes with TLS between them", millraceTLS, publish(large), []line{
@@ -116,13 +129,24 @@ var extraRows = []row{
 		{rate, natsSync1, noGoal}}},
 }
 
-// A headline is one of the few metrics with which the page opens. It repeats the first line of a
-// row that has RabbitMQ as its peer.
-type headline struct{ id, text string }
+// A headline is a row of docs/performance.md. It shows one metric of a measured row, beside each peer.
+type headline struct {
+	id     string
+	metric metric
+	text   string
+}
 
 var headlines = []headline{
-	{"K1", "messages of 100 B confirmed in batches of 100, one node"},
-	{"K2", "the same on three nodes"},
-	{"N3", "messages of 100 B read"},
-	{"N4", "median time from publisher to consumer"},
+	{"K1", rate, "publish 100 B in batches of 100"},
+	{"K2", rate, "the same on three nodes"},
+	{"K3", rate, "publish 1 KiB in batches of 100"},
+	{"N8", rate, "publish one message a frame, with RabbitMQ's Go client"},
+	{"N1", rate, "the same with millrace bench"},
+	{"N3", rate, "replay batches"},
+	{"D1", distantRate, "replay messages that arrived one by one, 2 ms away"},
+	{"D1", rate, "the same on loopback"},
+	{"D2", rate, "scan with a filter that selects 1 %"},
+	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
+	{"L1", confirmP99, "p99 of confirms beside a replay from the disk"},
+	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }

@@ -16,8 +16,12 @@ import (
 )
 
 const (
-	defaultSpan   = 1200 * time.Millisecond
+	defaultSpan   = 10 * time.Second
 	defaultRounds = 3
+	// roundBytesMax ends a fast round early. It counts the bodies of messages.
+	roundBytesMax = 2_000_000_000
+	// warmUpShare is how many times longer a round is than its warm-up.
+	warmUpShare = 8
 )
 
 var (
@@ -34,8 +38,8 @@ var (
 
 // These bounds keep a run short on a machine that freezes all the time.
 const (
-	repeatsMax    = 2               // of one round
-	repeatTimeMax = 6 * time.Second // of one row
+	repeatsMax    = 2                // of one round
+	repeatTimeMax = 20 * time.Second // of one row
 )
 
 // scaled adapts a time that suits rounds of the default length to -time.
@@ -60,7 +64,6 @@ func TestMain(m *testing.M) {
 // A run is the state that the rows share.
 type run struct {
 	begin    time.Time
-	rabbit   *rabbitCluster // nil if none is running
 	versions map[string]string
 	results  []*result
 }
@@ -88,7 +91,6 @@ func TestPeers(t *testing.T) {
 	}
 	check(t, os.MkdirAll(*outDir, 0o755))
 	run := &run{begin: time.Now(), versions: map[string]string{}}
-	t.Cleanup(run.stopRabbit)
 	for _, row := range rows {
 		result := &result{row: row, rounds: map[*subject][]measurements{}}
 		run.results = append(run.results, result)
@@ -102,6 +104,7 @@ func TestPeers(t *testing.T) {
 	fmt.Printf("\n%s\n", run.save(t))
 	if *record {
 		check(t, os.WriteFile(pagePath, pageWith(t, run.page()), 0o644))
+		check(t, os.WriteFile(filepath.Join(filepath.Dir(pagePath), chartName), []byte(chart(barsOf(run.results))), 0o644))
 	}
 }
 
@@ -132,9 +135,6 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		}
 	}
 	subjects := result.subjects()
-	if c := run.rabbit; c != nil && (!slices.Contains(subjects, c.subject) || c.many != nil && !result.load.many) {
-		run.stopRabbit()
-	}
 	if result.load.whole != nil {
 		result.load.whole(t, run, result)
 		return
@@ -191,17 +191,18 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 	return true
 }
 
-// save writes the page's text and the profiles to table.md, and returns them.
+// save writes the chart, and the page's text with all other results to table.md. It returns that text.
 func (run *run) save(t *testing.T) string {
-	text := run.page() + profiles(run.results)
+	text := run.page() + "## All figures\n\n" + table(run.results) + profiles(run.results)
 	check(t, os.WriteFile(filepath.Join(*outDir, "table.md"), []byte(text), 0o644))
+	check(t, os.WriteFile(filepath.Join(*outDir, chartName), []byte(chart(barsOf(run.results))), 0o644))
 	return text
 }
 
 // page returns the part of docs/performance.md that has the results.
 func (run *run) page() string {
-	text := "\n" + headlineTable(run.results) + "\n## All figures\n\n"
-	text += fmt.Sprintf("These are medians of %d rounds on %d cores, from one run of %v.", *rounds, runtime.NumCPU(), time.Since(run.begin).Round(time.Second))
+	text := "\n![The table's ratios, on a logarithmic scale](" + chartName + ")\n\n" + pageTable(run.results) + "\n"
+	text += fmt.Sprintf("These are medians of %d rounds on %d cores (%s), from one run of %v.", *rounds, runtime.NumCPU(), processor(), time.Since(run.begin).Round(time.Second))
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
 		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
 	}
@@ -214,8 +215,14 @@ func (run *run) page() string {
 	if !canWatchFreezes() {
 		text += " Stalled rounds were not detected, because that needs real-time priority."
 	}
-	text += "\nThe ratio is Millrace's figure divided by the peer's. It is **bold** where another broker is ahead."
-	return text + "\n\n" + table(run.results) + "\n"
+	return text + "\nThe ratio is Millrace's figure divided by the peer's. It is **bold** where another broker is ahead.\n\n"
+}
+
+func processor() string {
+	text, _ := os.ReadFile("/proc/cpuinfo") // the name is optional
+	_, rest, _ := strings.Cut(string(text), "model name\t: ")
+	name, _, _ := strings.Cut(rest, "\n")
+	return cmp.Or(name, runtime.GOARCH)
 }
 
 func check(t *testing.T, err error) {

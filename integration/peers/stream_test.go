@@ -17,9 +17,22 @@ import (
 // streamDriver drives Millrace and RabbitMQ with the code of `millrace bench`.
 type streamDriver struct{}
 
+// publish ends after l.Time or roundBytesMax. It counts the confirms until then.
 func (streamDriver) publish(r *round, l bench.Load) work {
 	runner := r.newRunner(l.Streams, nil)
-	return func() (bench.Result, error) { return runner.Produce(r.ctx, l) }
+	return func() (bench.Result, error) {
+		if r.isWarmUp { // it awaits all confirms, so that it leaves no backlog
+			return runner.Produce(r.ctx, l)
+		}
+		l.Messages = uint64(roundBytesMax / l.Size)
+		ctx, cancel := context.WithTimeout(r.ctx, l.Time)
+		defer cancel()
+		result, err := runner.Produce(ctx, l)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = r.ctx.Err()
+		}
+		return result, err
+	}
 }
 
 func (streamDriver) endToEnd(r *round, l bench.Load) work {
@@ -28,6 +41,43 @@ func (streamDriver) endToEnd(r *round, l bench.Load) work {
 }
 
 func (streamDriver) create(r *round, count int) []string { return r.createStreams(count, nil) }
+
+func (streamDriver) fillSingly(r *round, l bench.Load) (stream string, fill work) {
+	runner := r.newRunner(1, nil)
+	return runner.Streams[0], func() (bench.Result, error) { return runner.Produce(r.ctx, l) }
+}
+
+func (streamDriver) replayer(r *round, addr, stream string) func(context.Context, func()) error {
+	conn := r.dial(addr)
+	return func(ctx context.Context, arrived func()) error {
+		return r.consume(ctx, conn, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Credit: 10}, func([]byte) { arrived() })
+	}
+}
+
+// consume passes each message to take, until ctx ends.
+func (r *round) consume(ctx context.Context, conn *client.Conn, config client.ConsumerConfig, take func(message []byte)) error {
+	broken, fail := context.WithCancelCause(r.ctx)
+	defer fail(nil)
+	config.Ended = fail
+	config.Deliver = func(d *client.Delivery) {
+		for record, err := range d.Records() {
+			if err != nil {
+				fail(err)
+				return
+			}
+			take(record.Message)
+		}
+	}
+	consumer, err := conn.Subscribe(r.ctx, config)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+	case <-broken.Done():
+	}
+	return errors.Join(context.Cause(broken), consumer.Close(r.ctx))
+}
 
 // publishersPerConn stays below the protocol's limit of 256.
 const publishersPerConn = 250
@@ -89,14 +139,7 @@ func (r *round) dial(addr string) *client.Conn {
 
 // newRunner creates streams for this round alone.
 func (r *round) newRunner(count int, limits map[string]string) *bench.Runner {
-	streams := r.createStreams(count, limits)
-	if r.stop != nil {
-		conn := r.dial(r.addrs[0])
-		for _, stream := range streams {
-			r.t.Cleanup(func() { check(r.t, conn.Delete(context.Background(), stream)) })
-		}
-	}
-	return &bench.Runner{Config: clientConfig(r.addrs[0]), Streams: streams}
+	return &bench.Runner{Config: clientConfig(r.addrs[0]), Streams: r.createStreams(count, limits)}
 }
 
 // creatorsMax is the number of connections that create streams at once.

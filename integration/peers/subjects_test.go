@@ -37,8 +37,9 @@ var (
 	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
 	released1   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleased}
 	released3   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startReleased}
-	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: useRabbit}
-	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: useRabbit}
+	release03   = &subject{name: "Millrace " + harness.Release03.Name, nodes: 1, start: startRelease03}
+	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: startRabbit}
+	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: startRabbit}
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
 	nats3       = &subject{name: "NATS", nodes: 3, start: natsSyncing("2m")}
 	natsSync1   = &subject{name: "NATS, sync always", nodes: 1, start: natsSyncing("always")}
@@ -47,14 +48,13 @@ var (
 
 // A broker is a running subject.
 type broker struct {
-	driver  driver
-	addrs   []string // for clients, one for each node
-	pids    []int
-	startup time.Duration
-	nodes   []*harness.Node // of Millrace only
-	// stop is set if the broker outlives the round. The round must then delete its streams, or stop it.
-	stop func()
-	many []string // see manyStreams
+	driver     driver
+	addrs      []string // for clients, one for each node
+	pids       []int
+	startup    time.Duration
+	nodes      []*harness.Node // of Millrace only
+	dataDir    string          // of a broker with one node; not of NATS
+	amqp10Addr string          // of RabbitMQ only
 }
 
 // A driver runs loads over one protocol. Each method prepares new streams, and returns the work to
@@ -80,12 +80,16 @@ func startReleased(t *testing.T, _ *run, s *subject) *broker {
 	return millraceOf(harness.LastRelease.StartCluster(t, s.nodes).Nodes...)
 }
 
+func startRelease03(t *testing.T, _ *run, _ *subject) *broker {
+	return millraceOf(harness.Release03.Start(t))
+}
+
 func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {
 	return millraceOf(harness.StartTLSCluster(t, s.nodes).Nodes...)
 }
 
 func millraceOf(nodes ...*harness.Node) *broker {
-	b := &broker{driver: streamDriver{}, nodes: nodes, startup: nodes[0].Ready}
+	b := &broker{driver: streamDriver{}, nodes: nodes, startup: nodes[0].Ready, dataDir: nodes[0].DataDir}
 	for _, n := range nodes {
 		b.addrs, b.pids = append(b.addrs, n.Stream), append(b.pids, n.PID())
 	}

@@ -78,20 +78,35 @@ func (r *result) verdict(l line) string {
 	return missed
 }
 
+// ratio divides Millrace's median by the peer's, if both are there.
+func (r *result) ratio(l line) (quotient float64, ok bool) {
+	ours, theirs := r.values(r.subject, l.metric), r.values(l.peer, l.metric)
+	if len(ours) == 0 || len(theirs) == 0 || speed.Median(theirs) == 0 {
+		return 0, false
+	}
+	return ratio(ours, theirs), true
+}
+
+// comparison returns the cells for a line's peer and ratio.
+func (r *result) comparison(l line) (peer, quotient string) {
+	if l.peer != nil {
+		peer = l.peer.name + ": " + r.cell(l.peer, l.metric)
+	}
+	if value, ok := r.ratio(l); ok {
+		quotient = number(value)
+		if l.peer.isOtherBroker() && l.metric.better(1, value) {
+			quotient = "**" + quotient + "**"
+		}
+	}
+	return peer, quotient
+}
+
 // markdown returns the row's lines of the table.
 func (r *result) markdown() (text string) {
 	id, work := r.id, r.work
 	for _, l := range r.lines {
-		var peer, quotient, goal string
-		if l.peer != nil {
-			peer = l.peer.name + ": " + r.cell(l.peer, l.metric)
-		}
-		if ours, theirs := r.values(r.subject, l.metric), r.values(l.peer, l.metric); len(ours) > 0 && len(theirs) > 0 && speed.Median(theirs) > 0 {
-			quotient = number(ratio(ours, theirs))
-			if l.peer.isOtherBroker() && l.metric.better(speed.Median(theirs), speed.Median(ours)) {
-				quotient = "**" + quotient + "**"
-			}
-		}
+		peer, quotient := r.comparison(l)
+		goal := ""
 		if l.goal.text != nil {
 			goal = l.goal.text(l.metric) + ": "
 		}
