@@ -71,6 +71,7 @@ step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
 step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
+step expressions env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestExpressions_' -count 1 -timeout 30m -v # needs micromamba
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
 step move-rabbitmq-3.13 move_from_3_13 # needs micromamba

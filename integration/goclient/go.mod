@@ -3,6 +3,7 @@ module github.com/millrace/millrace/integration/goclient
 go 1.26.0
 
 require (
+	github.com/Azure/go-amqp v1.7.0
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/michaelklishin/rabbit-hole/v3 v3.5.0
 	github.com/millrace/millrace v0.0.0
