@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -41,7 +40,7 @@ type replayDriver interface {
 	replayer(r *round, addr, stream string) func(ctx context.Context, arrived func()) error
 }
 
-// replaySingles fills all brokers at once, and keeps them for all rounds, because filling takes as long as those.
+// replaySingles keeps the brokers for all rounds, because filling takes as long as those.
 func replaySingles(t *testing.T, run *run, into *result) {
 	l := paced(traffic(1, 100, 1, 1), arrivalRateMax, 3**span)
 	var link harness.Link
@@ -51,17 +50,15 @@ func replaySingles(t *testing.T, run *run, into *result) {
 	for _, s := range into.subjects() { // before any time limit begins, because the first start builds NATS
 		started = append(started, run.newRound(t, s))
 	}
-	var fills, plays []func()
+	var plays []func()
 	for _, r := range started {
 		s := r.subject
-		defer r.limitTime(time.Duration(10+10**rounds) * r.span)()
+		defer r.limitTime(time.Duration(20+10**rounds) * r.span)()
 		stream, fill := r.driver.(replayDriver).fillSingly(r, l)
-		var filled bench.Result
-		var err error
-		fills = append(fills, func() { filled, err = fill() })
+		filled := r.complete(fill())
 		plays = append(plays, func() {
 			flushDisk(t)
-			m := measurements{arrivalRate: r.complete(filled, err).PerSecond, roundTrip: milliseconds}
+			m := measurements{arrivalRate: filled.PerSecond, roundTrip: milliseconds}
 			m[rate] = r.replayRate(r.addrs[0], stream, l.Messages)
 			m[distantRate] = r.replayRate(link.Proxy(t, r.addrs[0]), stream, l.Messages)
 			m[linkLoad] = m[distantRate] * sentBytesMax / bytesPerSecond
@@ -69,11 +66,6 @@ func replaySingles(t *testing.T, run *run, into *result) {
 			into.rounds[s] = append(into.rounds[s], m)
 		})
 	}
-	var filling sync.WaitGroup
-	for _, fill := range fills {
-		filling.Go(fill)
-	}
-	filling.Wait()
 	for range *rounds {
 		for _, play := range plays {
 			play()
