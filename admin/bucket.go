@@ -113,7 +113,7 @@ func bucketReportOf(view *catalog.State) (r bucketReport) {
 		return r
 	}
 	r.url = b.URL
-	r.halt = b.Halt
+	r.halt = b.WhyNotSaving()
 	r.unmatched = UnmatchedStreams(view)
 	for s := range view.Streams() {
 		if fault := b.FaultOf(s); fault != "" {

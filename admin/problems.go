@@ -355,7 +355,7 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count))
 	},
-	remedy: "if the millrace restore or stream import has stopped, run it again; to give up, delete these streams",
+	remedy: "if the millrace restore or stream import has stopped, run it again; to give up, delete these streams. After stream recover, see millrace bucket check",
 }, {
 	kind: "stream_blocked", level: LevelWarning,
 	text: func(c *Cluster) string {

@@ -93,6 +93,7 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 		answers := a.survey(r, part)
 		for _, s := range part {
 			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoHole, now); needed {
+				step.Empty = step.Empty && r.View.Agreed() >= catalog.Release05
 				out.Streams = append(out.Streams, entry)
 				steps = append(steps, step)
 			}
@@ -224,6 +225,7 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool, now chunk.T
 		out.From = string(plan.From)
 		if plan.Best.Tail.LSN == 0 {
 			step.FirstOffset = s.FirstAfterLoss()
+			step.Empty = true
 		}
 		next := max(plan.Best.Next, s.Origin.FirstOffset, step.FirstOffset)
 		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole, now)...)) // never null in JSON
@@ -277,6 +279,9 @@ func (a recoveryAPI) carryOut(r *Request, streams []RecoveredStream, steps []cat
 	for _, i := range planned {
 		if s := &streams[i]; s.Error == "" && !a.cluster.AwaitRecovered(ctx, steps[i].Stream) {
 			s.Error = "it is recovered, but has no leader yet; see millrace status and the log of " + s.From
+			if now, exists := a.cluster.View().Incarnation(steps[i].Stream); exists && now.Led() && now.Origin.AwaitsOffsets {
+				s.Error = "it is recovered, and opens once " + s.From + " has read its stored offsets from the bucket; see millrace bucket check"
+			}
 		}
 	}
 	return nil

@@ -4,7 +4,7 @@
 // the mirrors of another cluster. They are not part of the public API.
 //
 //	export   stream ─▶ source ─▶ cut ─▶ chunks …
-//	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
+//	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ (append ─▶ chunks) … ─▶ cut ─▶ finish
 //	mirror   fetch ─▶ chunks … ─▶ fetch …
 //
 // The calls "cut" and "room" return a restore point (a stream's state at one moment) and the nodes' free space.

@@ -202,7 +202,7 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		if start := c.Start(); due < start && l.stream.Stored.Damage().Accepted.Between(due, start) == uint64(start-due) {
 			c.Hole += start - due // the copy gets an offset gap where the operator has accepted a loss
 		}
-		if c.BaseOffset < l.stream.Origin.FirstOffset {
+		if c.BaseOffset < l.stream.Origin.CopiedNext() {
 			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one
 		}
 		if size += c.Size(); size > bytesMax && len(batch.Chunks) > 0 {
@@ -265,6 +265,12 @@ func (l local) append(r *admin.Request) (any, error) {
 	if slices.ContainsFunc(batch.Offsets, archive.Offset.AtStart) && r.View.Agreed() < catalog.Release04 {
 		return nil, catalog.ErrOldMember
 	}
+	return nil, Append(r.Context(), l.replica, batch)
+}
+
+// Append adds a batch to a stream that is being restored, and returns when it is committed. Its errors are those
+// of replication.Replica.BeginRestore.
+func Append(ctx context.Context, leader *replication.Replica, batch *archive.Batch) error {
 	var restore replication.RestoreBatch
 	for _, c := range batch.Chunks {
 		restore.Chunks = append(restore.Chunks, c.Content)
@@ -275,7 +281,7 @@ func (l local) append(r *admin.Request) (any, error) {
 	for _, s := range batch.Sequences {
 		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
 	}
-	return nil, await(r.Context(), func(done func(error)) { l.replica.BeginRestore(&restore, done) })
+	return await(ctx, func(done func(error)) { leader.BeginRestore(&restore, done) })
 }
 
 // finish opens the stream to clients, and answers when its leader takes publishers.

@@ -74,12 +74,23 @@ type Catalog struct {
 	Follows string `json:"follows,omitempty"`
 	// BucketFolder is the cluster's folder in its bucket, if it has one.
 	BucketFolder string `json:"bucket_folder,omitempty"`
+	// TakingOver means that the take-over of that folder has not finished.
+	TakingOver bool `json:"taking_over,omitempty"`
 }
 
 // Begin asks for a stream to restore into.
 type Begin struct {
 	archive.Description
 	Origin string `json:"origin"`
+	// Adopt is set in a take-over.
+	Adopt *Adopt `json:"adopt,omitempty"`
+}
+
+// Adopt gives a new stream the history that the cluster's folder has of an incarnation.
+type Adopt struct {
+	Incarnation chunk.Incarnation `json:"incarnation"`
+	Stored      catalog.Stored    `json:"stored"`
+	LogFirst    chunk.Offset      `json:"log_first"`
 }
 
 // Finish is the body of the request that opens a restored stream to clients. The commands of release 0.3 send no
@@ -202,6 +213,7 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 	}
 	if b := r.View.Bucket(); b != nil {
 		all.BucketFolder = b.Cluster
+		all.TakingOver = b.TakingOver
 	}
 	for vhost := range r.View.VHosts() {
 		for stream := range r.View.StreamsOf(vhost.Name) {
@@ -258,10 +270,20 @@ func (s *service) begin(r *admin.Request) (any, error) {
 			return nil, fmt.Errorf("%q ends before a hole: %w", body.Name, err)
 		}
 	}
-	err = s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
+	create := cluster.CreateStream{
 		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
 		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
-	})
+	}
+	if a := body.Adopt; a != nil {
+		if r.View.Agreed() < catalog.Release05 || a.Stored.Since == 0 || a.LogFirst > chunk.CopiedOffsetMax {
+			return nil, fmt.Errorf("%w: an adoption needs a take-over, an epoch and an offset in range", catalog.ErrBadArgument)
+		}
+		create.Incarnation = a.Incarnation
+		create.Stored = a.Stored
+		create.Origin.FirstOffset = a.LogFirst
+		create.Origin.AdoptedNext = body.Next
+	}
+	err = s.Cluster.CreateStream(r.Context(), create)
 	if err != nil && !errors.Is(err, catalog.ErrStreamExists) && !errors.Is(err, catalog.ErrStreamDiffers) {
 		return nil, err
 	}

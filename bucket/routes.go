@@ -216,6 +216,9 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 // resume runs on the metadata's leader, which has watched the claims: the objects by which a
 // cluster shows that it uses the folder.
 func (s *Service) resume(r *admin.Request, q Resume) (any, error) {
+	if b := r.View.Bucket(); b != nil && b.TakingOver { // a resume would move aside the streams that are not adopted yet
+		return nil, fmt.Errorf("%w: %s", catalog.ErrUnsafe, catalog.UnfinishedTakeOver)
+	}
 	request := &saving.Resume{Dry: q.DryRun, AcceptLoss: q.AcceptLoss, Damaged: q.Damaged, Accepted: q.Accepted}
 	if err := s.awaitQuiet(r.Context(), request); err != nil {
 		return nil, explain(err)

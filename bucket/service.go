@@ -99,6 +99,7 @@ func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *h
 	c.Lags = s.lags
 	s.saving = saving.New(c)
 	s.extend(server)
+	s.extendForTakeOver(server)
 	return s
 }
 
@@ -117,6 +118,7 @@ func (s *Service) Run(ctx context.Context) {
 	group.Go(func() { s.past.Run(ctx) })
 	group.Go(func() { (&expirer{parts: &s.parts, past: s.past, saving: s.saving}).run(ctx) })
 	group.Go(func() { s.lifecycle.run(ctx) })
+	group.Go(func() { s.recoverOffsets(ctx) })
 	s.saving.Run(ctx)
 	group.Wait()
 	if s.store != nil {
@@ -134,7 +136,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
 	for s := range view.Streams() {
 		switch {
-		case s.Restoring():
+		case s.Restoring() && !s.Origin.AwaitsOffsets:
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: layout.ReasonRestoring})
 		case !s.Saved():
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not saved to the bucket"})

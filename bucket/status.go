@@ -108,7 +108,7 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	}
 	status.URL = b.URL
 	status.Folder = b.Cluster
-	status.Halt = b.Halt
+	status.Halt = b.WhyNotSaving()
 	status.Unmatched = admin.UnmatchedStreams(view)
 	status.KeepDeletedMS = view.BucketKeepMillis()
 	status.Unknown = all.Unknown
@@ -156,7 +156,7 @@ func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) St
 		out.LostOffsets = lost.Between(stored.First, lost.End())
 		out.Reason = cmp.Or(out.Reason, fmt.Sprintf("readers skip %d offsets below %d, which are accepted as lost", out.LostOffsets, lost.End()))
 	}
-	switch halt := cmp.Or(b.Halt, stored.Halt); {
+	switch halt := cmp.Or(b.WhyNotSaving(), stored.Halt); {
 	case !s.Saved() && b.Started() && !b.Selects(s.Name):
 		out.State = Excluded
 	case halt != "":

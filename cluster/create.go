@@ -21,8 +21,8 @@ type CreateStream struct {
 	Creator   string // user name
 	// Local is the node that the client is connected to; "" is this one.
 	Local protocol.NodeID
-	// Incarnation, the stream's random id, is set by Cluster. It lets a retry recognize the
-	// stream of an earlier attempt.
+	// Incarnation, the stream's random id, is set by Cluster unless Stored is set. It lets a retry
+	// recognize the stream of an earlier attempt.
 	Incarnation chunk.Incarnation
 	// Origin is set for a restore. The caller must check that the releases of all members
 	// support it.
@@ -33,7 +33,11 @@ type CreateStream struct {
 	// Mirror creates a mirror that is not attached to a source (a feed) yet. The caller must
 	// check that the releases of all members support it.
 	Mirror bool `json:",omitempty"`
+	// Stored is set in a take-over; see catalog.NewStream.
+	Stored catalog.Stored `json:",omitzero"`
 }
+
+func (r CreateStream) adopts() bool { return r.Stored.Since != 0 }
 
 // CreateStream creates a stream and waits for its leader. A stream that gets no leader before ctx
 // ends is deleted again.
@@ -41,7 +45,10 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 	if request.Name, err = catalog.StreamName(request.Name); err != nil {
 		return err
 	}
-	request.Local, request.Incarnation = cmp.Or(request.Local, c.node), newIncarnation()
+	request.Local = cmp.Or(request.Local, c.node)
+	if !request.adopts() {
+		request.Incarnation = newIncarnation()
+	}
 	arguments := request.Arguments
 	if request.Arguments, err = c.View().Declarable(request.VHost, request.Name, arguments); err != nil {
 		return err

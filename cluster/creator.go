@@ -113,6 +113,9 @@ func once(body catalog.Body, streams ...CreateStream) catalog.Command {
 	if len(streams) == 0 {
 		return catalog.Command{Body: body} // the catalog refuses it
 	}
+	if streams[0].adopts() {
+		return catalog.Command{Body: body} // a repeated take-over has the same incarnation, and must not get an old refusal
+	}
 	return catalog.Command{Request: streams[0].Incarnation.String(), Body: body}
 }
 
@@ -249,7 +252,7 @@ func (c *creator) place(placer *planner.Placer, request CreateStream) (catalog.N
 	return catalog.NewStream{
 		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
 		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin, Copies: request.Copies,
-		Mirror: request.Mirror,
+		Mirror: request.Mirror, Stored: request.Stored,
 	}, nil
 }
 

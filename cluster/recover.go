@@ -17,7 +17,7 @@ func (c *Cluster) AwaitRecovered(ctx context.Context, stream chunk.Incarnation) 
 	defer c.Subscribe(func([]catalog.Change) { changed.Notify() })()
 	for {
 		s, ok := c.View().Incarnation(stream)
-		if ok && s.Led() && !slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return r.Chosen }) {
+		if ok && s.Led() && !s.Origin.AwaitsOffsets && !slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return r.Chosen }) {
 			return true
 		}
 		if !ok || !changed.Wait(ctx) {

@@ -38,7 +38,7 @@ func (o *Objects) Probes(s *catalog.Stored) []chunk.Offset {
 // It can't judge those that it no longer has, or that a restore has copied from another log.
 func (l *Log) agrees(s *catalog.Stream, next chunk.Offset, digest chunk.Digest) bool {
 	own, found := l.Digests[next]
-	return next < l.First || next <= s.Origin.FirstOffset || found && own == digest
+	return next < l.First || next <= s.Origin.CopiedNext() || found && own == digest
 }
 
 // Differs returns why a new leader must not add to a stream's objects, or "". o need not be complete. It must hold

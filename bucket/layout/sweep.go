@@ -112,7 +112,7 @@ func (s *Survey) sound() bool {
 		return false
 	}
 	claimed := func(b *catalog.Bucket) bool { return b.Held.Random != 0 && JudgeClaims(b, s.Inventory.Claims) == "" }
-	return before.Halt == "" && after.Halt == "" && s.After.BucketKeepMillis() > 0 && (claimed(before) || claimed(after))
+	return before.WhyNotSaving() == "" && after.Halt == "" && s.After.BucketKeepMillis() > 0 && (claimed(before) || claimed(after))
 }
 
 // old reports whether an object was written at least bucket.keep_deleted before the list began. Its

@@ -37,7 +37,8 @@ func (s *Source) readClaim(ctx context.Context) (statement *saving.Statement, _ 
 			statement, err = saving.ReadClaim(ctx, s.folder, newest)
 			return err
 		})
-		if errors.Is(err, saving.ErrDamaged) {
+		blank := err == nil && statement.Streams == nil // a take-over has found no claim to repeat
+		if blank || errors.Is(err, saving.ErrDamaged) {
 			return nil, &Damage{Key: layout.ClaimKey(newest), Why: "is damaged"}
 		}
 		if !errors.Is(err, objects.ErrNotFound) {

@@ -82,6 +82,8 @@ type piece struct {
 	epoch        chunk.Epoch
 	aside        bool
 	flaw         string
+	// known, if set, has the wanted chunks, so the object need not be read again.
+	known *content
 	// rank says which of several objects with the same offset is read. The lowest wins, and then the highest epoch.
 	rank int
 }

@@ -57,6 +57,9 @@ type folder struct {
 	logFirst chunk.Offset
 }
 
+// chunkBytes is what each chunk adds to the running totals.
+const chunkBytes = chunk.ClientHeaderLength + 5
+
 func write(t *testing.T, script string) *folder {
 	f := &folder{t: t, stream: 1, name: "orders", epoch: 1}
 	f.add(script)
@@ -74,7 +77,8 @@ func (f *folder) add(script string) {
 		switch words[0] {
 		case "part":
 			data, seal := f.file(offset(0), offset(1), false)
-			f.put(layout.Part{Stream: f.stream, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Epoch: f.epoch, Seal: seal}.Key(), data)
+			totals := catalog.Totals{Bytes: chunkBytes * uint64(n[1]), Messages: uint64(n[1])}
+			f.put(layout.Part{Stream: f.stream, Totals: totals, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Epoch: f.epoch, Seal: seal}.Key(), data)
 		case "cut":
 			f.created = cmp.Or(f.created, chunk.Timestamp(n[0]))
 			f.clock = max(f.clock+1, int64(n[0]))

@@ -28,21 +28,30 @@ type pass struct {
 // Scan reads and checks the planned objects, passes the wanted chunks to visit, and returns the stream's state.
 // Errors: *Damage, ErrStore, those of visit.
 func (p *Plan) Scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
-	s := &pass{Plan: p, visit: visit, state: new(archive.Contents)}
+	state, err := p.savedState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return p.scanFrom(ctx, state, visit)
+}
+
+// savedState returns the chosen restore point's contents with the offsets of LimitOffsets, or empty contents.
+func (p *Plan) savedState(ctx context.Context) (_ *archive.Contents, err error) {
+	if p.chosen < 0 {
+		return new(archive.Contents), nil
+	}
+	point := p.source.read(ctx, &p.restorePoints[p.chosen])
+	if point.err != nil {
+		return nil, p.withEarlier(point.err)
+	}
+	point.Offsets, err = p.limitedOffsets(ctx, point.Offsets)
+	return point.Contents, err
+}
+
+func (p *Plan) scanFrom(ctx context.Context, state *archive.Contents, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+	s := &pass{Plan: p, visit: visit, state: state}
 	p.Lost = nil
 	p.skipped = nil
-	if p.chosen >= 0 {
-		point := p.source.read(ctx, &p.restorePoints[p.chosen])
-		if point.err != nil {
-			return nil, p.withEarlier(point.err)
-		}
-		offsets, err := p.limitedOffsets(ctx, point.Offsets)
-		if err != nil {
-			return nil, err
-		}
-		s.state = point.Contents
-		s.state.Offsets = offsets
-	}
 	for o, c := range p.source.readAll(ctx, p.pieces) {
 		more, err := s.take(o, c)
 		if err != nil {

@@ -3,7 +3,8 @@
 // Find returns the clusters' folders. Source.State says which streams a folder had at a time, and
 // gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
 // plan.go decide from the keys alone, and complete.go from the last claim, in which the cluster
-// states what it had uploaded. ../FORMAT.md describes the keys.
+// states what it had uploaded. adopt.go prepares a take-over, which leaves the parts where they are.
+// ../FORMAT.md describes the keys.
 //
 // Invariants:
 //   - Nothing is written to the bucket.
@@ -183,7 +184,7 @@ func (s *Source) retry(ctx context.Context, request func() error) error {
 var ErrStore = errors.New("the bucket can't be read")
 
 func isLost(err error) bool {
-	return errors.Is(err, objects.ErrNotFound) || errors.Is(err, saving.ErrDamaged)
+	return errors.Is(err, objects.ErrNotFound) || errors.Is(err, objects.ErrArchived) || errors.Is(err, saving.ErrDamaged)
 }
 
 // list lists the keys with some prefixes. Restore points must come before their parts.
@@ -247,6 +248,9 @@ func (s *Source) storeOf(aside bool) objects.Store {
 }
 
 func (s *Source) read(ctx context.Context, p *piece) (c content) {
+	if p.known != nil {
+		return *p.known
+	}
 	if p.flaw != "" {
 		return content{err: p.damage(p.flaw)}
 	}
@@ -276,6 +280,9 @@ func whyLost(err error) string {
 	}
 	if errors.Is(err, saving.ErrDamaged) {
 		return "has the content of another key"
+	}
+	if errors.Is(err, objects.ErrArchived) {
+		return "is archived; move it back to a storage class that can be read"
 	}
 	return "has vanished"
 }

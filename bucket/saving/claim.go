@@ -155,6 +155,7 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 	if err != nil {
 		return nil, err
 	}
+	statement.IntervalMillis = c.config.Interval.Milliseconds()
 	folder := c.config.folder(b)
 	if err := folder.Put(ctx, layout.ClaimKey(c.drawn), statement.Encode()); err != nil {
 		return nil, err
@@ -179,7 +180,11 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 	c.stated = statement
 	c.statedIn = c.drawn
 	c.lease.look()
-	c.upkeep.claimed(c.drawn)
+	if b.TakingOver {
+		c.upkeep.forget()
+	} else {
+		c.upkeep.claimed(c.drawn)
+	}
 	return listed, nil
 }
 

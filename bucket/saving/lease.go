@@ -94,8 +94,8 @@ func (l *lease) fresh() (*catalog.Bucket, error) {
 	switch {
 	case b == nil:
 		return nil, errOff
-	case b.Halt != "":
-		return nil, fmt.Errorf("saving is halted: %s", b.Halt)
+	case b.WhyNotSaving() != "":
+		return nil, fmt.Errorf("saving is halted: %s", b.WhyNotSaving())
 	case b.URL != l.config.URL:
 		return nil, fmt.Errorf("the cluster saves to %s, and bucket.url of this node is %q", b.URL, l.config.URL)
 	case renewed.IsZero() && l.starting(b):

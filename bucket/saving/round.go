@@ -314,7 +314,7 @@ func (r *round) description() *archive.Description {
 	d := r.config.Describe(r.stream)
 	d.Time = time.UnixMilli(int64(r.restorePoint.Time)).UTC()
 	d.Created = max(r.stream.Created, r.stream.Origin.Finished)
-	d.LogFirst = r.stream.Origin.FirstOffset
+	d.LogFirst = r.stream.Origin.CopiedNext()
 	return d
 }
 

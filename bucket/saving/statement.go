@@ -22,6 +22,8 @@ import (
 type Statement struct {
 	Node string          `json:"node"`
 	Time chunk.Timestamp `json:"time"`
+	// IntervalMillis is the writer's bucket.interval. Release 0.4 leaves it out.
+	IntervalMillis int64 `json:"interval,omitempty"`
 	// Manifest has no Epoch and no Next.
 	Manifest UploadStatus `json:"manifest"`
 	// Streams has every saved stream that existed at Time.
@@ -118,6 +120,10 @@ func (s *Service) Lags() (lags []Lag) {
 // statement prepares the content of the next claim. If a stream's leader does not report, the time up to which that
 // stream is complete is copied from the current claim.
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
+	if b.TakingOver {
+		_, inherited, err := newestStatement(ctx, c.config.folder(b))
+		return inherited, err
+	}
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
 	defer cancel()
 	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}

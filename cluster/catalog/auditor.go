@@ -295,6 +295,10 @@ func (a *auditor) auditCluster(body Body) bool {
 		a.add(a.before.balancing != a.after.balancing, AuditEntry{Class: SettingEvent, Action: "stopped balancing the replicas"})
 	case *ResumeBucket:
 		a.add(differs(func(s *State) (*Bucket, bool) { return s.bucket, true }, a), AuditEntry{Class: SettingEvent, Action: "resumed saving to the bucket"})
+	case *BeginTakeOver:
+		a.add(!a.before.takingOver() && a.after.takingOver(), AuditEntry{SettingEvent, "began to take over the bucket's folder", "", c.Cluster, ""})
+	case *FinishTakeOver:
+		a.add(a.before.takingOver() && !a.after.takingOver(), AuditEntry{SettingEvent, "took over the bucket's folder", "", c.Cluster, ""})
 	case *StopBucket:
 		a.add(a.before.bucket != nil && a.after.bucket == nil, AuditEntry{DeletionEvent, "turned off saving to the bucket's folder", "", c.Cluster, ""})
 	default:

@@ -29,6 +29,8 @@ type Bucket struct {
 	Temporary bool `json:"temporary,omitempty" since:"6"`
 	// SweepAfterMillis is the clock up to which a restore has paused the sweep.
 	SweepAfterMillis int64 `json:"sweep-after-ms,omitempty" since:"6"`
+	// TakingOver means that the cluster is adopting the folder's streams, and writes only claims there.
+	TakingOver bool `json:"taking-over,omitempty" since:"6"`
 	// ClockMillis is the time for which the cluster has held claims. It never goes back.
 	ClockMillis int64 `json:"clock-ms,omitempty"`
 	// IntervalMillis and Streams are settings of the node that wrote Held.
@@ -189,12 +191,14 @@ func (c *StopBucket) apply(e *edit) []Outcome {
 		if old.Saved() {
 			s := *old
 			s.Stored = Stored{}
+			s.Origin.AwaitsOffsets = false
 			e.putStream(&s)
 		}
 	}
 	for _, old := range before.deleted.all() {
 		d, s := *old, *old.Stream
 		s.Stored = Stored{}
+		s.Origin.AwaitsOffsets = false
 		d.Stream = &s
 		e.putDeleted(&d)
 	}

@@ -190,6 +190,8 @@ func init() { // the registration table
 	enterSince[OrderBalance](Release04)
 	enterSince[EndBalance](Release04)
 	enterSince[RecordAuditEntry](Release04)
+	enterSince[BeginTakeOver](Release05)
+	enterSince[FinishTakeOver](Release05)
 }
 
 // Encode writes the command as JSON.

@@ -44,6 +44,9 @@ func story() []Body {
 	plain, part := newStream("plain", "n1"), newStream("super-0", "n1")
 	return []Body{
 		&RaiseVersion{To: Version},
+		&BeginTakeOver{URL: "s3://b/p", Cluster: "lost", Serial: 7},
+		&FinishTakeOver{Cluster: "lost", ClockMillis: 9000},
+		&StopBucket{"lost"},
 		&CreateVHost{Name: "/"},
 		&PutNode{ID: "n1", Disk: "d1", Endpoints: Endpoints{"h1:5552", "h1:5551", "h1:7080", "h1:7081", "h1:7946"}, Rack: "r", Version: "0.1.0"},
 		&PutNode{ID: "n2", Disk: "d2"},
@@ -144,7 +147,7 @@ func story() []Body {
 		&ChangeMirror{Stream: 0x2, Step: MirrorPromote, Epoch: 2, LiftMaxAge: true},
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote, Switched: true},
 		&FinishRestore{0xbac, chunk.Holes{{From: 7, To: 1e12}}},
-		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}, 5}}},
+		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}, 5, false}}},
 		&StartBucket{"s3://old", "c0"},
 		&StopBucket{"c0"},
 		&StartBucket{"s3://b/p", "c1"},

@@ -141,6 +141,8 @@ type Recovery struct {
 	Holes *chunk.Holes `json:"holes,omitempty"`
 	// FirstOffset, if set, is where a new log begins; see FirstAfterLoss.
 	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
+	// Empty means that the replica has nothing, so a saved stream gets the bucket's stored offsets.
+	Empty bool `json:"empty,omitempty" since:"6"`
 }
 
 // RecoverStreams continues many streams independently. The chosen replica becomes the only voter
@@ -180,6 +182,10 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 		s.continueWith(kept, x.From)
 		s.Recovered = s.Epoch
 		s.Origin.FirstOffset = max(s.Origin.FirstOffset, x.FirstOffset)
+		if x.Empty && !s.Restoring() {
+			s.Origin.AdoptedNext = 0
+			s.Origin.AwaitsOffsets = s.Saved() && !s.Mirrored()
+		}
 		e.putStream(s)
 		out[i].Epoch = s.Epoch
 	}

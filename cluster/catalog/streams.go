@@ -33,6 +33,8 @@ type NewStream struct {
 	// Mirror creates a mirror that is not attached to a source (a feed) yet. It begins at
 	// Origin.FirstOffset.
 	Mirror bool `json:"mirror,omitempty" since:"4"`
+	// Stored, if set, is the history that the stream adopts in a take-over. Stored.Since is its first epoch.
+	Stored Stored `json:"stored,omitzero" since:"6"`
 }
 
 // Origin says where a stream begins, and from which backup it is restored.
@@ -43,10 +45,20 @@ type Origin struct {
 	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
 	// Finished is when the restore finished, or 0.
 	Finished chunk.Timestamp `json:"finished,omitempty"`
+	// Adopted means that a take-over has created the stream. Its log has copies of the saved messages from
+	// FirstOffset up to AdoptedNext.
+	Adopted     bool         `json:"adopted,omitempty" since:"6"`
+	AdoptedNext chunk.Offset `json:"adopted-next,omitempty" since:"6"`
+	// AwaitsOffsets means that the stream has lost all its copies, and its leader has yet to load the stored
+	// offsets from the bucket.
+	AwaitsOffsets bool `json:"awaits-offsets,omitempty" since:"6"`
 }
 
 // Restoring reports whether the stream is incomplete, and therefore closed to clients.
-func (s *Stream) Restoring() bool { return s.Origin.ID != "" && s.Origin.Finished == 0 }
+func (s *Stream) Restoring() bool {
+	unfinished := s.Origin.ID != "" && s.Origin.Finished == 0
+	return unfinished || s.Origin.AwaitsOffsets
+}
 
 // FinishRestore opens a restored stream to clients.
 type FinishRestore struct {
@@ -60,6 +72,11 @@ func (c *FinishRestore) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	if r != nil || !s.Restoring() {
 		return one(r)
+	}
+	if s.Origin.AwaitsOffsets {
+		s.Origin.AwaitsOffsets = false
+		e.putStream(s)
+		return one(nil)
 	}
 	if r := s.setHoles(c.Holes); r != nil {
 		return one(r)
@@ -149,7 +166,11 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
 		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)
 	}
-	if e.bucket.Selects(n.Name) {
+	if n.Stored.Since != 0 {
+		if r := e.adopt(stream, n.Stored); r != nil {
+			return nil, r
+		}
+	} else if e.bucket.Selects(n.Name) {
 		stream.beginSaving()
 	}
 	vhost.Policies.Govern(stream)
@@ -207,6 +228,10 @@ func (c *DeleteStreams) apply(e *edit) []Outcome {
 		stream, ok := e.Stream(o.VHost, o.Name)
 		if !ok || stream.Incarnation != o.Incarnation {
 			out[i].Refusal = refuse(ErrStreamMissing, "%q in virtual host %q", o.Name, o.VHost)
+			continue
+		}
+		if stream.Origin.Adopted && e.takingOver() { // a repeated run would have to use its incarnation again
+			out[i].Refusal = refuse(ErrUnsafe, "%s", UnfinishedTakeOver)
 			continue
 		}
 		if c.Unled && !stream.NeverLed() {

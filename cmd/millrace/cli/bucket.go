@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/messages"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
@@ -69,6 +70,8 @@ The exit code is 8 if saving is halted, bucket.streams matches nothing, or a str
 		switch err := out.Print(t.Out, q.format); {
 		case err != nil:
 			return err
+		case status.Halt == catalog.UnfinishedTakeOver:
+			return terminal.Fail(terminal.Degraded, "%s", status.Halt)
 		case status.Halt != "":
 			return terminal.Fail(terminal.Degraded, "saving is halted: %s", status.Halt).Suggest("check bucket.url and its mount", "millrace bucket resume")
 		case status.Unmatched != "":

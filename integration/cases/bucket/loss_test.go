@@ -94,14 +94,17 @@ func TestRestore_afterAHalt(t *testing.T) {
 	s.restore(config, own, dry).Want(8, "its last cut has vanished", "except as the notes say")
 }
 
-// The only replica of a stream loses its folder. The stream continues after the bucket's parts.
+// The only replica of a stream loses its folder. The stream continues after the bucket's parts, with its stored offsets.
 func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	t.Parallel()
 	config := folderStore(t)
 	s := startSaver(t, config, smallDisk...)
 	orders := s.create("orders")
 	s.fill("orders", 2)
-	s.Publish("orders", 3)
+	s.storeOffset("orders", 7)
+	s.Publish("orders", 2)
+	s.run(0, fmt.Sprint("tracking set orders ahead --yes ", s.Next["orders"]-1))
+	s.Publish("orders", 1)
 	s.awaitSaved("orders")
 	parts := s.objectsOf(orders).Parts
 	parted := int(parts[len(parts)-1].Next)
@@ -116,6 +119,11 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 		return nil
 	})
 	s.run(0, "stream recover orders --yes", fmt.Sprintf("messages from offset %d on may be lost", parted))
+	for name, want := range map[string]int{"billing": 7, "ahead": parted - 1} {
+		if got, err := s.Conn.QueryOffset(s.Context(), name, "orders"); int(got) != want || err != nil {
+			t.Errorf("%s is at %d, want %d: %v", name, got, want, err)
+		}
+	}
 
 	// Only the last restore point has the messages after the parts.
 	remedy := rig.AwaitProblem(t, s.Node, "bucket_halted")

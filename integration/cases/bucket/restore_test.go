@@ -408,7 +408,6 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 	}
 	server.Intercept(nil)
 	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
-	// The restore has read its messages back, although most had left the disk.
 	if f := target.Describe("orders"); f.Messages != messages || f.Bytes.Disk > 36<<20 {
 		t.Errorf("the restored stream has %+v", f.LogStats)
 	}

@@ -40,6 +40,7 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 			"disasters": func(t *testing.T, s testStore) { restoresAfterDisasters(t, s.Config, 3) },
 			"until":     func(t *testing.T, s testStore) { restoresAnEarlierTime(t, s.Config) },
 			"verify":    verifiesSlowly,
+			"take-over": takesOver,
 			"copy":      copiesChangeNothing,
 			"limits":    limitsHistory,
 			"features":  otherFeaturesHaveHistory,

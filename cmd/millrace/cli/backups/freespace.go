@@ -151,6 +151,10 @@ func (s *session) checkSpace(jobs []*importJob, spaces []backup.FreeSpace) error
 	for _, j := range jobs {
 		n := j.need
 		n.bytes, j.unsavedMax = n.onDisk(j.name, spaces, time.Now())
+		if j.adopts() { // nothing is uploaded during a take-over
+			n = j.need
+			j.unsavedMax = 0
+		}
 		needs = append(needs, n)
 	}
 	load := spread(needs, spaces)

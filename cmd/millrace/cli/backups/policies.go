@@ -24,8 +24,12 @@ type retentionGuard struct {
 	missing  definitions.File            // the backup's policies that the restore adds
 }
 
+func newRetentionGuard(shorten bool) *retentionGuard {
+	return &retentionGuard{shorten: shorten, policies: map[string]catalog.Policies{}}
+}
+
 func addRetentionGuard(cmd *cobra.Command) *retentionGuard {
-	g := &retentionGuard{policies: map[string]catalog.Policies{}}
+	g := newRetentionGuard(false)
 	cmd.Flags().BoolVar(&g.shorten, "shorten-retention", false, "let policies give streams lower limits than they had, which deletes messages")
 	return g
 }

@@ -38,14 +38,19 @@ Stop running consumers first, unless they use Millrace's Go client.
 
 URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
-The command only reads the bucket. Its last line says up to which time the bucket is known to be
-complete. It exits with 8 if a stream is incomplete, or was not saved.`,
+A plain restore only reads the bucket. Its last line says up to which time the bucket is known to be
+complete. It exits with 8 if a stream is incomplete, or was not saved.
+
+With --take-over, a cluster without streams continues the lost cluster's folder, and serves the old
+messages from there. That takes minutes at any size. Its nodes need URL as their bucket.url. The command
+asks first, and refuses while the old cluster still writes to the folder.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",
 			"millrace restore backups --only orders --as orders-old", "one stream, under another name",
 			"millrace restore backups --until @2026-03-01T12:00:00Z", "without later messages",
-			"millrace restore s3://backups/prod --until @2026-03-01T12:00:00Z", "from a bucket, as it was then"),
+			"millrace restore s3://backups/prod --until @2026-03-01T12:00:00Z", "from a bucket, as it was then",
+			"millrace restore s3://backups/prod --take-over", "replaces a lost cluster, without a copy"),
 	}
 	var chosen selection
 	chosen.addFlags(cmd.Flags())
@@ -53,6 +58,8 @@ complete. It exits with 8 if a stream is incomplete, or was not saved.`,
 	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
 	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
 	skipUsers := cmd.Flags().Bool("skip-users", false, "leave out users and permissions")
+	takesOver := cmd.Flags().Bool("take-over", false, "continue a lost cluster's folder in the bucket, and copy only its newest messages")
+	yes := cmd.Flags().Bool("yes", false, "do not ask before a take-over")
 	var noGap bool
 	command.AddNoGap(cmd, &noGap)
 	guard := addRetentionGuard(cmd)
@@ -64,6 +71,12 @@ complete. It exits with 8 if a stream is incomplete, or was not saved.`,
 			}
 		}
 		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, noGap: noGap, chosen: chosen, until: until.At, retention: guard}
+		if *takesOver {
+			if err := checkTakeOverFlags(cmd.Flags(), args[0]); err != nil {
+				return nil, err
+			}
+			return (&takeOver{session: s, options: *r, confirmed: *yes}).run(ctx, args[0], bucket)
+		}
 		if err := r.prepare(ctx, args[0], bucket); err != nil || s.dryRun {
 			return &r.report, err
 		}
@@ -288,6 +301,7 @@ func (r *restore) checkStream(ctx context.Context, s *session, i int, existing *
 		err = terminal.Fail(terminal.Failed, "%s %w", job.path, errForeign)
 	}
 	switch {
+	case job.adopts(): // a take-over can skip nothing
 	case isDamage(err) && r.skipDamaged:
 		r.note("%q in %q is left out: %v", job.name, job.vhost, err)
 		job.skip()

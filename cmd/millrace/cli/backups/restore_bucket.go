@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/restoring"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -64,10 +65,16 @@ type bucketStream struct {
 	*restoring.Plan
 	source *restoring.Source
 	origin restoring.Origin // without the offsets
+	// adoption is set in a take-over.
+	adoption *restoring.Adoption
 }
 
 func (b *bucketStream) scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
-	contents, err := b.Scan(ctx, visit)
+	scan := b.Scan
+	if b.adoption != nil {
+		scan = b.adoption.Scan
+	}
+	contents, err := scan(ctx, visit)
 	if d, damaged := errors.AsType[*restoring.Damage](err); damaged {
 		return nil, terminal.Explain(err).Suggest(b.waysAround(d)...)
 	}
@@ -114,6 +121,9 @@ func (b *bucketStream) mayLack(c *archive.Contents) string {
 	if b.Lost != nil {
 		texts = append(texts, fmt.Sprintf("it ends before offset %d, because the bucket lacks %s", c.Next, b.Lost))
 	}
+	if a := b.adoption; a != nil && len(a.Damaged) > 0 {
+		texts = append(texts, fmt.Sprintf("%v; millrace bucket verify lists all such ranges after the take-over", a.Damaged[0]))
+	}
 	return strings.Join(texts, "; ")
 }
 
@@ -133,6 +143,9 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	cluster, err := r.catalog(ctx) // after the list, so it names the cluster's own folder if that was listed
 	if err != nil {
 		return err
+	}
+	if cluster.TakingOver {
+		return terminal.Fail(terminal.Unsafe, "%s", catalog.UnfinishedTakeOver)
 	}
 	request := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost))
 	source, err := r.chooseFolder(url, sources, &cluster, request, flags.Stream != 0)
@@ -198,6 +211,9 @@ func (r *restore) chooseFolder(url string, all []*restoring.Source, cluster *bac
 		return all[0], nil
 	}
 	likely := restoring.Prefer(all, func(s *restoring.Source) bool { return len(begunFrom(s, request, cluster.Streams)) > 0 })
+	if len(adoptedBy(cluster)) > 0 { // it has left a folder without streams behind
+		likely = restoring.AtTime(likely, archive.Forever)
+	}
 	if r.until == archive.Forever {
 		likely = restoring.Prefer(likely, func(s *restoring.Source) bool { return s.Cluster != cluster.BucketFolder })
 	}
@@ -265,7 +281,7 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 		plan.LimitOffsets(alignment.Time)
 		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{
-			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{plan, source, origin},
+			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{Plan: plan, source: source, origin: origin},
 			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,
 		})
 	}

@@ -32,10 +32,11 @@ type session struct {
 	remote.API
 	format                 string
 	dryRun, skipSpaceCheck bool
-	moved                  *atomic.Uint64 // bytes sent and received
-	scanned                *atomic.Uint64 // bytes read from RabbitMQ's files
-	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
-	notes                  *sync.Mutex    // guards standard error
+	moved                  *atomic.Uint64  // bytes sent and received
+	scanned                *atomic.Uint64  // bytes read from RabbitMQ's files
+	bodyBytesMax           *atomic.Int64   // of a batch; it falls when a proxy refuses one
+	notes                  *sync.Mutex     // guards standard error and noted
+	noted                  map[string]bool // if set, no note is printed twice
 	waits                  *waits
 	stale                  bool         // the metadata has no majority; see orStale
 	early                  earlyOffsets // set only by a backup
@@ -90,6 +91,13 @@ func (s *session) progress() string {
 func (s *session) note(format string, args ...any) {
 	s.notes.Lock()
 	defer s.notes.Unlock()
+	if s.noted != nil {
+		text := fmt.Sprintf(format, args...)
+		if s.noted[text] {
+			return
+		}
+		s.noted[text] = true
+	}
 	_, _ = terminal.Fprintf(s.Terminal.Err, "note: "+format+"\n", args...)
 }
 

@@ -125,6 +125,8 @@ func (j *importJob) scan(ctx context.Context, visit func(*archive.Chunk) error) 
 
 func (j *importJob) key() key { return key{j.vhost, j.name} }
 
+func (j *importJob) adopts() bool { return j.bucket != nil && j.bucket.adoption != nil }
+
 func (j *importJob) skip() { j.report = &streamReport{VHost: j.vhost, Name: j.name, Outcome: skipped} }
 
 // originSuffix ends the origin of every stream that is restored from a file with this checksum.
@@ -183,6 +185,9 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 			j.consumers = append(j.consumers, o.Reference)
 		}
 	}
+	if j.adopts() {
+		j.begin.Adopt = &backup.Adopt{Incarnation: j.bucket.Stream, Stored: j.bucket.adoption.Stored, LogFirst: j.bucket.adoption.LogFirst}
+	}
 	if j.bucket != nil {
 		j.begin.Origin = j.bucket.originOf(contents, existing)
 		j.report.Incarnation = j.bucket.Stream
@@ -210,6 +215,9 @@ func (j *importJob) checkOrigin(existing *backup.Stream) error {
 	if existing.Restoring {
 		p.Why = "it is being restored from another file, or up to another time"
 	}
+	if j.adopts() {
+		return p.Suggest("stop the application that has declared it, delete it, and run the same command again")
+	}
 	return p.Suggest("choose another name, or delete that stream first")
 }
 
@@ -228,8 +236,8 @@ func (j *importJob) try(ctx context.Context, s *session, existing *backup.Stream
 	return s.checkFit(ctx, []*importJob{j})
 }
 
-// importAll creates all streams, and then fills and opens them. It calls rest before it opens
-// the last one.
+// importAll creates all streams, and then fills and opens them. It calls rest before it opens the last one.
+// Adopted streams all open after rest, because nothing is saved until the take-over has finished.
 func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() error) error {
 	each := func(do func(*importJob, context.Context, *session) error) error {
 		return s.each(ctx, len(jobs), func(ctx context.Context, s *session, i int) error {
@@ -244,7 +252,6 @@ func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() 
 	}
 	var unfilled atomic.Int64
 	unfilled.Store(int64(len(unfinished(jobs))))
-	var last *importJob
 	err := each(func(j *importJob, ctx context.Context, s *session) error {
 		if !j.stream.Restoring {
 			return j.verifyEarlier(ctx, s, j.stream)
@@ -252,8 +259,7 @@ func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() 
 		if err := j.fill(ctx, s); err != nil {
 			return err
 		}
-		if unfilled.Add(-1) == 0 {
-			last = j
+		if unfilled.Add(-1) == 0 || j.adopts() {
 			return nil
 		}
 		return j.finish(ctx, s)
@@ -261,10 +267,11 @@ func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() 
 	if err != nil {
 		return err
 	}
-	if err := rest(); err != nil || last == nil {
+	if err := rest(); err != nil {
 		return err
 	}
-	return about(last.vhost, last.name, last.finish(ctx, s))
+	jobs = unfinished(jobs)
+	return each((*importJob).finish)
 }
 
 // create creates the stream, unless an earlier run has done so.
@@ -279,13 +286,10 @@ func (j *importJob) create(ctx context.Context, s *session) error {
 	return j.checkOrigin(j.stream)
 }
 
-// fill sends what the stream lacks, and verifies all of it.
+// fill sends what the stream lacks, and verifies it.
 func (j *importJob) fill(ctx context.Context, s *session) error {
 	contents, err := j.sendMessages(ctx, s, j.stream)
 	if err != nil {
-		return err
-	}
-	if err := j.verifyMessages(ctx, s, j.stream); err != nil {
 		return err
 	}
 	if err := s.sendTracking(ctx, j.stream, contents); err != nil {
@@ -331,59 +335,95 @@ func halves(b *archive.Batch) (first, second *archive.Batch) {
 		&archive.Batch{Chunks: b.Chunks[c:], Offsets: b.Offsets[o:], Sequences: b.Sequences[q:]}
 }
 
-// sendMessages sends the chunks that the stream lacks.
+// sendMessages sends the chunks that the stream lacks. It reads each batch back at once, while that is still on
+// the disks. Of an interrupted run's chunks it verifies only those that the cluster has not saved to its bucket.
 func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup.Stream) (*archive.Contents, error) {
 	point, err := s.restorePoint(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
-	j.report.Resumed = point.Description.Messages()
-	batch, size := &archive.Batch{}, 0
+	held := point.Description.Next
+	if !j.adopts() {
+		j.report.Resumed = point.Description.Messages()
+	}
+	var batch []archive.Chunk
+	var size int
 	var sent steps
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
-		if c.BaseOffset < point.Description.Next {
-			sent.add(c)
+		if c.Next() <= min(held, stream.SavedNext) {
 			return nil
 		}
 		if size > 0 && size+c.Size() > backup.BatchBytes {
-			if err := s.send(ctx, stream, batch); err != nil {
+			if err := s.sendVerified(ctx, stream, batch, held); err != nil {
 				return err
 			}
 			if err := j.awaitSaved(ctx, s, &sent); err != nil {
 				return err
 			}
-			batch, size = &archive.Batch{}, 0
+			batch = nil
+			size = 0
 		}
 		sent.add(c)
-		batch.Chunks, size = append(batch.Chunks, *c), size+c.Size()
+		batch = append(batch, *c)
+		size += c.Size()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	if contents.Checksum != j.report.checksum {
+	if contents.Checksum != j.report.checksum || contents.Extent != j.begin.Extent {
 		return nil, terminal.Fail(terminal.Failed, "%s changed during the import", j.path).Suggest(startOver)
 	}
-	return contents, s.send(ctx, stream, batch)
+	return contents, s.sendVerified(ctx, stream, batch, held)
 }
 
 const startOver = "delete the stream and start again"
 
-func (j *importJob) verifyMessages(ctx context.Context, s *session, stream *backup.Stream) error {
-	held := archive.NewDigester(j.begin.First)
-	if err := s.read(ctx, stream, j.begin.First, j.begin.Next, held.Add); err != nil {
+// sendVerified appends those of some chunks that follow the offset held, and compares all with the cluster's.
+func (s *session) sendVerified(ctx context.Context, stream *backup.Stream, chunks []archive.Chunk, held chunk.Offset) error {
+	if len(chunks) == 0 {
+		return nil
+	}
+	if at := slices.IndexFunc(chunks, func(c archive.Chunk) bool { return c.BaseOffset >= held }); at >= 0 {
+		if err := s.send(ctx, stream, &archive.Batch{Chunks: chunks[at:]}); err != nil {
+			return err
+		}
+	}
+	want := archive.NewDigester(chunks[0].Start())
+	for i := range chunks {
+		_ = want.Add(&chunks[i]) // the scan has checked the order
+	}
+	return s.verifyMessages(ctx, stream, want.Extent())
+}
+
+func (s *session) verifyMessages(ctx context.Context, stream *backup.Stream, want archive.Extent) error {
+	held := archive.NewDigester(want.First)
+	if err := s.read(ctx, stream, want.First, want.Next, held.Add); err != nil {
 		return err
 	}
-	if held.Extent() != j.begin.Extent {
-		return terminal.Fail(terminal.Failed, "the cluster holds %s, but the file has %s", held.Extent().Digest, j.begin.Digest).Suggest(startOver)
+	if held.Extent() != want {
+		return terminal.Fail(terminal.Failed, "the cluster holds other messages than the file between offsets %d and %d", want.First, want.Next-1).Suggest(startOver)
 	}
 	return nil
+}
+
+// verifyKept checks that a finished stream still has its messages. It does not download what the cluster has
+// saved to its bucket, because the earlier run has verified that.
+func (j *importJob) verifyKept(ctx context.Context, s *session, stream *backup.Stream) error {
+	if stream.SavedNext <= j.begin.First && !j.adopts() {
+		return s.verifyMessages(ctx, stream, j.begin.Extent)
+	}
+	point, err := s.restorePoint(ctx, stream)
+	if err == nil && point.Description.First > j.begin.First {
+		return errOvertaken
+	}
+	return err
 }
 
 // verifyEarlier checks a stream that an earlier run has finished. The report has no digest
 // if the messages can't be read any more.
 func (j *importJob) verifyEarlier(ctx context.Context, s *session, stream *backup.Stream) error {
-	err := j.verifyMessages(ctx, s, stream)
+	err := j.verifyKept(ctx, s, stream)
 	if errors.Is(err, errOvertaken) {
 		s.note("retention has deleted messages of %q since it was restored; use another name to get them back", j.name)
 	} else if !hasCode(err, terminal.NotAllowed) {

@@ -1,0 +1,100 @@
+package saving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+)
+
+// During a take-over the cluster writes nothing but claims, and those repeat what the lost cluster has
+// stated. So a repeated run, even on yet another cluster, finds the folder as the first one did.
+
+// Ownership is what a node sees of the claims in a folder.
+type Ownership struct {
+	// Newest is zero if the folder has no claim.
+	Newest catalog.Claim `json:"newest"`
+	// QuietMillis is how long Newest must stay the same until no node of its cluster may write.
+	QuietMillis int64 `json:"quiet_ms"`
+}
+
+// OwnershipOf looks at a folder beside the cluster's own. url is where the caller expects it. Errors: ErrNotHere.
+func (s *Service) OwnershipOf(ctx context.Context, url, cluster string) (o Ownership, _ error) {
+	if s.config.Store == nil || url != s.config.URL+"/"+cluster {
+		return o, fmt.Errorf("%w: its bucket.url is %q, which does not hold %s", ErrNotHere, s.config.URL, url)
+	}
+	folder := objects.Within(s.config.Store, cluster)
+	newest, statement, err := newestStatement(ctx, folder)
+	if err != nil {
+		return o, err
+	}
+	o.Newest = newest
+	o.QuietMillis = (3*statement.interval(newest, s.config.Interval) + s.config.tick()).Milliseconds()
+	for _, err := range folder.List(ctx, layout.ManifestsPrefix, "", 1) {
+		return o, err
+	}
+	return o, fmt.Errorf("%w: it finds no manifest at %s", ErrNotHere, url)
+}
+
+// interval returns the bucket.interval of the cluster that wrote a claim. Release 0.4 did not state it, so
+// it is then the mean time between that cluster's claims, and at least a given one.
+func (s *Statement) interval(c catalog.Claim, least time.Duration) time.Duration {
+	switch {
+	case s.IntervalMillis > 0:
+		return millis(s.IntervalMillis)
+	case s.Manifest.Time == 0 || c.Serial < 2:
+		return least
+	}
+	claimedFor := s.Manifest.ClockMillis + int64(s.Time-s.Manifest.Time)
+	return max(least, millis(claimedFor/int64(c.Serial-1)))
+}
+
+// newestStatement returns an empty statement if the folder has no claim, or a corrupt one.
+func newestStatement(ctx context.Context, folder objects.Store) (newest catalog.Claim, s *Statement, err error) {
+	for range findAttempts {
+		var listed []catalog.Claim
+		if listed, err = listClaims(ctx, folder); err != nil || len(listed) == 0 {
+			return newest, new(Statement), err
+		}
+		newest = listed[len(listed)-1]
+		s, err = ReadClaim(ctx, folder, newest)
+		if errors.Is(err, ErrDamaged) {
+			return newest, new(Statement), nil
+		}
+		if !errors.Is(err, objects.ErrNotFound) { // otherwise its cluster has just replaced it
+			break
+		}
+	}
+	return newest, s, err
+}
+
+// ClaimNow renews the claim without waiting for the interval, if this node leads the metadata.
+func (s *Service) ClaimNow() { wait.Signal(s.claimer.wake) }
+
+// FinishTakeOver moves aside some parts that lie beyond the adopted streams' histories, and lets saving go on.
+// Errors: a *catalog.Refusal, catalog.ErrBadArgument, those of the store.
+func (s *Service) FinishTakeOver(ctx context.Context, finish *catalog.FinishTakeOver, leftovers []string) error {
+	view, err := s.readable(ctx)
+	if err != nil {
+		return err
+	}
+	if _, result, _ := view.Do(catalog.Command{Body: finish}); result.Err() != nil || !view.Bucket().TakingOver {
+		return result.Err()
+	}
+	for _, key := range leftovers {
+		p, isPart := layout.ParsePart(key)
+		if stream, exists := view.Incarnation(p.Stream); !isPart || !exists || p.Next <= stream.Stored.Next {
+			return fmt.Errorf("%w: %.200q does not lie beyond an adopted history", catalog.ErrBadArgument, key)
+		}
+	}
+	if err := moveAside(ctx, s.config.folder(view.Bucket()), leftovers...); err != nil {
+		return err
+	}
+	defer s.ClaimNow() // a manifest follows it
+	return s.config.do(ctx, finish)
+}

@@ -1,0 +1,119 @@
+package bucket
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// `millrace restore --take-over` makes these calls around those of package backup. Like those, they are not
+// part of the public API, and may be repeated on any node.
+const (
+	TakeOverPath       = backup.Path + "take-over"
+	FinishTakeOverPath = backup.Path + "finish-take-over"
+
+	ownershipPath = unsavedPath + "/ownership"
+)
+
+// TakeOver asks how the take-over of a folder stands. It fails if the cluster can't take that folder.
+type TakeOver struct {
+	URL    string `json:"url"` // of the folder
+	Folder string `json:"folder"`
+	// Quiet, if set, begins the take-over unless the folder has a newer claim than this one.
+	Quiet *catalog.Claim `json:"quiet,omitempty"`
+}
+
+// TakeOverState is the answer to a TakeOver.
+type TakeOverState struct {
+	// Ownership is zero once the take-over has begun.
+	saving.Ownership
+	// Begun means that the take-over has begun and is not halted. Claimed means that it has written its claim.
+	Begun   bool `json:"begun"`
+	Claimed bool `json:"claimed"`
+}
+
+// FinishTakeOver asks to let saving go on.
+type FinishTakeOver struct {
+	catalog.FinishTakeOver
+	// Leftovers are the keys of restoring.Adoption.Leftovers.
+	Leftovers []string `json:"leftovers,omitempty"`
+}
+
+func (s *Service) extendForTakeOver(server *admin.Server) {
+	extendAtLeader(s, server, TakeOverPath, s.takeOver)
+	extendAtLeader(s, server, FinishTakeOverPath, s.finishTakeOver)
+	server.ExtendPeers(admin.NewRoute(http.MethodPost, ownershipPath, admin.Administrator, withBody(func(r *admin.Request, q TakeOver) (any, error) {
+		if !layout.IsCluster(q.Folder) {
+			return nil, fmt.Errorf("%w: %.40q is not a cluster's folder", catalog.ErrBadArgument, q.Folder)
+		}
+		o, err := s.saving.OwnershipOf(r.Context(), q.URL, q.Folder)
+		return o, explain(err)
+	})))
+}
+
+// extendAtLeader adds a call that runs on the metadata's leader, because that node writes the claims.
+func extendAtLeader[B any](s *Service, server *admin.Server, path string, handle func(*admin.Request, B) (any, error)) {
+	server.ExtendPeers(admin.NewRoute(http.MethodPost, unsavedPath+path, admin.Administrator, withBody(handle)))
+	server.Extend(admin.NewRoute(http.MethodPost, path, admin.Administrator, withBody(func(r *admin.Request, q B) (any, error) {
+		leader, known := s.parts.Cluster.Leader()
+		if !known {
+			return nil, cluster.ErrUnavailable
+		}
+		if err := r.View.Requires(catalog.Release05); err != nil {
+			return nil, err
+		}
+		return ask[TakeOverState](r.Context(), s.peers, string(leader), unsavedPath+path, r.User, q)
+	})))
+}
+
+func (s *Service) takeOver(r *admin.Request, q TakeOver) (any, error) {
+	if err := s.parts.Cluster.Current(r.Context()); err != nil {
+		return nil, fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
+	}
+	r.View = s.parts.Cluster.View()
+	if err := r.View.CanTakeOver(q.Folder); err != nil {
+		return nil, err
+	}
+	if b := r.View.Bucket(); b != nil && b.TakingOver && b.Halt == "" {
+		return TakeOverState{Begun: true, Claimed: b.Held.Random != 0}, nil
+	}
+	seen, err := s.ownership(r, q)
+	if err != nil || q.Quiet == nil || *q.Quiet != seen.Newest {
+		return TakeOverState{Ownership: seen}, err
+	}
+	result, err := s.parts.Cluster.Propose(r.Context(), &catalog.BeginTakeOver{URL: s.store.Location.String(), Cluster: q.Folder, Serial: seen.Newest.Serial})
+	s.saving.ClaimNow()
+	return TakeOverState{Begun: true}, cmp.Or(err, result.Err())
+}
+
+// ownership returns the newest claim that any node sees. All must find the folder, because all serve its history.
+func (s *Service) ownership(r *admin.Request, q TakeOver) (newest saving.Ownership, _ error) {
+	nodes, answers, failures := onAll[saving.Ownership](s, r, ownershipPath, q)
+	for i, seen := range answers {
+		switch err := failures[i]; {
+		case errors.Is(err, errDown):
+			return newest, fmt.Errorf("%w: a take-over begins with all nodes, and %s is down", cluster.ErrUnavailable, nodes[i])
+		case err != nil:
+			return newest, fmt.Errorf("node %s: %w", nodes[i], err)
+		case seen.Newest.Serial >= newest.Newest.Serial:
+			newest = seen
+		}
+	}
+	return newest, nil
+}
+
+func (s *Service) finishTakeOver(r *admin.Request, q FinishTakeOver) (any, error) {
+	err := s.saving.FinishTakeOver(r.Context(), &q.FinishTakeOver, q.Leftovers)
+	if _, refused := errors.AsType[*catalog.Refusal](err); refused || errors.Is(err, catalog.ErrBadArgument) {
+		return nil, err
+	}
+	return TakeOverState{}, explain(err)
+}

@@ -1,0 +1,129 @@
+package catalog
+
+import (
+	"regexp"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// In a take-over, an empty cluster continues the bucket folder of a lost one. It adopts the saved streams
+// under their incarnations, so their parts become its history without a copy. bucket/FORMAT.md has the steps.
+
+// UnfinishedTakeOver says why a cluster saves nothing while Bucket.TakingOver is set.
+const UnfinishedTakeOver = "a take-over has not finished; if millrace restore --take-over has stopped, run it again, or give up with millrace bucket off"
+
+// WhyNotSaving returns why the cluster writes no messages to its folder, or "".
+func (b *Bucket) WhyNotSaving() string {
+	if b.TakingOver {
+		return UnfinishedTakeOver
+	}
+	return b.Halt
+}
+
+// CopiedNext returns the offset below which the bucket may have chunks from another log. Their LSNs and
+// digests say nothing about this one.
+func (o *Origin) CopiedNext() chunk.Offset { return max(o.FirstOffset, o.AdoptedNext) }
+
+// CanTakeOver returns an ErrUnsafe unless the cluster is empty, or is taking this folder over already.
+func (s *State) CanTakeOver(folder string) error {
+	switch b := s.bucket; {
+	case b != nil && b.TakingOver && b.Cluster == folder:
+		return nil
+	case b != nil && b.TakingOver:
+		return refuse(ErrUnsafe, "the cluster is taking over the folder %s; finish that, or give up with millrace bucket off", b.Cluster)
+	case b != nil && b.Cluster == folder:
+		return refuse(ErrUnsafe, "the folder %s is this cluster's own", folder)
+	}
+	for stream := range s.Streams() {
+		return refuse(ErrUnsafe, "a take-over needs a cluster without streams, and this one has %q in %q", stream.Name, stream.VHost)
+	}
+	for _, d := range s.deleted.all() {
+		if stored := &d.Stream.Stored; stored.First < stored.Next {
+			return refuse(ErrUnsafe, "the deleted stream %q needs the cluster's own folder; purge it first", d.Stream.Name)
+		}
+	}
+	return nil
+}
+
+// BeginTakeOver makes another cluster's folder that of this one. A repetition ends a halt.
+type BeginTakeOver struct {
+	URL     string `json:"url"`
+	Cluster string `json:"cluster"`
+	// Serial is the highest one of the folder's claims.
+	Serial uint64 `json:"serial"`
+}
+
+func (*BeginTakeOver) kind() string { return "bucket.take" }
+
+func (c *BeginTakeOver) apply(e *edit) []Outcome {
+	if err := e.CanTakeOver(c.Cluster); err != nil {
+		return one(refusalOf(err))
+	}
+	switch b := e.bucket; {
+	case c.URL == "" || c.Cluster == "":
+		return one(refuse(ErrBadArgument, "a bucket needs a URL and a folder"))
+	case b == nil:
+	case b.TakingOver && b.Halt == "":
+		return one(nil)
+	case b.TakingOver:
+		return (&ResumeBucket{Ref: b.Ref(), URL: c.URL, Serial: c.Serial}).apply(e)
+	default:
+		(&StopBucket{Cluster: b.Cluster}).apply(e)
+	}
+	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Claim{Serial: c.Serial + 1}, TakingOver: true, pattern: regexp.MustCompile("")}
+	return one(nil)
+}
+
+// takingOver reports whether a take-over has begun and not finished.
+func (s *State) takingOver() bool { return s.bucket != nil && s.bucket.TakingOver }
+
+// adopt gives a new stream the history that the folder has of its incarnation. Its timeline forks, because
+// running consumers may have read more than the folder has.
+func (e *edit) adopt(s *Stream, stored Stored) *Refusal {
+	inOrder := stored.First <= s.Origin.FirstOffset && s.Origin.FirstOffset <= stored.Next && stored.Next <= s.Origin.AdoptedNext
+	switch {
+	case !e.takingOver() || e.bucket.Held.Random == 0 || e.bucket.Halt != "":
+		return refuse(ErrUnsafe, "stream %q can be adopted only in a take-over that holds the folder's claim", s.Name)
+	case !inOrder || !s.Restoring() || stored.Since <= stored.RestorePoint.Epoch:
+		return refuse(ErrBadArgument, "stream %q needs an origin, a new epoch, and offsets in order", s.Name)
+	}
+	s.Epoch = stored.Since
+	s.Stored = stored
+	s.Origin.Adopted = true
+	e.fork(s)
+	return nil
+}
+
+// FinishTakeOver lets the cluster write and sweep its new folder.
+type FinishTakeOver struct {
+	Cluster string `json:"cluster"`
+	// Streams counts the streams to adopt. The sweep would take a missing one for deleted.
+	Streams int `json:"streams"`
+	// ClockMillis is the highest one in the folder's keys.
+	ClockMillis int64 `json:"clock-ms"`
+}
+
+func (*FinishTakeOver) kind() string { return "bucket.taken" }
+
+func (c *FinishTakeOver) apply(e *edit) []Outcome {
+	return e.changeBucket(c.Cluster, func(b *Bucket) *Refusal {
+		if !b.TakingOver {
+			return nil
+		}
+		adopted := 0
+		for s := range e.Streams() {
+			if s.Origin.Adopted && !s.Restoring() {
+				adopted++
+			}
+		}
+		switch {
+		case b.Halt != "":
+			return refuse(ErrUnsafe, "%s", b.Halt)
+		case adopted < c.Streams:
+			return refuse(ErrUnsafe, "the take-over has only %d of %d streams; run it again", adopted, c.Streams)
+		}
+		b.TakingOver = false
+		b.ClockMillis = max(b.ClockMillis, c.ClockMillis+1)
+		return nil
+	})
+}
