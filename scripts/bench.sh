@@ -15,6 +15,7 @@
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
+#   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
@@ -161,6 +162,10 @@ bench_bucket() {
 
 bench_folder() {
   TMPDIR=$dir go test ./bucket/history -run '^TestSeek_speed$' -count 1 -timeout 0 -v -args -seek-parts "${PARTS:-500000}"
+}
+
+bench_takeover() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestTakeOver$' -count 1 -timeout 0 -v -args -take-over-gb "${GB:-10}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }

@@ -8,11 +8,15 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
@@ -79,6 +83,61 @@ func TestPipeline_restoreFromBucket(t *testing.T) {
 	s.loseSite()
 	s.resume(fresh, decode[report]([]byte(fresh.Run("restore -o json", "file://"+surviving))))
 	s.finishWithLoss()
+}
+
+// All three nodes lose their disks, and old invoices are only in the bucket. The take-over is refused while they
+// run. It is then killed with some streams filled, and repeated.
+func TestPipeline_takeOver(t *testing.T) {
+	t.Parallel()
+	bucket := t.TempDir()
+	args := slices.Concat(bucketArgs(bucket), rig.RetainOften, []string{"--bucket-local-max-age", "1s"})
+	s := startScenario(t, 3, args...)
+	s.stop(away, errShutdown)
+	for range 5 { // enough for a part
+		s.site.publish(invoices, strings.Repeat("x", 60<<10))
+	}
+	fresh := s.newSite(3, args...)
+	command := []string{"restore", "file://" + bucket, "--take-over", "--yes", "-o", "json"}
+	s.site.await("has a history", []string{invoices}, func(now admin.Stream) bool { return now.History.Messages > 0 })
+	fresh.Node.Run(t, command...).Want(7, "another cluster still writes")
+
+	// The folder survives as it was some time before the loss. The copy takes each restore point before its parts.
+	folder := filepath.Join(bucket, rig.GetJSON[struct{ Folder string }](t, s.site.Node, "/api/v1/bucket").Folder)
+	var surviving string
+	rig.Retry(t, timeout, func() error {
+		surviving = filepath.Join(t.TempDir(), "folder")
+		return os.CopyFS(surviving, os.DirFS(folder))
+	})
+	s.loseSite()
+	harness.Must(t, os.RemoveAll(folder))
+	harness.Must(t, os.Rename(surviving, folder))
+	fresh.killAtCall("/append", 3, command)
+	s.resume(fresh, decode[report]([]byte(fresh.Node.Run(t, command...).Want(0))))
+	if fresh.describe(invoices).History.Messages == 0 {
+		t.Error("the take-over has copied the history")
+	}
+	s.finishWithLoss()
+	fresh.Run("bucket verify --read")
+}
+
+// killAtCall runs a command, and kills it when it makes a call for the nth time.
+func (s *site) killAtCall(suffix string, nth int64, words []string) {
+	target, err := url.Parse(s.HTTP)
+	harness.Must(s.T, err)
+	proxy := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+	var calls atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, suffix) && calls.Add(1) >= nth {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	command := harness.StartCommand(s.T, nil, append(words, "--addr", server.URL)...)
+	rig.Within(s.T, "the call "+suffix, timeout, func() bool { return calls.Load() >= nth })
+	command.Signal(syscall.SIGKILL)
+	<-command.Exited()
 }
 
 // The surviving node first loses the leader of the invoices, and later that of the orders.
