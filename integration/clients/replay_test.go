@@ -14,12 +14,12 @@ import (
 // exactly the matches of an expression.
 func TestReplay(t *testing.T) {
 	harness.LongCase(t)
+	n := rig.StartDistantNode(t, stream, "--amqp-addr", nettest.FreeAddress(t))
 	pika := language{name: "pika", build: pipInstall, command: python}
 	for _, l := range slices.Concat(languages, []language{pika}) {
 		t.Run(l.name, func(t *testing.T) {
 			skipUnlessChosen(t, l.name)
 			p := l.install(t)
-			n := rig.StartDistantNode(t, stream, "--amqp-addr", nettest.FreeAddress(t))
 			addr := n.AMQP
 			if l.name != pika.name {
 				addr = n.Addr
