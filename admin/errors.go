@@ -64,6 +64,7 @@ const (
 	Shortens      = "shortens_retention"
 	StreamDiffers = "stream_differs"
 	StreamEmpty   = "stream_empty"
+	StreamMissing = "stream_missing"
 )
 
 // HandingOver is the cause of not_led while a leader hands its stream over. The call has changed nothing.
@@ -104,7 +105,7 @@ var statuses = []struct {
 	{errNoBinding, http.StatusNotFound, "binding_missing", "see millrace exchange bindings"},
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
-	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},
+	{catalog.ErrStreamMissing, http.StatusNotFound, StreamMissing, "see millrace stream list"},
 	{catalog.ErrNotKept, http.StatusNotFound, "not_kept", "see millrace stream deleted"},
 	{errNotErased, http.StatusGatewayTimeout, "not_erased", "the node goes on erasing by itself; millrace status shows whether its disk works"},
 	{catalog.ErrNameTaken, http.StatusConflict, "name_taken", "choose another name with millrace stream undelete STREAM --as NAME, or delete the new one first"},

@@ -916,6 +916,19 @@ paths:
           description: The references.
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Reference'}}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/streams/{vhost}/{stream}/lag/{reference}:
+    parameters:
+      - {name: vhost, in: path, required: true, schema: {type: string}}
+      - {name: stream, in: path, required: true, description: a stream or a super stream, schema: {type: string}}
+      - {name: reference, in: path, required: true, schema: {type: string}}
+    get: &getStreamLag
+      summary: A consumer's lag, summed over a super stream; 503 unless every leader answers.
+      x-tag: management
+      responses:
+        '200':
+          description: The lag. All messages count where the consumer has neither an offset nor a subscription.
+          content: {application/json: {schema: {$ref: '#/components/schemas/TotalLag'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/tracking/{reference}:
     parameters:
       - {name: vhost, in: path, required: true, schema: {type: string}}
@@ -1413,6 +1426,9 @@ paths:
     get: *getStreamReference
     put: *putStreamReference
     delete: *deleteStreamReference
+  /api/v1/stream/lag:
+    parameters: *byVhostStreamReference
+    get: *getStreamLag
   /api/v1/stream/tracking/copy:
     parameters: *byVhostStream
     post: *postStreamTrackingCopy
@@ -2087,6 +2103,11 @@ components:
         stream: {$ref: '#/components/schemas/Stream'}
         replicas_in_sync: {type: integer, description: absent in lists and if the leader does not answer}
         worst_lag_messages: {type: integer, description: absent in those cases and without stored offsets}
+    TotalLag:
+      type: object
+      properties:
+        partitions: {type: integer, description: 1 for a plain stream}
+        lag_messages: {type: integer}
     Routed:
       type: object
       properties:

@@ -146,7 +146,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		Reference{}, SetOffset{}, CopyOffset{}, MovedOffset{}, ExpireOffsets{}, Retention{}, TrimRequest{}, Trimmed{}, Disk{}, Certificate{}, Cluster{}, Problem{}, Health{}, Member{}, Joining{}, StopCheck{}, Replica{}, Balance{}, Move{}, Group{}, GroupMember{}, ActivateGroup{},
 	}
 	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}, TopicPermission{}, TopicPatterns{}) // access
-	values = append(values, SuperStream{}, Partition{}, CreateSuperStream{}, Routed{}, ListedPolicy{}, PolicyRequest{}, PolicyEffect{}, Event{}, EventList{})
+	values = append(values, SuperStream{}, Partition{}, CreateSuperStream{}, Routed{}, TotalLag{}, ListedPolicy{}, PolicyRequest{}, PolicyEffect{}, Event{}, EventList{})
 	for _, v := range values {
 		of := reflect.TypeOf(v)
 		compare(of.Name(), of, schemas[of.Name()])

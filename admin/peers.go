@@ -294,6 +294,34 @@ func AskAll[T any](p *Peers, r *Request, path string, own []T) (Across[T], error
 	return all, nil
 }
 
+// leadersAtOnce bounds the requests that AskLeaders has in flight.
+const leadersAtOnce = 16
+
+// AskLeaders gets a target from the leader of each stream, and passes the answers to add, one at a time.
+// It fails with ErrNotLed unless all answer, because a partial sum would look like a small one.
+func AskLeaders[T any](p *Peers, r *Request, streams []*catalog.Stream, target func(*catalog.Stream) string, add func(T)) error {
+	for batch := range slices.Chunk(streams, leadersAtOnce) {
+		results := make([]nodeResult[T], len(batch))
+		var all sync.WaitGroup
+		for i, stream := range batch {
+			if stream.Led() {
+				all.Go(func() { results[i].value, results[i].err = fetch[T](p, r, string(stream.Leader.Node), target(stream)) })
+			}
+		}
+		all.Wait()
+		for i, stream := range batch {
+			if !stream.Led() {
+				return fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
+			}
+			if err := results[i].err; err != nil { // not wrapped, because its status would replace 503
+				return fmt.Errorf("%w: %q: %s", ErrNotLed, stream.Name, err.Error())
+			}
+			add(results[i].value)
+		}
+	}
+	return nil
+}
+
 // askReplicas repeats a long-running request on every replica of a stream. It stops waiting
 // for a node as soon as that node is down.
 func askReplicas[T any](p *Peers, r *Request, stream *catalog.Stream) []nodeResult[T] {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -162,6 +163,18 @@ func (r *Request) Stream() (*catalog.Stream, error) {
 		return nil, err
 	}
 	return findStream(r.View, r.PathValue("vhost"), r.PathValue("stream"))
+}
+
+// streams finds the stream that {vhost} and {stream} name, or else the partitions of that super stream.
+func (r *Request) streams() ([]*catalog.Stream, error) {
+	stream, err := r.Stream()
+	if super, ok := r.View.SuperStream(r.PathValue("vhost"), r.PathValue("stream")); ok && errors.Is(err, catalog.ErrStreamMissing) {
+		return DistinctPartitions(r.View, super), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return []*catalog.Stream{stream}, nil
 }
 
 func findStream(view *catalog.State, vhost, name string) (*catalog.Stream, error) {

@@ -28,6 +28,7 @@ var needs = map[string]string{
 	"GET /api/v1/events":                                           "management",
 	"GET /api/v1/exchanges":                                        "management",
 	"GET /api/v1/bindings":                                         "management",
+	"GET /api/v1/streams/{vhost}/{stream}/lag/{reference}":         "management",
 	"GET /api/v1/super-streams":                                    "management",
 	"GET /api/v1/super-streams/{vhost}/{super}":                    "management",
 	"GET /api/v1/super-streams/{vhost}/{super}/route":              "management",

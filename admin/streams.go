@@ -84,6 +84,7 @@ func (s *Streams) routes() []Route {
 		{"POST", "/api/v1/streams", Administrator, here, withBody(s.create)},
 		{"GET", streamRoute, Tenant, atNamed, withStream(s.show)},
 		{"DELETE", streamRoute, Administrator, here, withStream(s.delete)},
+		{"GET", streamRoute + "/lag/{reference}", Tenant, here, s.totalLag},
 		{"PUT", streamRoute + "/leader", Administrator, here, withStreamAndBody(s.moveLeader)},
 		{"DELETE", streamRoute + "/pin", Administrator, here, withStream(s.unpin)},
 		{"GET", "/api/v1/replicas", Monitor, here, s.listLocal},
@@ -107,6 +108,9 @@ func (s *Streams) list(r *Request) (any, error) {
 }
 
 func (s *Streams) create(r *Request, body CreateStream) (any, error) {
+	if strings.ContainsAny(body.Name, "\r\n") { // the catalog would drop it, as RabbitMQ's clients expect
+		return nil, fmt.Errorf("%w: the name %q has a line break", catalog.ErrBadArgument, body.Name)
+	}
 	vhost := cmp.Or(body.VHost, "/")
 	arguments, err := parseArguments(body.Arguments)
 	if err != nil {

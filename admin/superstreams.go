@@ -63,13 +63,14 @@ func (a superStreamsAPI) routes() []Route {
 	return []Route{
 		NewRoute("GET", all, Tenant, a.list),
 		NewRoute("POST", all, Administrator, withBody(a.create)),
-		NewRoute("GET", one, Tenant, withSuperStream(a.show)),
-		NewRoute("DELETE", one, Administrator, withSuperStream(a.delete)),
-		NewRoute("GET", one+"/route", Tenant, withSuperStream(a.route)),
+		NewRoute("GET", one, Tenant, WithSuperStream(a.show)),
+		NewRoute("DELETE", one, Administrator, WithSuperStream(a.delete)),
+		NewRoute("GET", one+"/route", Tenant, WithSuperStream(a.route)),
 	}
 }
 
-func withSuperStream(handle func(*Request, *catalog.SuperStream) (any, error)) Handler {
+// WithSuperStream passes a handler the super stream that the path names.
+func WithSuperStream(handle func(*Request, *catalog.SuperStream) (any, error)) Handler {
 	return func(r *Request) (any, error) {
 		_, hidden := r.VHost(r.PathValue("vhost"))
 		super, missing := findSuperStream(r.View, r.PathValue("vhost"), r.PathValue("super"))
@@ -118,6 +119,13 @@ func partitionsOf(view *catalog.State, super *catalog.SuperStream) (keys []strin
 		}
 	}
 	return keys, streams
+}
+
+// DistinctPartitions lists each partition once, even if several keys lead to it.
+func DistinctPartitions(view *catalog.State, super *catalog.SuperStream) []*catalog.Stream {
+	_, streams := partitionsOf(view, super)
+	slices.SortFunc(streams, func(a, b *catalog.Stream) int { return strings.Compare(a.Name, b.Name) })
+	return slices.Compact(streams)
 }
 
 // describe asks each leading node once, however many super streams there are.

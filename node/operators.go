@@ -69,7 +69,9 @@ func (n *Node) serveOperators(context.Context) error {
 	}
 	withFeeds := n.AdminParts()
 	withFeeds.SourceStreams = mirrors.SourceStreams
-	n.http.management.Open(management.New(server, withFeeds))
+	managementAPI, measureRates := management.New(server, withFeeds)
+	n.tasks.run(measureRates)
+	n.http.management.Open(managementAPI)
 	n.http.main.Open(server.Handler())
 	n.inspector.open(server.Streams)
 	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)

@@ -3,11 +3,13 @@ package console
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 )
@@ -44,6 +46,7 @@ func New(server *admin.Server, parts admin.Parts) *Console {
 		admin.NewRoute("GET", "/console/streams", admin.Tenant, streams.list),
 		admin.NewRoute("GET", streamRoute+"/history", admin.Tenant, c.askLeader),
 		admin.NewRoute("GET", streamRoute+"/messages", admin.Tenant, ifAllowed(catalog.Read, "read", c.messages)),
+		admin.NewRoute("GET", "/console/super-streams/{vhost}/{super}/history", admin.Tenant, admin.WithSuperStream(c.superHistory)),
 		admin.NewRoute("POST", streamRoute+"/messages", admin.Tenant, ifAllowed(catalog.Write, "write to", c.publish)),
 	)
 	server.ExtendPeers(
@@ -159,6 +162,27 @@ func (c *Console) streamHistory(r *admin.Request, stream *catalog.Stream, _ *rep
 	return chart{span, now, map[string][]point{
 		"published": c.sampler.streamHistory(id, span, now), "lag": c.lags.history(consumerKey{id, r.Query("reference")}, span, now),
 	}}, nil
+}
+
+// superHistory adds up the rates of a super stream's partitions.
+func (c *Console) superHistory(r *admin.Request, super *catalog.SuperStream) (any, error) {
+	span, err := spanOf(r)
+	if err != nil {
+		return nil, err
+	}
+	now, sums := time.Now().Unix(), map[int64]float32{}
+	err = admin.AskLeaders(c.server.Peers, r, admin.DistinctPartitions(r.View, super), func(s *catalog.Stream) string {
+		return peerPrefix + "/console/streams/" + router.Escape(s.VHost) + "/" + router.Escape(s.Name) + "/history?span=" + span.Name
+	}, func(part chart) {
+		for _, p := range part.Series["published"] {
+			sums[p.Time] += p.Value
+		}
+	})
+	points := []point{}
+	for _, at := range slices.Sorted(maps.Keys(sums)) {
+		points = append(points, point{Time: at, Value: sums[at]})
+	}
+	return chart{span, now, map[string][]point{"published": points}}, err
 }
 
 // askLeader passes a request to its counterpart under peerPrefix on the stream's leader.

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -9,13 +10,14 @@ import (
 
 // streamRow is one line of the console's list. It is much smaller than an admin.Stream.
 type streamRow struct {
-	VHost        string `json:"vhost"`
-	Name         string `json:"name"`
-	Leader       string `json:"leader,omitempty"` // absent if there is none, or if it is down
-	Replicas     int    `json:"replicas"`
-	MaxBytes     int64  `json:"max_bytes,omitempty"`
-	MaxAge       string `json:"max_age,omitempty"`
-	*leaderStats        // nil if the leader has not answered
+	VHost        string   `json:"vhost"`
+	Name         string   `json:"name"`
+	SuperStreams []string `json:"super_streams,omitempty"` // that have it as a partition
+	Leader       string   `json:"leader,omitempty"`        // absent if there is none, or if it is down
+	Replicas     int      `json:"replicas"`
+	MaxBytes     int64    `json:"max_bytes,omitempty"`
+	MaxAge       string   `json:"max_age,omitempty"`
+	*leaderStats          // nil if the leader has not answered
 }
 
 // leaderStats are a leader's report on one stream.
@@ -23,7 +25,8 @@ type leaderStats struct {
 	ID            uint64   `json:"id,omitempty"` // the incarnation; only between nodes
 	Following     int      `json:"following"`    // the leader and the followers that it is sending chunks to
 	Messages      uint64   `json:"messages"`
-	Bytes         int64    `json:"bytes"` // on the leader's disk
+	Bytes         int64    `json:"bytes"`                // on the leader's disk
+	UserBytes     *uint64  `json:"user_bytes,omitempty"` // as max-bytes counts them
 	Rate          float32  `json:"rate"`
 	OldestMS      int64    `json:"oldest_ms,omitempty"`
 	StoredOffsets int      `json:"stored_offsets,omitempty"`
@@ -66,15 +69,24 @@ func (s *survey) list(r *admin.Request) (any, error) {
 	for _, f := range reports.Items {
 		byID[chunk.Incarnation(f.ID)] = &f
 		f.ID = 0
+		if f.UserBytes == nil { // a leader of release 0.4
+			f.UserBytes = new(uint64(f.Bytes))
+		}
 	}
 	addUnstored(partitionStats(r.View, vhosts, byID), time.Now())
 	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {
+		supersOf := map[string][]string{}
+		for super := range r.View.SuperStreamsOf(vhost.Name) {
+			for _, p := range super.Partitions {
+				supersOf[p.Stream] = slices.Compact(append(supersOf[p.Stream], super.Name))
+			}
+		}
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			limits := stream.Retention()
 			row := streamRow{
-				VHost: stream.VHost, Name: stream.Name, leaderStats: byID[stream.Incarnation],
+				VHost: stream.VHost, Name: stream.Name, SuperStreams: supersOf[stream.Name], leaderStats: byID[stream.Incarnation],
 				Replicas: max(len(stream.Replicas), min(stream.WantedCopies(), nodes)), // missing ones too
 				MaxBytes: limits.MaxLengthBytes, MaxAge: limits.MaxAge,
 			}

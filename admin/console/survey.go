@@ -163,7 +163,7 @@ func (s *survey) ledStreams() (list []*ledStream) {
 		}
 		stats := replica.Stats()
 		f := leaderStats{
-			ID: uint64(id), Following: 1, Messages: stats.Messages,
+			ID: uint64(id), Following: 1, Messages: stats.Messages, UserBytes: new(uint64(stats.Log.UserBytes) + stats.HistoryBytes),
 			Bytes: stats.Log.DiskBytes, Rate: float32(s.sampler.rate(id)), StoredOffsets: stats.Tracking.Offsets,
 		}
 		for _, follower := range stats.Followers {

@@ -23,38 +23,55 @@ func (c counts) routes() []admin.Route {
 
 const deliveriesPath = "/management/deliveries"
 
-// A streamCount is the number of messages that one node has delivered from a stream.
+// A streamCount is one node's part of a stream's traffic.
 type streamCount struct {
 	Stream   chunk.Incarnation `json:"stream"`
-	Messages uint64            `json:"messages"`
+	Messages uint64            `json:"messages"` // delivered
+	// Nodes of releases up to 0.4 send no rates.
+	PublishRate float64 `json:"publish_rate,omitempty"`
+	DeliverRate float64 `json:"deliver_rate,omitempty"`
 }
 
 // deliveries returns the counts of the nodes that answer. Nodes of releases up to 0.3 don't.
 func (c counts) deliveries(r *admin.Request) (admin.Across[streamCount], error) {
 	var own []streamCount
+	sample := c.rates.latest.Load()
 	for stream, messages := range c.Broker.Delivered() {
-		own = append(own, streamCount{stream, messages})
+		own = append(own, streamCount{Stream: stream, Messages: messages, DeliverRate: sample.deliverRates[stream]})
+	}
+	for stream, rate := range sample.publishRates {
+		if s, ok := r.View.Incarnation(stream); ok && string(s.Leader.Node) == c.Config.NodeName {
+			own = append(own, streamCount{Stream: stream, PublishRate: rate})
+		}
 	}
 	return admin.AskAll(c.Server.Peers, r, deliveriesPath, own)
 }
 
-// list adds the deliveries of all nodes to the queues.
+// list adds the deliveries and rates of all nodes to the queues.
 func (c counts) list(r *admin.Request) ([]object, error) {
 	list, err := c.queues.list(r)
 	if err != nil || r.Query("disable_stats") == "true" {
 		return list, err
 	}
 	all, err := c.deliveries(r)
-	delivered := map[[2]any]uint64{}
+	sums := map[[2]any]streamCount{}
 	for _, count := range all.Items {
 		if s, ok := r.View.Incarnation(count.Stream); ok {
-			delivered[[2]any{s.VHost, s.Name}] += count.Messages
+			sum := sums[[2]any{s.VHost, s.Name}]
+			sum.Messages += count.Messages
+			sum.PublishRate = max(sum.PublishRate, count.PublishRate) // two nodes may report it while the leader moves
+			sum.DeliverRate += count.DeliverRate
+			sums[[2]any{s.VHost, s.Name}] = sum
 		}
 	}
 	for _, queue := range list {
 		if stats, ok := queue["message_stats"].(object); ok {
-			stats["deliver"] = delivered[[2]any{queue["vhost"], queue["name"]}]
-			stats["deliver_get"] = stats["deliver"]
+			sum := sums[[2]any{queue["vhost"], queue["name"]}]
+			stats["publish_details"] = object{"rate": sum.PublishRate}
+			for _, name := range []string{"deliver", "deliver_get"} {
+				stats[name] = sum.Messages
+				stats[name+"_details"] = object{"rate": sum.DeliverRate}
+			}
 		}
 	}
 	return list, err

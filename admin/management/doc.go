@@ -8,7 +8,7 @@
 // Read routes.go first. Each group of calls has its own file. lists.go does the paging,
 // sorting and choice of columns for all of them.
 //
-// The package keeps no state, and each answer is collected when it is requested. A message
+// The only state is in rates.go. The rest of an answer is collected when it is requested. A message
 // count that can't be collected is left out or fails the call, because an autoscaler would act on a zero.
 // Clients of a node that does not answer are not counted.
 package management

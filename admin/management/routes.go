@@ -17,12 +17,13 @@ import (
 type backend struct {
 	admin.Parts
 	Server *admin.Server
+	rates  *rateMeter
 }
 
-// New returns the handler of the management port. It also adds calls to the Server, so
-// it must run before the Server starts to answer.
-func New(server *admin.Server, parts admin.Parts) http.Handler {
-	p := &backend{parts, server}
+// New returns the handler of the management port, and the task that measures rates. It also adds
+// calls to the Server, so it must run before the Server starts to answer.
+func New(server *admin.Server, parts admin.Parts) (_ http.Handler, measure func(context.Context)) {
+	p := &backend{parts, server, newRateMeter(parts)}
 	files := files{p, password.NewProver().Proves}
 	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport))
 	p.Server.ExtendPeers(
@@ -30,7 +31,7 @@ func New(server *admin.Server, parts admin.Parts) http.Handler {
 		admin.NewRoute("GET", deliveriesPath, admin.Monitor, func(r *admin.Request) (any, error) { return counts{queues{p}}.deliveries(r) }),
 		admin.NewRoute("POST", appendPath, admin.Administrator, messages{p}.appendHere),
 	)
-	return p.Server.Mount(routes(p, files), unsupported, explain)
+	return p.Server.Mount(routes(p, files), unsupported, explain), p.rates.run
 }
 
 func routes(p *backend, f files) []admin.Route {

@@ -76,7 +76,6 @@ export async function consumerActions() {
   await row("offsets", /billing.*1,999/).waitFor();
   await act(button("Delete", row("offsets", "bytes")), "tracking delete orders Ynl0ZXP/ --base64", { warns: "1,200", confirm: "bytes\ufffd" });
   await row("offsets", "bytes").waitFor({ state: "detached" });
-  await act(button("Unblock group"), "consumer activate orders shipping");
 }
 
 export async function nodeActions() {

@@ -21,7 +21,7 @@ const pages = async () => [
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],
   ["bucket", "The cluster saves to no bucket"],
-  ["consumers", "billing", "waiting", "is active"],
+  ["consumers", "billing", /shipping\s*orders.*2\s*1 of 1\s*99/],
   ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active", "has not stored its offset"],
   ["connections", /worker-2.{0,70}orders/],
   ["nodes", "n3", "Open descriptors"],
@@ -62,7 +62,8 @@ export async function audit(name) {
 /** @param {string} partition @param {string} lag as the Consumers page prints it */
 export async function seeUnstoredLag(partition, lag) {
   await open("consumers");
-  const found = row("offsets", partition);
+  await button("billing", row("groups", lag)).click();
+  const found = row("assignments", partition);
   await found.getByText(lag, { exact: true }).waitFor();
   assert.match(await found.innerText(), /behind|late/);
   assert.equal(await found.getByRole("button", { name: "Delete" }).count(), 0);
@@ -118,7 +119,7 @@ export async function timePages(streams) {
   await open("streams");
   await see(`${streams.toLocaleString("en")} streams`);
   await open("consumers");
-  await see(`${(streams - 20 + 4).toLocaleString("en")} offsets`); // the first 20 streams have 4
+  await see(`${(streams - 20 + 3).toLocaleString("en")} offsets`); // the first 20 streams have 3 outside groups
   const figures = [];
   for (const [address] of await pages()) {
     const began = Date.now();

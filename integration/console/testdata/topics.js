@@ -172,7 +172,7 @@ export async function bucket() {
   await see(/State\s*saving\s*Streams in trouble\s*0 of 2/);
   await audit("bucket-saving");
   await open("stream?stream=archive");
-  await see(/more in the bucket.*Saved\s*1.2 MB in 1,205 messages.*On the leader's disk\s*[\d.]+ kB.*Only in the bucket\s*[\d,]+ messages/);
+  await see(/of it only in the bucket.*Saved\s*1.2 MB in 1,205 messages.*On the leader's disk\s*[\d.]+ kB.*Only in the bucket\s*[\d,]+ messages/);
   await audit("stream-saved");
 
   const { streams: [saving], ...status } = await api("bucket");

@@ -10,7 +10,7 @@ import { ThemeSwitch } from "./lib/theme.js";
 import { Bucket } from "./views/bucket.js";
 import { Connections } from "./views/connections.js";
 import { Consumer } from "./views/consumer.js";
-import { Consumers } from "./views/consumers.js";
+import { Consumers } from "./views/groups.js";
 import { Events } from "./views/events.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
 import { Messages, SuperMessages } from "./views/messages.js";

@@ -161,7 +161,7 @@ export const deleteOffsets = (reader) => ({
 });
 
 export const activateGroup = ({ vhost, stream, name }) => ({
-  label: "Unblock group",
+  label: "Unblock",
   title: `Choose the active consumer of ${name} on ${stream}`,
   command: () => command("consumer activate", [stream, name], { vhost }),
   preview: async () => ({ text: "The group stops waiting for a consumer that was told to stop. That consumer may still be processing messages." }),

@@ -48,7 +48,12 @@ export const deleteStream = (at) => ({
   run: () => call("DELETE", url("/api/v1/stream", at)).then(() => go("streams")),
 });
 
-export function changeLimits(at, current) {
+/**
+ * @param {{vhost: string, stream: string}} at
+ * @param {Record<string, string>} current
+ * @param {string[]} streams the partitions, if "at" is a super stream
+ */
+export function changeLimits(at, current, streams = [at.stream]) {
   const fields = limits.map((f) => ({
     ...f, value: current[f.argument] ?? "", hint: `${f.hint} "default" follows the policy.`, parse: (text) => (text === "default" ? text : f.parse(text)),
   }));
@@ -60,13 +65,21 @@ export function changeLimits(at, current) {
     fields,
     command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
     async preview(v) {
-      const { goes, goes_later: later, leads } = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
-      const unsure = leads && later ? "" : " The leader can't tell exactly, so it may be more.";
-      const more = later?.messages ? ` They delete ${counted(later.messages, "more message")} later.` : unsure;
-      if (goes.messages === 0 && !more) return { text: "These limits delete nothing now." };
-      return { text: `These limits delete ${counted(goes.messages, "message")} (${bytes(goes.user_bytes)}) now.${more}`, confirm: at.stream };
+      const trials = await Promise.all(streams.map((stream) => get(url("/api/v1/stream/retention", { ...at, stream, ...argumentsOf(changed(v), v) }))));
+      const [now, later] = [sum(trials, (t) => t.goes.messages), sum(trials, (t) => t.goes_later?.messages)];
+      const unsure = trials.every((t) => t.leads && t.goes_later) ? "" : " The leader can't tell exactly, so it may be more.";
+      const more = later ? ` They delete ${counted(later, "more message")} later.` : unsure;
+      if (now === 0 && !more) return { text: "These limits delete nothing now." };
+      return { text: `These limits delete ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
     },
-    run: (v) => changed(v).length > 0 && call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v)),
+    async run(v) {
+      if (changed(v).length === 0) return;
+      for (const [done, stream] of streams.entries()) {
+        await call("PUT", url("/api/v1/stream/retention", { ...at, stream }), argumentsOf(changed(v), v)).catch((error) => {
+          throw done === 0 ? error : Object.assign(error, { advice: `repeat the action; it stopped at ${stream}`, partly: true });
+        });
+      }
+    },
   };
 }
 

@@ -45,19 +45,25 @@ function Header({ column: { name, value, numeric, hint, unlabelled }, sort, onSo
 }
 
 // Grid shows rows as given. rowKey keeps the focus on its row when the order changes.
-export function Grid({ name, rows, columns, empty, sort, onSort, rowKey = (_, i) => i }) {
+// details may return content for a further row below its row.
+export function Grid({ name, rows, columns, empty, sort, onSort, details, rowKey = (_, i) => i }) {
   if (rows.length === 0) return html`<p class="empty">${empty ?? `No ${name}.`}</p>`;
   const cell = (c, row) => html`
     <td class=${c.numeric ? "number" : ""} data-label=${c.unlabelled ? undefined : c.name}>${c.show(c.value?.(row), row)}</td>`;
+  function lines(row, i) {
+    const [key, more] = [rowKey(row, i), details?.(row)];
+    const line = html`<tr key=${key}>${columns.map((c) => cell(c, row))}</tr>`;
+    return more ? [line, html`<tr key="details of ${key}" class="details"><td colspan=${columns.length}>${more}</td></tr>`] : [line];
+  }
   return html`
     <table aria-label=${name} class=${columns.length > 3 ? "wide" : ""}>
       <thead><tr>${columns.map((c) => html`<${Header} column=${c} sort=${sort} onSort=${onSort} />`)}</tr></thead>
-      <tbody>${rows.map((row, i) => html`<tr key=${rowKey(row, i)}>${columns.map((c) => cell(c, row))}</tr>`)}</tbody>
+      <tbody>${rows.flatMap(lines)}</tbody>
     </table>`;
 }
 
 // Table adds the controls to a Grid. sort names a column, with "-" for descending order.
-export function Table({ name, rows, columns, empty, rowKey, sort: defaultSort = "" }) {
+export function Table({ name, rows, columns, empty, rowKey, details, sort: defaultSort = "" }) {
   const { params } = route.use();
   const [filter = "", sort = defaultSort, wantedPage] = ["filter", "sort", "page"].map((key) => params[`${name}.${key}`]);
   const set = (key, value) => setParams({ [`${name}.page`]: null, [`${name}.${key}`]: value });
@@ -71,7 +77,7 @@ export function Table({ name, rows, columns, empty, rowKey, sort: defaultSort = 
         <span class="muted">${filter && `${count(found.length)} of `}${count(rows.length)} ${name}</span>
         <button onClick=${() => download(name, found, columns.filter((c) => c.value))}>CSV</button>
       </div>`}
-    <${Grid} ...${{ name, columns, sort, rowKey }} rows=${found.slice((page - 1) * pageRows, page * pageRows)}
+    <${Grid} ...${{ name, columns, sort, rowKey, details }} rows=${found.slice((page - 1) * pageRows, page * pageRows)}
       empty=${filter ? "Nothing matches the filter." : empty} onSort=${(by) => set("sort", by)} />
     ${pages > 1 && html`
       <div class="toolbar">

@@ -10,7 +10,8 @@ import { badge, Card, Facts, Heading, Loaded, streamLink } from "../lib/parts.js
 import { href } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { causeOf } from "./cause.js";
-import { Groups, keyOf, nextOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+import { keyOf, nextOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+import { Roles } from "./members.js";
 
 const trendSeconds = 60;
 
@@ -46,7 +47,7 @@ export function Consumer({ user, at, params }) {
   const history = useLive(url("/console/stream/history", { ...query, span: params.span }));
   const recent = useLive(params.span && url("/console/stream/history", query)).data ?? history.data;
   const consumers = useLive("/api/v1/consumers");
-  const groups = (useLive("/api/v1/groups").data ?? []).filter((g) => g.vhost === at.vhost && g.stream === at.stream && g.name === who.reference);
+  const group = useLive("/api/v1/groups").data?.find((g) => g.vhost === at.vhost && g.stream === at.stream && g.name === who.reference);
   const subscriptions = consumers.data?.items.filter((c) => keyOf(c) === keyOf(who));
   const hasOffset = stored.data && stored.data.state !== "unstored";
   const reader = { ...stored.data, ...at };
@@ -73,7 +74,7 @@ export function Consumer({ user, at, params }) {
     <${Card} title="Subscriptions" from=${consumers}>${() => html`
       <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(2)} empty="No subscription with this name is known." />`}
     <//>
-    ${groups.length > 0 && html`<${Card} title="Group"><${Groups} groups=${groups} /><//>`}`;
+    ${group && html`<${Card} title="Group"><${Roles} group=${group} /><//>`}`;
   return html`
     <${Heading} title=${who.reference || "Consumer"} note=${html`Consumer of ${streamLink(at.vhost, at.stream)}`}>
       ${hasOffset && [actionButton(setOffset(reader)), actionButton({ ...deleteOffset(reader), label: "Delete offset" })]}

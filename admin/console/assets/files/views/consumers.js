@@ -1,16 +1,16 @@
-import { activateGroup, deleteOffset, setOffset } from "../actions/consumers.js";
+// The columns and tables of stored offsets and subscriptions, which several pages share.
+import { deleteOffset, setOffset } from "../actions/consumers.js";
 import { actionButton } from "../lib/dialog.js";
-import { count, period, sum } from "../lib/format.js";
+import { count, period } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { useLive } from "../lib/live.js";
-import { badge, Card, consumerLink, Heading, streamLink } from "../lib/parts.js";
+import { badge, consumerLink, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 import { isRelayed } from "./cause.js";
 
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
 /** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
-const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
+export const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
 /** @param {{state?: string, value: number, position?: number}} r @returns {number} the offset that the consumer reads next */
 export const nextOf = (r) => r.position ?? (storedOf(r) ?? -1) + 1;
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
@@ -36,8 +36,11 @@ export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute o
 export const expiredColumn = number("Expired", (r) => r.expired_messages_total ?? 0, count,
   "Messages that were deleted before the consumer had read them. A new leader counts only those after the stored offset.");
 
+/** @param {{elsewhere?: boolean, subscribed?: boolean}} r */
+export const offsetButtons = (r) => [actionButton(setOffset(r)), !r.elsewhere && !r.subscribed && actionButton(deleteOffset(r))];
+
 // StoredOffsets lists readers. The caller supplies the second column.
-export function StoredOffsets({ readers, consumers = [], column }) {
+export function StoredOffsets({ readers, consumers = [], column, empty = "No consumer has stored an offset." }) {
   const connected = new Set(consumers.map(keyOf));
   const columns = [
     referenceColumn,
@@ -48,23 +51,9 @@ export function StoredOffsets({ readers, consumers = [], column }) {
     number("Lag", (r) => r.lag_messages, count, "Unread messages that the stream still has. All messages, if the consumer has offsets only in other partitions."),
     number("Lag in time", (r) => r.lag_ms, period, "Age of the first unread message"),
     expiredColumn,
-    buttons((r) => [actionButton(setOffset(r)), !r.elsewhere && !r.subscribed && actionButton(deleteOffset(r))]),
+    buttons(offsetButtons),
   ];
-  return html`<${Table} name="offsets" rows=${readers} columns=${columns} sort="-Lag" rowKey=${keyOf} empty="No consumer has stored an offset." />`;
-}
-
-const memberColumns = [
-  text("Group", (m) => m.name),
-  streamColumn,
-  connectionColumn,
-  text("Role", (m) => m.role, stateBadge),
-  text("Reason", (m) => m.why),
-  buttons((m) => m.first && actionButton(activateGroup(m))),
-];
-
-export function Groups({ groups }) {
-  const members = groups.flatMap((group) => group.members.map((member, i) => ({ ...group, ...member, first: i === 0 })));
-  return html`<${Table} name="members" rows=${members} columns=${memberColumns} empty="No single active consumers." />`;
+  return html`<${Table} name="offsets" rows=${readers} columns=${columns} sort="-Lag" rowKey=${keyOf} empty=${empty} />`;
 }
 
 export const subscriptionColumns = [
@@ -78,21 +67,3 @@ export const subscriptionColumns = [
   number("Lag", (c) => c.lag_messages, count, "Messages that the node has not sent yet"),
   number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive; with AMQP, messages"),
 ];
-
-export function Consumers() {
-  const consumers = useLive("/api/v1/consumers");
-  function offsets({ items }) {
-    const readers = readersOf(items);
-    const omitted = sum(items, (s) => s.stored_offsets) - readers.length;
-    return html`
-      <${StoredOffsets} readers=${readers} consumers=${consumers.data?.items} column=${streamColumn} />
-      ${omitted > 0 && html`<p class="footnote">${count(omitted)} more are not loaded. A stream's page lists all its offsets.</p>`}`;
-  }
-  return html`
-    <${Heading} title="Consumers" />
-    <${Card} title="Stored offsets" from=${useLive("/console/streams")}>${offsets}<//>
-    <${Card} title="Groups" from=${useLive("/api/v1/groups")}>${(groups) => html`<${Groups} groups=${groups} />`}<//>
-    <${Card} title="Subscriptions" from=${consumers}>
-      ${({ items }) => html`<${Table} name="subscriptions" rows=${items} columns=${subscriptionColumns} />`}
-    <//>`;
-}

@@ -16,7 +16,7 @@ const lagColumns = [referenceColumn, streamColumn, paceColumn, number("Lag", (r)
 const sizeColumns = [
   text("Stream", (s) => s.name, (name, s) => streamLink(s.vhost, name)),
   number("Messages", (s) => s.messages),
-  number("Size", (s) => s.bytes, bytes),
+  number("Size", (s) => s.user_bytes, bytes),
 ];
 
 export function Overview({ user, params }) {
@@ -36,7 +36,7 @@ export function Overview({ user, params }) {
     <${Facts} kind="tiles" list=${[
       ["Streams", count(streams.data?.items.length)],
       ["Messages", total((s) => s.messages, count)],
-      ["Size of one copy", total((s) => s.bytes, bytes)],
+      ["Size of one copy", total((s) => s.user_bytes, bytes)],
       ["Publish rate", total((s) => s.rate, rate)],
     ]} />
     ${user.monitor && html`<${Chart} title="Messages per second" from=${history} lines=${{ published: "Published", delivered: "Delivered" }} />`}
@@ -47,7 +47,7 @@ export function Overview({ user, params }) {
             empty=${uncounted > 0 ? "The lag on some streams is unknown." : "No stored offset is behind."} />`}
       <//>
       <${Card} title="Largest streams" from=${streams} tools=${html`<a href=${href("streams", { "streams.sort": "-Size" })}>All streams</a>`}>
-        ${({ items }) => html`<${Grid} name="streams" rows=${largest(items, (s) => s.bytes)} columns=${sizeColumns} />`}
+        ${({ items }) => html`<${Grid} name="streams" rows=${largest(items, (s) => s.user_bytes)} columns=${sizeColumns} />`}
       <//>
       ${user.monitor && html`
         <${Card} title="Disks" from=${nodes} tools=${html`<a href=${href("nodes")}>All nodes</a>`}>

@@ -20,7 +20,7 @@ function segmentTable(at, segments) {
     text("State", (s) => s.state, (state) => badge(state === "damaged" ? "critical" : "plain", state)),
     number("First offset", (s) => s.first_offset),
     number("Messages", (s) => s.records),
-    number("Size", (s) => s.bytes.disk, bytes),
+    number("On disk", (s) => s.bytes.disk, bytes),
     picture("Content", (s) => html`<${Bar} label=${describe(s)} whole=${largest} parts=${partsOf(s)} />`),
   ];
   return html`<${Legend} names=${kinds} /><${Table} name="segments" rows=${segments} columns=${columns} sort="-File" rowKey=${(s) => s.file} />`;
@@ -46,7 +46,7 @@ const chunkColumns = [
   number("First offset", (c) => c.first_offset),
   number("Entries", (c) => c.entries, count, "A sub-batch is one entry"),
   number("Messages", (c) => c.records),
-  number("Size", (c) => c.data_bytes + c.trailer_bytes + c.filter_bytes, bytes),
+  number("Bytes", (c) => c.data_bytes + c.trailer_bytes + c.filter_bytes, bytes),
   number("Written", (c) => c.timestamp_ms, time),
 ];
 

@@ -22,7 +22,7 @@ export const StreamHeading = ({ at, tab, children }) => html`
 const replicaColumns = [
   text("Node", (r) => r.node),
   text("State", (r) => r.state, (state, r) => (r.in_sync ? badge("good", `${state}, in sync`) : html`${badge("warning", state)} <small>${r.why}</small>`)),
-  number("Size", (r) => r.disk_bytes, bytes),
+  number("On disk", (r) => r.disk_bytes, bytes),
 ];
 const publisherColumns = [
   connectionColumn,
@@ -92,7 +92,7 @@ function Summary({ stream }) {
     ${problems.filter(Boolean).map((problem) => html`<p class="notice critical">${problem}</p>`)}
     <${Facts} kind="tiles" list=${[
       ["Messages", count(known(stream.messages))],
-      ["Size", html`${bytes(known(stream.bytes.disk))}${stream.history && html`<small>${bytes(stream.history.user_bytes)} more in the bucket</small>`}`],
+      ["Size", html`${bytes(known(stream.bytes.user + (stream.history?.user_bytes ?? 0)))}${stream.history && html`<small>${bytes(stream.history.user_bytes)} of it only in the bucket</small>`}`],
       ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
     ]} />`;

@@ -16,7 +16,7 @@ const columns = [
   text("Leader", (s) => s.leader ?? "none", (_, s) => s.leader ?? badge("critical", "none")),
   number("Replicas", (s) => s.following, replicas, "The leader and the replicas that follow it, of all replicas"),
   number("Messages", (s) => s.messages),
-  number("Size", (s) => s.bytes, bytes, "Bytes on the leader's disk"),
+  number("Size", (s) => s.user_bytes, bytes, "Bytes of messages, on disk and in the bucket, as the size limit counts them"),
   number("Rate", (s) => s.rate, rate, "Messages committed per second"),
   number("Worst lag", (s) => s.readers?.[0].lag_messages, count, "Unread messages of the consumer that is furthest behind"),
   number("Oldest", (s) => s.oldest_ms && Date.now() - s.oldest_ms, period, "Age of the oldest message"),
@@ -26,7 +26,7 @@ const columns = [
 const deletedColumns = [
   text("Name", (s) => (s.vhost === "/" ? s.name : `${s.name} in ${s.vhost}`)),
   text("Super stream", (s) => s.super_stream),
-  number("Size", (s) => s.disk_bytes, bytes),
+  number("On disk", (s) => s.disk_bytes, bytes),
   number("Deleted", (s) => Date.parse(s.deleted), time),
   number("Kept for", (s) => s.left_ms, period, "It goes earlier if its space is needed"),
   buttons((s) => actionButton(undelete(s))),

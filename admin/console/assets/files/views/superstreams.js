@@ -1,14 +1,14 @@
-import { deleteOffsets, setOffsets } from "../actions/consumers.js";
-import { createSuperStream, deleteSuperStream } from "../actions/streams.js";
+import { changeLimits, createSuperStream, deleteSuperStream } from "../actions/streams.js";
 import { url } from "../lib/api.js";
+import { Chart } from "../lib/chart.js";
 import { actionButton } from "../lib/dialog.js";
-import { bytes, count, counted, period, some, sum } from "../lib/format.js";
+import { bytes, count, counted, some } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Bar, Card, Facts, Heading, Loaded, streamLink, Tabs } from "../lib/parts.js";
+import { badge, Bar, Card, Facts, Heading, Loaded, streamLink, Tabs, time } from "../lib/parts.js";
 import { href } from "../lib/route.js";
-import { buttons, number, picture, Table, text } from "../lib/table.js";
-import { expiredColumn, Groups, keyOf, nextOf, paceColumn, readersOf } from "./consumers.js";
+import { number, picture, Table, text } from "../lib/table.js";
+import { Groups, groupsOf, isUnsure } from "./groups.js";
 
 const largestOf = (s) => Math.max(0, ...s.partitions.map((p) => p.stream.messages));
 const skewOf = (s) => (s.messages > 0 ? (largestOf(s) * s.partitions.length) / s.messages : undefined);
@@ -86,61 +86,52 @@ export const SuperHeading = ({ at, tab, children }) => html`
   <${Tabs} label="This super stream" tabs=${tabs} at=${at} current=${tab} />`;
 
 /**
- * Adds up each consumer's lag. The node has added rows for the partitions in which it has no offset.
- * @param {{vhost: string, name: string}} at
- * @param {object[]} streams the partitions' rows of /console/streams
+ * Picks the partitions' rows, in their order. A partition may belong to other super streams too.
+ * @param {{name: string, partitions: object[]}} s
+ * @param {{name: string}[]} all the rows of /console/streams
  */
-function totalsOf({ vhost, name }, streams) {
-  const byConsumer = Map.groupBy(readersOf(streams), (r) => keyOf({ ...r, stream: name }));
-  return [...byConsumer.values()].filter((rows) => rows.some((r) => !r.elsewhere)).map((rows) => ({
-    vhost, stream: name, reference: rows[0].reference, reference_base64: rows[0].reference_base64, rows,
-    worst: rows.reduce((a, b) => (b.lag_messages > a.lag_messages ? b : a)),
-    lag_messages: sum(rows, (r) => r.lag_messages),
-    lag_ms: rows.some((r) => r.lag_ms == null) ? undefined : Math.max(...rows.map((r) => r.lag_ms)),
-    expired_messages_total: sum(rows, (r) => r.expired_messages_total ?? 0),
-    stale: rows.some((r) => r.stale),
-    ahead: rows.some((r) => r.ahead),
-  }));
+function rowsOf(s, all) {
+  const byName = new Map(all.map((row) => [row.name, row]));
+  return partitionsOf(s).map(({ vhost, name }) => ({ vhost, name, ...byName.get(name), super_streams: [s.name] }));
 }
 
-/** @param {{at: {vhost: string, name: string}, partitions: string[], all: object[], subscriptions?: object[]}} props */
-function Totals({ at, partitions, all, subscriptions = [] }) {
-  const streams = all.filter((s) => partitions.includes(s.name));
-  const unsure = streams.filter((s) => s.messages == null || s.stored_offsets > (s.readers?.length ?? 0)).map((s) => s.name);
-  const lacking = (t) => unsure.some((name) => !t.rows.some((r) => r.stream === name));
-  const connected = new Set(subscriptions.map(keyOf));
-  const subscribed = (t) => partitions.filter((stream) => connected.has(keyOf({ ...t, stream }))).length;
-  function unread(t) {
-    const next = new Map(t.rows.map((r) => [r.stream, nextOf(r)]));
-    return href("super-messages", { ...at, offset: partitions.map((name) => next.get(name) ?? 0).join() });
-  }
-  const consumerColumns = [
-    text("Reference", (t) => t.reference),
-    { ...paceColumn, show: (state, t) => (state === "level" && lacking(t) ? badge("plain", "unknown") : paceColumn.show(state)) },
-    number("Subscribed", subscribed, (n) => `${count(n)} of ${count(partitions.length)}`, "The partitions in which a subscription has this name"),
-    number("Total lag", (t) => t.lag_messages, (n, t) => {
-      if (lacking(t)) return `≥ ${count(n)}`;
-      return n > 0 ? html`<a href=${unread(t)} title="Its next messages">${count(n)}</a>` : "0";
-    }, "Unread messages in all partitions"),
-    number("Lag in time", (t) => t.lag_ms, period, "Age of the oldest unread message"),
-    text("Most behind in", (t) => t.worst.stream, (stream, t) => html`
-      <a href=${href("consumer", { vhost: at.vhost, stream, name: t.reference, base64: t.reference_base64 })}>${stream}</a>`),
-    expiredColumn,
-    buttons((t) => [actionButton(setOffsets({ ...t, partitions })), actionButton(deleteOffsets({ ...t, partitions }))]),
-  ];
+/** @param {{vhost: string, streams: object[]}} props */
+function Totals({ vhost, streams }) {
+  const groups = groupsOf(streams, useLive(url("/api/v1/groups", { vhost })).data, useLive("/api/v1/consumers").data?.items);
+  const unsure = streams.filter(isUnsure).map((s) => s.name);
   return html`
-    <${Table} name="consumers" rows=${totalsOf(at, streams)} columns=${consumerColumns} sort="-Total lag" rowKey=${keyOf}
-      empty=${unsure.length > 0 ? "No stored offset is known." : "No consumer has stored an offset."} />
+    <${Groups} name="consumers" groups=${groups} ofOneSuper empty=${unsure.length > 0 ? "No stored offset is known." : "No consumer has stored an offset."} />
     ${unsure.length > 0 && html`<p class="footnote">The offsets of these partitions are not all known: ${some(unsure)}.</p>`}`;
 }
 
-export function SuperStream({ at: { vhost }, params: { name } }) {
+/** @param {{name: string, max_bytes?: number, max_age?: string, oldest_ms?: number}[]} streams */
+function retentionFacts(streams) {
+  function limit(textOf) {
+    const values = [...Map.groupBy(streams, (s) => textOf(s) ?? "none")];
+    return values.length === 1 ? values[0][0] : some(values.map(([value, list]) => `${value} in ${list.length > 1 ? counted(list.length, "partition") : list[0].name}`));
+  }
+  return html`<${Facts} list=${[
+    ["Size limit", limit((s) => s.max_bytes && bytes(s.max_bytes))],
+    ["Age limit", limit((s) => s.max_age)],
+    ["Oldest message", time(streams.map((s) => s.oldest_ms).sort((a, b) => a - b)[0])],
+  ]} /><small>The limits apply to each partition.</small>`;
+}
+
+/** @param {{vhost: string, name: string, partitions: object[]}} s */
+function changeAllLimits(s) {
+  const partitions = partitionsOf(s);
+  const shared = (key) => [key, new Set(partitions.map((p) => p.arguments[key])).size > 1 ? "mixed" : partitions[0]?.arguments[key]];
+  return changeLimits({ vhost: s.vhost, stream: s.name }, Object.fromEntries(["max-length-bytes", "max-age"].map(shared)), partitions.map((p) => p.name));
+}
+
+export function SuperStream({ at: { vhost }, params: { name, span } }) {
   const streams = useLive(url("/console/streams", { vhost }));
-  const subscriptions = useLive("/api/v1/consumers").data?.items;
   const found = useLive(url("/api/v1/super-stream", { vhost, super: name }));
-  const groups = useLive(url("/api/v1/groups", { vhost }));
+  const history = useLive(url("/console/super-stream/history", { vhost, super: name, span }));
   return html`
-    <${SuperHeading} at=${{ vhost, name }} tab="super-stream">${found.data && actionButton(deleteSuperStream(found.data))}<//>
+    <${SuperHeading} at=${{ vhost, name }} tab="super-stream">
+      ${found.data && [actionButton(changeAllLimits(found.data)), actionButton(deleteSuperStream(found.data))]}
+    <//>
     <${Loaded} from=${found}>${(s) => html`
       <${Facts} kind="tiles" list=${[
         ["Partitions", count(s.partitions.length)],
@@ -148,12 +139,11 @@ export function SuperStream({ at: { vhost }, params: { name } }) {
         ["Size", bytes(s.user_bytes)],
         ["Largest to average", factor(skewOf(s))],
       ]} />
-      <${Card} title="Consumers" from=${streams}>
-        ${({ items }) => html`<${Totals} at=${{ vhost, name }} partitions=${partitionsOf(s).map((p) => p.name)} all=${items} subscriptions=${subscriptions} />`}
-      <//>
-      <${Card} title="Partitions"><${Table} name="partitions" rows=${s.partitions} columns=${partitionColumns(largestOf(s))} /><//>
-      <${Card} title="Assigned consumers" from=${groups}>
-        ${(all) => html`<${Groups} groups=${all.filter((g) => s.partitions.some((p) => p.stream.name === g.stream))} />`}
-      <//>`}
+      <div class="columns">
+        <${Chart} title="Messages per second" from=${history} lines=${{ published: "Published" }} />
+        <${Card} title="Retention" from=${streams}>${({ items }) => retentionFacts(rowsOf(s, items))}<//>
+      </div>
+      <${Card} title="Consumers" from=${streams}>${({ items }) => html`<${Totals} vhost=${vhost} streams=${rowsOf(s, items)} />`}<//>
+      <${Card} title="Partitions"><${Table} name="partitions" rows=${s.partitions} columns=${partitionColumns(largestOf(s))} /><//>`}
     <//>`;
 }
