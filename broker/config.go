@@ -27,6 +27,8 @@ type Config struct {
 	// AdvertisedHost and the TLS listener's port.
 	AdvertisedTLSHost string
 	AdvertisedTLSPort int
+	// Container, if set, chooses the advertised address for each plain connection.
+	Container *ContainerNetwork
 	// NodeName is this node's id in the catalog. ClusterName is shown to clients.
 	NodeName    string
 	ClusterName string

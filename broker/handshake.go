@@ -163,7 +163,7 @@ func (s *session) open(q *wire.Open) error {
 	h.state = open
 	limit, _ := s.config.frameLimit()
 	s.Open(limit, h.heartbeatInterval())
-	host, port := b.advertised(s.conn.Secure())
+	host, port := b.advertised(s.conn)
 	s.out.answer(&wire.OpenResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK,
 		Properties: wire.PropertiesOf("advertised_host", host, "advertised_port", strconv.Itoa(port)),

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
@@ -41,7 +42,7 @@ func limitLarge(run handler) handler {
 func (s *session) metadata(q *wire.Metadata) error {
 	s.awaitElections(q.Streams.All())
 	view := s.broker.directory.View()
-	nodes := &brokerList{broker: s.broker, secure: s.conn.Secure(), numbers: map[string]uint16{}, locator: s.handshake.isLocator()}
+	nodes := &brokerList{broker: s.broker, conn: s.conn, numbers: map[string]uint16{}, locator: s.handshake.isLocator()}
 	missing := codeOf(s.broker.router.Missing())
 	seen := map[string]struct{}{}
 	streams := wire.StreamsMetadataFrom(func(yield func(wire.StreamMetadata) bool) {
@@ -100,7 +101,7 @@ func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
 // brokerList numbers the nodes that one Metadata answer mentions.
 type brokerList struct {
 	broker  *Broker
-	secure  bool              // the client uses TLS
+	conn    *socket.Conn
 	locator bool              // the client uses this connection only to find streams
 	numbers map[string]uint16 // by endpoint
 	brokers []wire.Broker
@@ -174,7 +175,7 @@ func (l *brokerList) pointElsewhere(m *wire.StreamMetadata, view *catalog.State,
 // reference returns the number of a node that clients can connect to. Nodes with the same endpoint
 // share a number.
 func (l *brokerList) reference(member *catalog.Node) (uint16, bool) {
-	host, port, ok := l.broker.endpoint(member, l.secure)
+	host, port, ok := l.broker.endpoint(member, l.conn)
 	if !ok {
 		return 0, false
 	}
@@ -189,13 +190,13 @@ func (l *brokerList) reference(member *catalog.Node) (uint16, bool) {
 }
 
 // endpoint returns the address at which clients reach a node, or false if it has none.
-func (b *Broker) endpoint(member *catalog.Node, secure bool) (host string, port int, ok bool) {
+func (b *Broker) endpoint(member *catalog.Node, conn *socket.Conn) (host string, port int, ok bool) {
 	if string(member.ID) == b.config.NodeName {
-		host, port = b.advertised(secure)
+		host, port = b.advertised(conn)
 		return host, port, true
 	}
 	address := member.Endpoints.Stream
-	if secure {
+	if conn.Secure() {
 		address = member.Endpoints.StreamTLS
 	}
 	host, text, err := net.SplitHostPort(address)
@@ -206,12 +207,12 @@ func (b *Broker) endpoint(member *catalog.Node, secure bool) (host string, port 
 	return host, port, err == nil
 }
 
-// advertised returns this node's plain or TLS address. Open and Metadata must give the same one.
-func (b *Broker) advertised(secure bool) (host string, port int) {
+// advertised returns this node's address for a connection. Open and Metadata must give the same one.
+func (b *Broker) advertised(conn *socket.Conn) (host string, port int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if secure {
+	if conn.Secure() {
 		return cmp.Or(b.config.AdvertisedTLSHost, b.config.AdvertisedHost), cmp.Or(b.config.AdvertisedTLSPort, b.portTLS)
 	}
-	return b.config.AdvertisedHost, cmp.Or(b.config.AdvertisedPort, b.port)
+	return b.config.Container.advertised(conn, b.config.AdvertisedHost, cmp.Or(b.config.AdvertisedPort, b.port))
 }

@@ -37,6 +37,8 @@ type Config struct {
 	Version   string
 	// Users are created with a new cluster, and get all permissions in virtual host "/".
 	Users []catalog.User
+	// VHost, if set, is created beside "/", with the same permissions.
+	VHost string
 	// Fencer carries the requests of elections to replicas. It must already answer while Open
 	// runs.
 	Fencer Fencer
@@ -176,7 +178,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
 	c.local, c.members = membership.New(membership.Config{
-		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins, ReplaceAfter: config.ReplaceAfter,
+		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, VHost: config.VHost, Joins: config.Joins, ReplaceAfter: config.ReplaceAfter,
 		Endpoints: config.Endpoints, Rack: config.Rack, Version: catalog.Announce(config.Version),
 		Network: config.Network, Identity: c.identity, Addresses: addresses, Presence: c.presence, Raft: c.raft, Log: c.log,
 		Generations: identity.OpenGenerations(config.Dir), Syncs: config.Syncs,

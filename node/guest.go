@@ -29,11 +29,14 @@ const guest = "guest"
 func firstUsers(c *config.Config) ([]catalog.User, error) {
 	tags := []string{catalog.AdministratorTag}
 	name, given := c.FirstAdministrator()
-	if !given {
+	if !given && !c.Image.LacksPassword {
 		return []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: tags}}, nil
 	}
 	if id, err := identity.Load(c.DataDir); err == nil && id.Cluster != "" && !id.Founding {
 		return nil, nil
+	}
+	if !given {
+		return nil, errors.New("RABBITMQ_DEFAULT_USER needs a password: set RABBITMQ_DEFAULT_PASS")
 	}
 	hash, err := firstHash(c)
 	return []catalog.User{{Name: name, Hash: hash, Tags: tags}}, err

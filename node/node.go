@@ -75,7 +75,7 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
 	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.chooseDataDir, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.openBucket, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
+		n.chooseDataDir, n.inspectContainer, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.openBucket, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
 		n.openCluster, n.openBroker, n.serveOperators, n.importDefinitions, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
@@ -132,6 +132,9 @@ func (n *Node) Addresses() admin.Addresses {
 		HTTP: portAddress(c.HTTPAddr, p.HTTP), HTTPTLS: portAddress(c.HTTPTLSAddr, p.HTTPTLS), Management: portAddress(c.ManagementAddr, p.Management),
 		Advertised: net.JoinHostPort(c.AdvertisedHost, strconv.Itoa(c.AdvertisedPort)),
 	}
+	if c.Broker.Container != nil { // the answer that operators on the host get
+		a.Advertised = net.JoinHostPort("localhost", strconv.Itoa(c.AdvertisedPort))
+	}
 	if len(p.StreamTLS) > 0 {
 		a.AdvertisedTLS = net.JoinHostPort(c.AdvertisedTLSHost, strconv.Itoa(c.AdvertisedTLSPort))
 	}
@@ -163,9 +166,9 @@ func (n *Node) openCluster(ctx context.Context) error {
 	settings := cluster.Config{
 		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(s.store.List()),
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
-		Users:     users,
-		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
-		Fencer:    fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
+		Users:     users, VHost: n.config.BootstrapVHost,
+		Joins:  cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
+		Fencer: fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupTimeout: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
@@ -253,7 +256,7 @@ func (n *Node) serveClients(ctx context.Context) error {
 	n.log.Info("ready", "node", n.config.NodeName, "stream", a.Stream, "stream_tls", a.StreamTLS, "advertised", a.Advertised,
 		"amqp", a.AMQP, "amqp_tls", a.AMQPTLS, "http", a.HTTP, "management", a.Management, "data", n.config.DataDir)
 	for _, address := range []string{a.Advertised, a.AdvertisedTLS} {
-		if address != "" && !n.config.Dev {
+		if address != "" && !n.config.Dev && n.config.Broker.Container == nil {
 			n.tasks.run(func(ctx context.Context) { checkAdvertised(ctx, address, n.log) })
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -21,18 +23,14 @@ import (
 // imageUser owns the data directory. It is the Containerfile's USER.
 const imageUser = 10001
 
-// writeImage writes an image in the format of `docker save`. The tag's host is localhost, so
-// an engine that lacks the image never pulls a stranger's.
-func (r *release) writeImage(w io.Writer, p platform, binary []byte) error {
-	config, err := imageConfig()
+// writeImage writes a stage of the Containerfile in the format of `docker save`. The tag's host is
+// localhost, so an engine that lacks the image never pulls a stranger's.
+func (r *release) writeImage(w io.Writer, p platform, layer v1.Layer, stage, tagName string) error {
+	config, err := imageConfig(stage)
 	if err != nil {
 		return err
 	}
 	config.Labels["org.opencontainers.image.version"] = r.version
-	layer, err := r.imageLayer(binary)
-	if err != nil {
-		return err
-	}
 	created := v1.Time{Time: r.time}
 	image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: p.os, Architecture: p.arch, Created: created, Config: config, RootFS: v1.RootFS{Type: "layers"}})
 	if err != nil {
@@ -41,7 +39,7 @@ func (r *release) writeImage(w io.Writer, p platform, binary []byte) error {
 	if image, err = mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: created, CreatedBy: "make release"}}); err != nil {
 		return err
 	}
-	tag, err := name.NewTag("localhost/millrace:" + r.version)
+	tag, err := name.NewTag("localhost/millrace:" + tagName)
 	if err != nil {
 		return err
 	}
@@ -64,19 +62,19 @@ func (r *release) imageLayer(binary []byte) (v1.Layer, error) {
 	return tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(archive)), nil })
 }
 
-// imageConfig reads the last stage of the Containerfile, so that both ways to build the image
-// agree. It understands one instruction per line, and one pair per ENV or LABEL.
-func imageConfig() (v1.Config, error) {
+// imageConfig reads the Containerfile from scratch to the end of a stage, so that both ways
+// to build the image agree. It understands one instruction per line, and one pair per ENV or LABEL.
+func imageConfig(stage string) (v1.Config, error) {
 	config := v1.Config{Labels: map[string]string{}, ExposedPorts: map[string]struct{}{}, Volumes: map[string]struct{}{}}
 	text, err := os.ReadFile("Containerfile")
 	if err != nil {
 		return config, err
 	}
-	_, stage, found := strings.Cut(string(text), "\nFROM scratch")
-	if !found {
-		return config, errors.New("the Containerfile has no stage FROM scratch")
+	stages := regexp.MustCompile(`(?s)\nFROM scratch.*? AS ` + stage + `\s.*?\nFROM `).FindString(string(text))
+	if stages == "" {
+		return config, fmt.Errorf("the Containerfile has no stage %s that begins with scratch", stage)
 	}
-	for line := range strings.Lines(stage) {
+	for line := range strings.Lines(stages) {
 		if err := applyInstruction(&config, strings.TrimSpace(line)); err != nil {
 			return config, fmt.Errorf("line %q of the Containerfile: %w", line, err)
 		}
@@ -86,11 +84,13 @@ func imageConfig() (v1.Config, error) {
 
 func applyInstruction(config *v1.Config, line string) (err error) {
 	switch instruction, rest, _ := strings.Cut(line, " "); instruction {
-	case "", "#", "COPY":
+	case "", "#", "COPY", "FROM":
 	case "LABEL":
 		key, value, _ := strings.Cut(rest, "=")
 		config.Labels[key] = value
 	case "ENV":
+		key, _, _ := strings.Cut(rest, "=")
+		config.Env = slices.DeleteFunc(config.Env, func(old string) bool { return strings.HasPrefix(old, key+"=") })
 		config.Env = append(config.Env, rest)
 	case "USER":
 		config.User = rest

@@ -27,7 +27,11 @@ func container(t *testing.T, hostname, tag string) (*machine, v1.Config) {
 		check(t, err)
 		wanted = &parsed
 	}
-	image, err := tarball.ImageFromPath(forHost(t, ".image.tar"), wanted)
+	extension := ".image.tar"
+	if strings.HasSuffix(tag, "-development") {
+		extension = ".development" + extension
+	}
+	image, err := tarball.ImageFromPath(forHost(t, extension), wanted)
 	check(t, err)
 	unpack := exec.Command("tar", "-x", "--numeric-owner", "-C", m.root)
 	unpack.Stdin = mutate.Extract(image)
@@ -63,6 +67,28 @@ func TestImage(t *testing.T) {
 	m.start()
 	m.await(health...)
 	contains(t, m.consume(), "kept")
+}
+
+// The development tag lets guest in from outside. Its data does not, under the other tag.
+func TestImage_development(t *testing.T) {
+	t.Parallel()
+	other, server := container(t, "other", "")
+	m, config := container(t, "0123456789ab", "localhost/millrace:"+server.Labels["org.opencontainers.image.version"]+"-development")
+	introduce([]*machine{m}, "")
+	m.start()
+	eventually(t, "Testcontainers' words", func() bool { return strings.Contains(m.log(), "Server startup complete") })
+	other.run("millrace", "stream", "create", "orders", "--addr", m.ip)
+	other.run("millrace", "consume", "orders", "--addr", m.ip)
+	if _, exposed := config.ExposedPorts["15672/tcp"]; !exposed || !speaksAMQP(m.ip+":5672") {
+		t.Errorf("a port is missing: %+v", config)
+	}
+	stop(m)
+	m.env = other.env
+	m.server = other.server
+	m.start()
+	m.await("millrace", "check", "stream", "orders")
+	said, _ := other.command("millrace", "stream", "list", "--addr", m.ip).CombinedOutput()
+	contains(t, string(said), "loopback")
 }
 
 // speaksAMQP reports whether a server answers the protocol's header with a method frame.

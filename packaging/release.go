@@ -101,10 +101,15 @@ func (r *release) buildFor(p platform) error {
 	if err := r.addArchive(name+".tar.gz", archive); err != nil || p.os != "linux" {
 		return err
 	}
+	layer, err := r.imageLayer(binary)
+	if err != nil {
+		return err
+	}
 	return errors.Join(
 		r.add(name+".deb", func(w io.Writer) error { return r.writePackage(w, "deb", p) }),
 		r.add(name+".rpm", func(w io.Writer) error { return r.writePackage(w, "rpm", p) }),
-		r.add(name+".image.tar", func(w io.Writer) error { return r.writeImage(w, p, binary) }),
+		r.add(name+".image.tar", func(w io.Writer) error { return r.writeImage(w, p, layer, "server", r.version) }),
+		r.add(name+".development.image.tar", func(w io.Writer) error { return r.writeImage(w, p, layer, "development", r.version+"-development") }),
 	)
 }
 

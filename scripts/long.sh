@@ -66,6 +66,7 @@ step clients make clients
 step outside-module env CASES=all go -C integration/goclient test -run '^TestOutsideModule$' -count 1 -v
 step replay-clients integration clients '^TestReplay$' CASES=all CLIENTS="${CLIENTS:-all}"
 step replay-go env CASES=all go -C integration/goclient test -run '^TestReplay$' -count 1 -v
+step containers integration clients '^TestContainer$' CASES=all CLIENTS="${CLIENTS:-all}"
 step one-address integration clients '^TestOneAddress$' CASES=all CLIENTS="${CLIENTS:-all}"
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v

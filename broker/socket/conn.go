@@ -22,6 +22,7 @@ var (
 type Conn struct {
 	Stream      net.Conn // carries the frames: the socket itself, or TLS over it
 	Peer, Local netip.AddrPort
+	Proxied     bool // a load balancer has sent a PROXY header
 
 	raw  net.Conn
 	tls  *tls.Conn // nil on the plain port

@@ -52,6 +52,7 @@ func (c *Conn) ReadProxyHeader(until time.Time) error {
 	if err != nil {
 		return err
 	}
+	c.Proxied = true
 	if client.IsValid() {
 		c.Peer = netip.AddrPortFrom(client.Addr().Unmap(), client.Port())
 	}

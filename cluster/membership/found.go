@@ -156,11 +156,16 @@ func (l *Local) initCatalog(ctx context.Context) error {
 	if err := l.members.raiseVersion(ctx); err != nil {
 		return err
 	}
-	bodies := []catalog.Body{&catalog.CreateVHost{Name: defaultVHost}}
+	vhosts := slices.Compact([]string{defaultVHost, cmp.Or(l.VHost, defaultVHost)})
+	var bodies []catalog.Body
+	for _, vhost := range vhosts {
+		bodies = append(bodies, &catalog.CreateVHost{Name: vhost})
+	}
 	for _, u := range l.Users {
-		bodies = append(bodies,
-			&catalog.PutUser{Name: u.Name, Hash: u.Hash, Tags: u.Tags, New: true},
-			&catalog.SetPermission{VHost: defaultVHost, User: u.Name, Configure: ".*", Write: ".*", Read: ".*"})
+		bodies = append(bodies, &catalog.PutUser{Name: u.Name, Hash: u.Hash, Tags: u.Tags, New: true})
+		for _, vhost := range vhosts {
+			bodies = append(bodies, &catalog.SetPermission{VHost: vhost, User: u.Name, Configure: ".*", Write: ".*", Read: ".*"})
+		}
 	}
 	results, err := l.Raft.ProposeAll(ctx, append(bodies, l.self()))
 	for i, r := range results {

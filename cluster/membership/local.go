@@ -28,8 +28,9 @@ type Config struct {
 	Endpoints catalog.Endpoints
 	Rack      string
 	Version   string
-	// Users are created if this node founds the cluster.
+	// Users, and VHost if it is set, are created if this node founds the cluster.
 	Users []catalog.User
+	VHost string
 	Joins Joins
 	// ReplaceAfter is how long a node must be gone before its vote moves, or 0 for never.
 	ReplaceAfter time.Duration

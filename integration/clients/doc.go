@@ -19,7 +19,7 @@
 //
 // Each language's folder has one program. The programs check nothing; all checks
 // are in features_test.go, so every client meets the same ones. A program connects
-// to localhost at PORT, over TLS if CA_FILE is set. It plays the ROLE on the STREAM
+// to BROKER_HOST or localhost at PORT, over TLS if CA_FILE is set. It plays the ROLE on the STREAM
 // until the test kills it. The Java program logs in with tokens from TOKEN_URL, if that is set.
 //
 // A publisher prints "ready". Each line of its input then starts a round: the line

@@ -80,6 +80,8 @@ type Config struct {
 	AdminUser, AdminPasswordFile string
 	// AdminPassword is that password itself, in place of the file.
 	AdminPassword string
+	// BootstrapVHost is a further virtual host of a new cluster.
+	BootstrapVHost string
 	// DefinitionsFile is imported at every start.
 	DefinitionsFile string
 	// LeadersBalance is "on" or "off".
@@ -106,6 +108,8 @@ type Config struct {
 	DefaultDataDir string
 	// Dev lets guest/guest in on loopback. By default it listens nowhere else.
 	Dev bool
+	// Image is zero outside the container image.
+	Image Image
 }
 
 // Bucket holds the settings of the continuous backup and tiered storage. It is off without a URL.

@@ -32,6 +32,7 @@ func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSe
 	if err != nil {
 		return nil, err
 	}
+	defaults.Image = l.readImage(environ)
 	c, err := l.over(defaults)
 	if err != nil {
 		return nil, err

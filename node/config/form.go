@@ -230,6 +230,12 @@ func checkUser(name string, bad complain) {
 	}
 }
 
+func checkVHost(name string, bad complain) {
+	if !printable(name) {
+		bad("%q must be at most 255 bytes of UTF-8 without control characters", name)
+	}
+}
+
 func printable(name string) bool {
 	return len(name) <= 255 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }

@@ -22,6 +22,7 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 	if err != nil {
 		return Config{}, err
 	}
+	defaults.Image = l.readImage(environ)
 	c, err := l.over(defaults)
 	if err != nil {
 		return Config{}, err
@@ -41,7 +42,7 @@ type given struct {
 type source map[string]given
 
 // layers are the sources; an earlier one beats the later ones.
-type layers [4]source
+type layers [5]source
 
 // The order of the layers.
 const (
@@ -49,6 +50,7 @@ const (
 	byVariables
 	byFile
 	byPackage
+	byRabbitMQ
 )
 
 func read(path string, environ []string, flags *pflag.FlagSet) (layers, error) {

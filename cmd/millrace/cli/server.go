@@ -89,6 +89,9 @@ func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(
 		return startProblem(err, c)
 	}
 	ready(readyLine(n, c, time.Since(begin)))
+	if c.Image.Development {
+		ready("Server startup complete") // Testcontainers waits for these words of RabbitMQ
+	}
 	service.Ready()
 	select {
 	case <-ctx.Done():

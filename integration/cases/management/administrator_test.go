@@ -69,3 +69,19 @@ func TestLogins_adviceOnGuest(t *testing.T) {
 		t.Errorf("the advice stays:\n%s", said)
 	}
 }
+
+// In the image, RabbitMQ's variable for the user needs a password, but only for a new cluster.
+func TestFirstAdministrator_ofRabbitMQWithoutPassword(t *testing.T) {
+	t.Setenv("RABBITMQ_DEFAULT_USER", "app")
+	n := harness.Start(t)
+	n.Stop()
+	n.AddArgs("MILLRACE_IMAGE=server")
+	n.Restart()
+	n.Stop()
+	n.DataDir = t.TempDir()
+	for range 2 {
+		if n.TryRestart() == nil || !strings.Contains(n.LogSinceStart(), "set RABBITMQ_DEFAULT_PASS") {
+			t.Fatal("the first start is not refused")
+		}
+	}
+}

@@ -19,6 +19,7 @@ public class Program {
 
   public static void main(String[] args) throws Exception {
     var factory = new ConnectionFactory();
+    factory.setHost(System.getenv().getOrDefault("BROKER_HOST", "localhost"));
     factory.setPort(Integer.parseInt(System.getenv("PORT")));
     channel = factory.newConnection().createChannel();
     channel.queueDeclare(STREAM, true, false, false, Map.of("x-queue-type", "stream", "x-max-age", "7D"));

@@ -2,10 +2,10 @@
 import { createInterface } from "node:readline";
 import amqp from "amqplib";
 
-const { ROLE, PORT, STREAM, OFFSET } = process.env;
+const { ROLE, BROKER_HOST = "localhost", PORT, STREAM, OFFSET } = process.env;
 const round = 100;
 
-const connection = await amqp.connect(`amqp://localhost:${PORT}`);
+const connection = await amqp.connect(`amqp://${BROKER_HOST}:${PORT}`);
 const channel = await connection.createConfirmChannel();
 await channel.assertQueue(STREAM, { durable: true, arguments: { "x-queue-type": "stream", "x-max-age": "7D" } });
 await channel.assertExchange("events", "topic");

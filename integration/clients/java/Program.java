@@ -21,7 +21,7 @@ public class Program {
 
   static Environment connect() throws Exception {
     // For guest at "localhost", the client would ignore the addresses of the other nodes.
-    String address = "guest:guest@127.0.0.1:" + System.getenv("PORT");
+    String address = "guest:guest@" + System.getenv().getOrDefault("BROKER_HOST", "127.0.0.1") + ":" + System.getenv("PORT");
     String tokens = System.getenv("TOKEN_URL");
     if (tokens != null) {
       return Environment.builder().host("127.0.0.1").port(Integer.parseInt(System.getenv("PORT"))).oauth2()

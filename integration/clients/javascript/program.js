@@ -5,7 +5,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import rabbit from "rabbitmq-stream-js-client"
 
-const { ROLE, PORT, CA_FILE, FILTER, STREAM: stream } = process.env
+const { ROLE, BROKER_HOST = "localhost", PORT, CA_FILE, FILTER, STREAM: stream } = process.env
 const { Offset } = rabbit
 const GZIP = 1
 const NO_OFFSET = "code 19"
@@ -13,7 +13,7 @@ const NO_OFFSET = "code 19"
 function connect(listeners) {
   const ssl = CA_FILE && { ca: readFileSync(CA_FILE, "utf8"), rejectUnauthorized: true }
   const login = { username: "guest", password: "guest", vhost: "/" }
-  return rabbit.connect({ hostname: "localhost", port: Number(PORT), ...login, ssl, listeners })
+  return rabbit.connect({ hostname: BROKER_HOST, port: Number(PORT), ...login, ssl, listeners })
 }
 
 async function* rounds() {

@@ -10,7 +10,7 @@ import pika
 ROLE, STREAM = os.environ["ROLE"], os.environ["STREAM"]
 ROUND = 100
 
-connection = pika.BlockingConnection(pika.ConnectionParameters("localhost", int(os.environ["PORT"])))
+connection = pika.BlockingConnection(pika.ConnectionParameters(os.environ.get("BROKER_HOST", "localhost"), int(os.environ["PORT"])))
 channel = connection.channel()
 channel.queue_declare(STREAM, durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
 channel.exchange_declare("events", "topic", durable=True)

@@ -9,7 +9,7 @@ import rstream
 from rstream.recovery import BackOffRecoveryStrategy
 
 STREAM = os.environ["STREAM"]
-BROKER = dict(host="localhost", port=int(os.environ["PORT"]), username="guest", password="guest")
+BROKER = dict(host=os.environ.get("BROKER_HOST", "localhost"), port=int(os.environ["PORT"]), username="guest", password="guest")
 if "CA_FILE" in os.environ:
     BROKER["ssl_context"] = ssl.create_default_context(cafile=os.environ["CA_FILE"])
 

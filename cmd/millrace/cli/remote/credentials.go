@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/broker/admission/tokens"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/node/config"
 )
 
 // credentials are the login flags. No flag takes the password itself, because other users of the
@@ -23,7 +24,7 @@ type credentials struct {
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
-	administrator, _ := firstAdministrator(t)
+	administrator, _, _ := firstAdministrator(t)
 	// The profile that this flag names is applied before the command runs.
 	flags.String("profile", t.Getenv("MILLRACE_PROFILE"), "saved addresses and login to use, or none (MILLRACE_PROFILE; see millrace profile)")
 	flags.StringVar(&c.User, "user", cmp.Or(t.Getenv("MILLRACE_USER"), administrator, "guest"), "user to log in as (MILLRACE_USER)")
@@ -31,25 +32,31 @@ func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 		"file that holds the password or an OAuth 2 token (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
 }
 
-// firstPasswordVariable holds the first administrator's password, if no file does.
-const firstPasswordVariable = "MILLRACE_BOOTSTRAP__ADMIN_PASSWORD"
-
 // firstAdministrator returns the login that a node's own variables name, if it has a password or
 // an existing file. Commands in the node's container have these variables too.
-func firstAdministrator(t *terminal.Terminal) (user, passwordFile string) {
+func firstAdministrator(t *terminal.Terminal) (user, password, passwordFile string) {
+	user = t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_USER")
+	password = t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_PASSWORD")
 	passwordFile = t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE")
-	if t.Getenv(firstPasswordVariable) != "" {
+	if t.Getenv(config.ImageVariable) != "" {
+		user = cmp.Or(user, t.Getenv("RABBITMQ_DEFAULT_USER"))
+		if password+passwordFile == "" {
+			user = cmp.Or(user, "guest")
+			password = t.Getenv("RABBITMQ_DEFAULT_PASS")
+		}
+	}
+	if password != "" {
 		passwordFile = ""
 	} else if _, err := os.Stat(passwordFile); err != nil {
-		return "", ""
+		return "", "", ""
 	}
-	return cmp.Or(t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_USER"), "admin"), passwordFile
+	return cmp.Or(user, "admin"), password, passwordFile
 }
 
 func (c *credentials) Password(t *terminal.Terminal) (string, error) {
-	if user, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
+	if user, password, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
 		if c.passwordFile = file; file == "" && user != "" {
-			return t.Getenv(firstPasswordVariable), nil
+			return password, nil
 		}
 	}
 	if c.passwordFile == "" {

@@ -18,7 +18,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 #[tokio::main]
 async fn main() -> Result {
-    let mut builder = Environment::builder().host("localhost").port(env::var("PORT")?.parse()?);
+    let host = env::var("BROKER_HOST").unwrap_or("localhost".into());
+    let mut builder = Environment::builder().host(&host).port(env::var("PORT")?.parse()?);
     if let Ok(file) = env::var("CA_FILE") {
         builder = builder.tls(TlsConfiguration::builder().enable(true).add_root_certificates(file).build()?);
     }
