@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -65,7 +66,8 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 // logOthers logs the arguments of a new stream that have no effect. It returns the create's err.
 func (c *Cluster) logOthers(err error, vhost, name string, a catalog.Arguments) error {
 	if err == nil && a.Others != "" {
-		c.log.Warn("a new stream has arguments that have no effect", "stream", name, "vhost", vhost, "arguments", a.Others)
+		asTyped := strings.ReplaceAll(a.Others, `"x-x-`, `"x-`) // see OthersIn
+		c.log.Warn("a new stream has arguments that have no effect", "stream", name, "vhost", vhost, "arguments", asTyped)
 	}
 	return err
 }

@@ -2,12 +2,15 @@ package usertext
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -66,8 +69,12 @@ func DecodeJSON(raw []byte, into any, strict bool) error {
 	return nil
 }
 
-// ExplainJSON adds the likely cause to a syntax error in text. It returns other errors unchanged.
+// ExplainJSON adds the likely cause to a syntax error in text, and describes a value of the wrong type
+// without Go's names. It returns other errors unchanged.
 func ExplainJSON(text []byte, err error) error {
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return explainType(wrong)
+	}
 	syntax, ok := errors.AsType[*json.SyntaxError](err)
 	if !ok {
 		return err
@@ -97,4 +104,26 @@ func ExplainJSON(text []byte, err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %s", err, cause)
+}
+
+func explainType(wrong *json.UnmarshalTypeError) error {
+	names := map[string]string{"string": "a text", "number": "a number", "bool": "true or false", "array": "a list", "object": "an object"}
+	want := "of another type"
+	switch zero := reflect.Zero(wrong.Type); {
+	case zero.CanInt():
+		want = fmt.Sprintf("a whole number of up to %d bits, without a decimal point", wrong.Type.Bits())
+	case zero.CanUint():
+		want = fmt.Sprintf("a whole number of up to %d bits, without a sign or a decimal point", wrong.Type.Bits())
+	case zero.CanFloat():
+		want = names["number"]
+	case zero.Kind() == reflect.Slice:
+		want = names["array"]
+	case zero.Kind() == reflect.Map, zero.Kind() == reflect.Struct:
+		want = names["object"]
+	case zero.Kind() == reflect.String, zero.Kind() == reflect.Bool:
+		want = names[zero.Kind().String()]
+	}
+	// The path also has the Go names of embedded structs.
+	path := slices.DeleteFunc(strings.Split(wrong.Field, "."), func(name string) bool { return name != strings.ToLower(name) })
+	return fmt.Errorf("%s is %s, but must be %s", cmp.Or(strings.Join(path, "."), "it"), cmp.Or(names[wrong.Value], "the "+wrong.Value), want)
 }

@@ -2,18 +2,24 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 )
 
+// usualInDev are the settings that the help of `millrace dev` lists.
+var usualInDev = []string{
+	"data.dir", "stream.addr", "amqp.addr", "http.addr", "management.addr", "advertised.host", "advertised.port", "definitions.file", "bucket.url", "log.level",
+}
+
 // AddFlags declares a flag for every setting, except for passwords. With the defaults of Dev, the
 // help lists only the common ones.
 func AddFlags(flags *pflag.FlagSet, defaults Config) {
 	for _, s := range defaults.settings() {
 		if !s.secret {
-			flags.VarPF(s.newFlag(), s.flag(), "", s.help()).Hidden = defaults.Dev && s.scope == serverOnly
+			flags.VarPF(s.newFlag(), s.flag(), "", s.help()).Hidden = defaults.Dev && !slices.Contains(usualInDev, s.key)
 		}
 	}
 }

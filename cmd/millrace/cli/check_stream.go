@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -16,14 +17,16 @@ func checkStream(t *terminal.Terminal) *cobra.Command {
 		`Critical: there is no such stream, it has no leader that answers, it is being restored, a
 replica has stopped, or publishers are stopped since disks are low. Warning: a replica is
 missing, is not in sync or has damaged segments, or the disk of its node is nearly full. A
-replica is in sync if it would soon confirm what is published now.`,
+replica is in sync if it would soon confirm what is published now. A super stream gets
+the result of its worst partition.`,
 		"millrace check stream orders", "", 1, inVHost,
 		func(p *checkFlags, cmd *cobra.Command, args []string, f *checkResult) error {
 			path := remote.StreamPath(p.vhost, args[0])
 			var s admin.Stream
 			var replicas []admin.Replica
 			if err := p.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
-				if terminal.Explain(err).Code == terminal.NotFound {
+				err = p.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return p.judgeSuper(cmd.Context(), f, super) })
+				if isMissing(err) {
 					f.Level = checkCritical
 				}
 				return err
@@ -36,8 +39,33 @@ replica is in sync if it would soon confirm what is published now.`,
 		})
 }
 
-func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
-	counting := 0
+// judgeSuper checks each partition, and adds up the measurements.
+func (q *vhostCall) judgeSuper(ctx context.Context, f *checkResult, super *admin.SuperStream) error {
+	partitions, inSync := partitionsOf(super), 0
+	if len(partitions) == 0 {
+		f.because(checkCritical, "it has no partitions")
+	}
+	for _, p := range partitions {
+		var replicas []admin.Replica
+		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/replicas", nil, &replicas); err != nil {
+			return err
+		}
+		var part checkResult
+		inSync += judgeStream(&part, &p, replicas)
+		for _, reason := range part.Reasons {
+			f.because(part.Level, "%s: %s", p.Name, reason)
+		}
+		for i, sum := range f.Measurements {
+			part.Measurements[i].Value += sum.Value
+		}
+		f.Measurements = part.Measurements
+	}
+	f.Summary = fmt.Sprintf("%s led, %s in sync", output.Plural(len(partitions), "partition"), output.Plural(inSync, "replica"))
+	return nil
+}
+
+// judgeStream returns the number of replicas that are in sync.
+func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) (counting int) {
 	for _, r := range replicas {
 		switch {
 		case r.State == "stopped":
@@ -82,4 +110,5 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 	f.measurement("user_bytes", float64(s.UserBytes()))
 	f.measurement("replicas", float64(len(replicas)))
 	f.measurement("replicas_in_sync", float64(counting))
+	return counting
 }

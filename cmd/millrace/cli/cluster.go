@@ -54,7 +54,7 @@ func noMemberAnyMore(node string) *terminal.Problem {
 func clusterInfo(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "info", Short: "show the cluster at a glance", Args: command.Arguments(0, 0),
+		Use: "info", Aliases: []string{"status"}, Short: "show the cluster at a glance", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cluster info", "", "millrace cluster info -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)

@@ -76,11 +76,16 @@ func placeholder(cmd *cobra.Command, i int) string {
 	return strings.TrimSuffix(words[i], "…")
 }
 
+// forAllPartitions are the commands for streams that also take a super stream.
+var forAllPartitions = []string{"stream describe", "stream retention", "stream trim", "stream export", "check stream", "replica list"}
+
 // argumentLister returns nil for an argument that can be anything, such as a new name.
 func argumentLister(cmd *cobra.Command, word string) lister {
 	group := strings.Fields(cmd.CommandPath())[1]
 	choices := strings.Split(word, "|")
 	switch {
+	case (word == "NAME" || word == "STREAM") && slices.Contains(forAllPartitions, group+" "+cmd.Name()):
+		return readableNames
 	case word == "NAME":
 		return nameLister(group, cmd.Name())
 	case word == "STREAM" && slices.Contains([]string{"publish", "consume", "tracking", "consumer"}, group):
@@ -124,7 +129,7 @@ func flagLister(cmd *cobra.Command, name string) lister {
 	case "output", "format", "leader-locator": // their help is the list
 		return fixed(strings.Split(strings.ReplaceAll(cmd.Flags().Lookup(name).Usage, " or ", ", "), ", ")...)
 	case "stream":
-		if cmd.Flags().Lookup("addr") == nil || cmd.Name() == "create" { // an address, or a stream of a mirror's source
+		if usesStreamPort(cmd.Flags()) || cmd.Name() == "create" { // an address, or a stream of a mirror's source
 			return nil
 		}
 		return readableNames

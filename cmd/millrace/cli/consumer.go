@@ -37,15 +37,19 @@ SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
 	}
 	c.addFlags(cmd, t)
-	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
+	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		selected, err := c.streamFilter(cmd.Context(), stream)
+		if err != nil {
+			return err
+		}
 		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
 			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
-			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
+			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				return nil
 			}

@@ -25,7 +25,7 @@ func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	q.vhostCall.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&q.group, "group", "", "only groups of this name")
-	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream")
+	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream or super stream")
 }
 
 func (q *groupQuery) ask(ctx context.Context, cmd *cobra.Command) (groups []admin.Group, err error) {
@@ -33,12 +33,14 @@ func (q *groupQuery) ask(ctx context.Context, cmd *cobra.Command) (groups []admi
 	if cmd.Flags().Changed("vhost") {
 		with.Set("vhost", q.vhost)
 	}
-	if q.stream != "" {
-		with.Set("stream", q.stream)
+	selected, err := q.streamFilter(ctx, q.stream)
+	if err != nil {
+		return nil, err
 	}
 	if err := q.Call(ctx, "GET", "/api/v1/groups?"+with.Encode(), nil, &groups); err != nil {
 		return nil, err
 	}
+	groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return !selected(g.VHost, g.Stream) })
 	return slices.DeleteFunc(groups, func(g admin.Group) bool { return q.group != "" && g.Name != q.group }), nil
 }
 
@@ -94,9 +96,26 @@ changes.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var g admin.Group
 		if err := q.Call(cmd.Context(), "POST", remote.StreamPath(q.vhost, args[0])+"/groups/activate", admin.ActivateGroup{Group: args[1]}, &g); err != nil {
-			return err
+			return q.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return q.activateSuper(cmd.Context(), super, args[1]) })
 		}
 		return q.printGroups([]admin.Group{g})
 	}
 	return cmd
+}
+
+func (q *vhostCall) activateSuper(ctx context.Context, super *admin.SuperStream, name string) error {
+	var groups []admin.Group
+	for _, p := range partitionsOf(super) {
+		var g admin.Group
+		switch err := q.Call(ctx, "POST", remote.StreamPath(p.VHost, p.Name)+"/groups/activate", admin.ActivateGroup{Group: name}, &g); {
+		case err == nil:
+			groups = append(groups, g)
+		case !isMissing(err):
+			return q.stoppedAt(p.Name, len(groups), err)
+		}
+	}
+	if len(groups) == 0 {
+		return terminal.Fail(terminal.NotFound, "no partition of %q has a group %q", super.Name, name).Suggest("millrace consumer groups")
+	}
+	return q.printGroups(groups)
 }

@@ -17,7 +17,7 @@ import (
 // eventsCommand returns "millrace events".
 func eventsCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "events [NAME]", Short: "list who changed what", Args: command.Arguments(0, 1),
+		Use: "events [NAME]", Aliases: []string{"audit"}, Short: "list who changed what", Args: command.Arguments(0, 1),
 		Long: `Lists the changes that users have made, oldest first. NAME is that of a stream, exchange,
 policy, user or node. PORT says how the user was connected: stream, amqp, http or management.
 It is file for a password that was reset through the data directory.`,

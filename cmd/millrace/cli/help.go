@@ -17,13 +17,25 @@ const helpTemplate = `{{with .Example}}{{.}}
 {{end}}{{with (or .Long .Short)}}{{.}}
 
 {{end}}usage: {{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}
-{{if .HasAvailableSubCommands}}{{range .Commands}}{{if .IsAvailableCommand}}
+{{if .Groups}}{{range $group := .Groups}}
+{{.Title}}{{range $.Commands}}{{if eq .GroupID $group.ID}}
+  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
+{{end}}{{else if .HasAvailableSubCommands}}{{range .Commands}}{{if .IsAvailableCommand}}
   {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
 {{end}}{{if .HasAvailableLocalFlags}}
 {{flagHelp .LocalFlags | trimTrailingWhitespaces}}
 {{end}}`
 
 func init() { cobra.AddTemplateFunc("flagHelp", flagHelp) }
+
+// addSection adds commands that the help lists under one title.
+func addSection(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
+}
 
 // flagHelp explains a command's own flags, and only names those for connecting.
 func flagHelp(flags *pflag.FlagSet) string {
@@ -47,11 +59,12 @@ func isConnecting(flags *pflag.FlagSet, name string) bool {
 	switch name {
 	case "profile", "addr", "user", "password-file", "tls", "ca", "cert", "key", "insecure":
 		return flags.Lookup("profile") != nil
-	case "stream": // beside --addr, it takes a stream's name
-		return flags.Lookup("profile") != nil && flags.Lookup("addr") == nil
 	}
 	return false
 }
+
+// usesStreamPort tells the commands of the stream protocol from those of the HTTP API.
+func usesStreamPort(flags *pflag.FlagSet) bool { return flags.Lookup("tls") != nil }
 
 // connectingTopic returns the page "millrace help connecting".
 func connectingTopic(t *terminal.Terminal) *cobra.Command {
@@ -62,9 +75,14 @@ func connectingTopic(t *terminal.Terminal) *cobra.Command {
 	api.Lookup("timeout").Hidden, api.Lookup("vhost").Hidden = true, true // each command explains its own
 	topic := &cobra.Command{
 		Use: "connecting", Short: "the flags for reaching a node and logging in",
-		Long: `publish, consume and bench connect to the stream port, with --stream and --tls. The other
-commands call the HTTP API, with --addr. A flag beats the environment, which beats the
-profile. millrace profile add saves these flags under a name.
+		Long: `Every command takes the node as --addr: a host, or the URL of its HTTP API.
+
+publish, consume and bench connect to the stream port, and have --tls. For them, HOST:PORT is
+that port, and the default comes from MILLRACE_STREAM. With a URL they ask the node for the
+port, which needs the tag monitoring. They also accept --stream in place of --addr.
+
+A flag beats the environment, which beats the profile. millrace profile add saves these flags
+under a name.
 
 ` + api.FlagUsages(),
 	}

@@ -162,7 +162,9 @@ func (l *lookup) api() *vhostCall {
 	api, flags := new(vhostCall), pflag.NewFlagSet("", pflag.ContinueOnError)
 	api.AddFlags(flags, l.t)
 	own.Visit(func(f *pflag.Flag) {
-		_ = flags.Set(f.Name, f.Value.String()) // the API lacks the command's other flags
+		if f.Name != "addr" || !usesStreamPort(own) {
+			_ = flags.Set(f.Name, f.Value.String()) // the API lacks the command's other flags
+		}
 	})
 	if applyProfile(l.t, flags) != nil {
 		return nil
@@ -171,7 +173,7 @@ func (l *lookup) api() *vhostCall {
 	if file, err := os.Stat(flags.Lookup("password-file").Value.String()); err == nil && !file.Mode().IsRegular() {
 		return nil
 	}
-	if stream := own.Lookup("stream"); isConnecting(own, "stream") {
+	if stream := own.Lookup("stream"); usesStreamPort(own) {
 		typed := stream.Changed && stream.Annotations[fromProfile] == nil
 		byVariable := l.t.Getenv("MILLRACE_STREAM") != ""
 		if typed || byVariable && l.t.Getenv("MILLRACE_ADDR") == "" {

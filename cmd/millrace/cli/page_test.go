@@ -17,7 +17,7 @@ import (
 var rewrite = flag.Bool("rewrite", false, "write the page of commands anew")
 
 // sharedFlags are explained once. Most commands connect to a node and have them.
-var sharedFlags = []string{"profile", "addr", "stream", "user", "password-file", "vhost", "timeout", "output", "sort", "watch", "tls", "ca", "cert", "key", "insecure"}
+var sharedFlags = []string{"profile", "addr", "user", "password-file", "vhost", "timeout", "output", "sort", "watch", "tls", "ca", "cert", "key", "insecure"}
 
 // TestPage keeps docs/commands.md equal to the commands; make docs writes it.
 func TestPage(t *testing.T) {

@@ -55,7 +55,7 @@ func (p *profile) apply(t *terminal.Terminal, name string, flags *pflag.FlagSet)
 	}
 	// A command of the HTTP API may have --stream too, but it then takes a stream's name.
 	address := "addr"
-	if flags.Lookup(address) != nil {
+	if !usesStreamPort(flags) {
 		values[address] = p.Addr
 	} else {
 		address = "stream"

@@ -30,12 +30,16 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 		Example: command.Examples("millrace publisher list", "", "millrace publisher list --stream orders -o json", "for scripts"),
 	}
 	c.addFlags(cmd, t)
-	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
+	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		selected, err := c.streamFilter(cmd.Context(), stream)
+		if err != nil {
+			return err
+		}
 		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
 			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")))
 		return printClients(cmd, &c, "publishers", out, func(p admin.Publisher) []any {
-			if c.excludes(cmd, p.VHost) || stream != "" && p.Stream != stream {
+			if c.excludes(cmd, p.VHost) || !selected(p.VHost, p.Stream) {
 				return nil
 			}
 			return []any{cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
@@ -27,35 +29,63 @@ func replicaList(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
-		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be
+		Long: `Shows where a stream's replicas are, and how far each one is. A VOTER can be
 part of the majority that confirms messages and elects leaders. The others are being filled
-or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figure.`,
+or removed. A "-" stands for an unknown figure. A super stream is listed by partition.`,
 		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "only the node names"),
 	}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list []admin.Replica
 		if err := q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
-			return err
+			return q.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return q.listSuperReplicas(cmd.Context(), super) })
 		}
 		return q.printReplicas(list)
 	}
 	return cmd
 }
 
+func (q *vhostCall) listSuperReplicas(ctx context.Context, super *admin.SuperStream) error {
+	type partitionReplica struct {
+		Stream string `json:"stream"`
+		admin.Replica
+	}
+	out := output.NewListing(append([]output.Column{output.Left("PARTITION")}, replicaColumns...)...)
+	for _, p := range partitionsOf(super) {
+		var list []admin.Replica
+		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/replicas", nil, &list); err != nil {
+			return err
+		}
+		for _, r := range list {
+			out.Add(partitionReplica{p.Name, r}, append([]any{p.Name}, replicaCells(&r)...)...)
+		}
+	}
+	return q.print(out)
+}
+
 func (l *apiCall) printReplicas(list []admin.Replica) error {
-	out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
-		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"))
+	out := output.NewListing(replicaColumns...)
 	for _, r := range list {
-		counts := "no"
-		if r.Voter {
-			counts = "yes"
-		}
-		state := r.State
-		if r.DiskAlarm {
-			state += ", disk alarm"
-		}
-		out.Add(r, r.Node, state, counts, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell), output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell))
+		out.Add(r, replicaCells(&r)...)
 	}
 	return l.print(out)
+}
+
+var replicaColumns = []output.Column{
+	output.Left("NODE"), output.Left("STATE"), output.Left("VOTER").Formerly("COUNTS"), output.Right("NEXT OFFSET"),
+	output.Wide(output.Right("COMMITTED CHUNK").Formerly("COMMITTED").Named("committed_lsn")), output.Right("CHUNKS BEHIND").Formerly("BEHIND").Named("behind_chunks"),
+	output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"),
+}
+
+func replicaCells(r *admin.Replica) []any {
+	voter := "no"
+	if r.Voter {
+		voter = "yes"
+	}
+	state := r.State
+	if r.DiskAlarm {
+		state += ", disk alarm"
+	}
+	return []any{r.Node, state, voter, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell),
+		output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell)}
 }

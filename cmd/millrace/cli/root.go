@@ -31,6 +31,7 @@ func Main(args []string) int {
 	root := newRoot(t)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
+	err = explainSuperStream(t, cmd, err)
 	suggestNames(t, cmd, err)
 	return terminal.Report(t.Err, err)
 }
@@ -66,14 +67,14 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddCommand(
-		devCommand(t), serverCommand(t),
-		streamCommand(t), superCommand(t), exchangeCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
-		publisherCommand(t), connectionCommand(t),
-		messages.BenchCommand(t), versionCommand(t),
-		statusCommand(t), eventsCommand(t), diagnoseCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
-		mirrorCommand(t), bucketCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), exportCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
-	)
+	addSection(root, "Start", devCommand(t), serverCommand(t), statusCommand(t))
+	addSection(root, "Messages", messages.PublishCommand(t), messages.ConsumeCommand(t), publisherCommand(t))
+	addSection(root, "Streams", streamCommand(t), superCommand(t), exchangeCommand(t), policyCommand(t))
+	addSection(root, "Consumers", consumerCommand(t), trackingCommand(t))
+	addSection(root, "Cluster", clusterCommand(t), nodeCommand(t), replicaCommand(t), connectionCommand(t), checkCommand(t), configCommand(t))
+	addSection(root, "Access", userCommand(t), permissionCommand(t), vhostCommand(t), certCommand(t), eventsCommand(t))
+	addSection(root, "Data protection", backups.BackupCommand(t), backups.RestoreCommand(t), bucketCommand(t), mirrorCommand(t), importCommand(t), exportCommand(t))
+	addSection(root, "Tools", messages.BenchCommand(t), segmentCommand(t), diagnoseCommand(t), profileCommand(t), generateCommand(t), versionCommand(t))
 	root.AddCommand(connectingTopic(t))
 	addWatch(t, root)
 	addCompletion(t, root)

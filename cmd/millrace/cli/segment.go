@@ -113,7 +113,7 @@ func segmentList(t *terminal.Terminal) *cobra.Command {
 // and DROPPED is what it has freed since the log was opened.
 func segmentListing(list []admin.Segment) *output.Listing {
 	out := output.NewListing(output.Left("SEGMENT"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
-		output.Right("USER").Named("user_bytes"), output.Right("TRAILERS").Named("trailer_bytes"), output.Right("DELTAS").Named("delta_bytes"),
+		sizeColumn, output.Right("TRAILERS").Named("trailer_bytes"), output.Right("DELTAS").Named("delta_bytes"),
 		output.Right("SNAPSHOTS").Named("snapshot_bytes"), output.Right("FILTERS").Named("filter_bytes"), output.Right("INDEX").Named("index_bytes"),
 		output.Right("DISK").Named("disk_bytes"), output.Right("DROPPABLE").Named("droppable_bytes"), output.Right("DROPPED").Named("dropped_bytes"),
 		output.Left("STATE"), output.Wide(output.Right("CHUNKS")), output.Wide(output.Right("OFFSETS").Named("tracking_bytes")),

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -66,13 +67,17 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
+// sizeColumn holds the bytes of messages, which max-bytes limits.
+var sizeColumn = output.Right("SIZE").Formerly("USER").Named("user_bytes")
+
 func streamList(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
 		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
 that is unknown because nodes are down. REPLICAS shows how many a stream has, and how many
-it wants if that differs.`,
+it wants if that differs. SIZE counts the bytes of messages, and TRACKING those of stored
+offsets and sequences.`,
 		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
@@ -80,8 +85,8 @@ it wants if that differs.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		path := q.withVHost(cmd, "/api/v1/streams")
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
-			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
-			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
+			sizeColumn, output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
+			output.Wide(output.Right("OF SIZE").Formerly("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF LIMIT").Formerly("OF BOUND").Named("of_bound_ratio")),
 			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
 			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
 			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
@@ -129,7 +134,7 @@ func ledBy(s *admin.Stream) output.Cell {
 func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	var q replicaCall
 	cmd := &cobra.Command{
-		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
+		Use: "describe NAME", Aliases: []string{"info"}, Short: "show one stream or super stream", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders -o wide", "with the details of tracking, and the segments",
 			"millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
 	}
@@ -137,7 +142,10 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
 		if err := q.Call(cmd.Context(), "GET", q.withNode(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
-			return err
+			if q.node != "" { // each partition has its own nodes
+				return err
+			}
+			return q.orSuper(cmd.Context(), args[0], err, func(*admin.SuperStream) error { return q.describeSuper(cmd.Context(), args[0]) })
 		}
 		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
 			if err := describe(w, s, q.format == "wide"); err != nil || q.format != "wide" {
@@ -172,7 +180,7 @@ func describe(w io.Writer, s admin.Stream, wide bool) error {
 		arguments += " (" + text + ")"
 	}
 	if len(s.OtherArguments) > 0 {
-		arguments += "   without effect: " + valuesText(s.OtherArguments)
+		arguments += "   without effect: " + unusedText(s.OtherArguments)
 	}
 	if s.StatsOf == "" {
 		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
@@ -186,7 +194,7 @@ Replicas     %s   leader %s   epoch %d
 	_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
 Messages     %s   offsets %s up to %s%s
-Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
+Disk         %s in %s   messages %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
 %s
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
@@ -196,6 +204,16 @@ Replicas     %s   leader %s   epoch %d   reported by %s
 		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.StatsOf)
 	return err
+}
+
+// unusedText shows the arguments without effect as a client has typed them. The catalog keeps the
+// stream protocol's x-max-age as x-x-max-age, because an export must not turn it into a limit.
+func unusedText(arguments map[string]json.RawMessage) string {
+	text := " " + valuesText(arguments)
+	if typed := strings.ReplaceAll(text, " x-x-", " x-"); typed != text {
+		text = typed + ` (the stream protocol takes its arguments without "x-")`
+	}
+	return text[1:]
 }
 
 // historyText describes the messages that only the bucket has. It is empty if the disk has all messages.

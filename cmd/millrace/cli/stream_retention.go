@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -31,6 +30,7 @@ func streamRetention(t *terminal.Terminal) *cobra.Command {
 		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
 		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
 first. A new unit begins whenever a segment is full, and after a quarter of each limit.
+In a super stream, the limits apply to each partition.
 
 max-bytes never takes the newest unit with messages, so the stream may be larger than that.
 A unit of more than half the limit stays until the newer ones alone reach the limit.
@@ -74,46 +74,68 @@ are. If just two nodes run then and their clocks disagree, nothing goes by age.`
 		case run && len(set) > 0:
 			return terminal.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
 		}
-		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
-		if len(set) > 0 && !dry && !yes && t.InTTY {
-			if err := confirmLimits(cmd.Context(), &q, args[0], limits); err != nil {
-				return err
-			}
-		}
-		var r admin.Retention
-		switch {
-		case run:
-			err = q.Call(cmd.Context(), "POST", path+"/run", nil, &r)
-		case len(set) > 0 && !dry:
-			err = q.Call(cmd.Context(), "PUT", path, limits, &r)
-		default:
-			err = q.Call(cmd.Context(), "GET", path+limitQuery(limits), nil, &r)
-		}
-		if err != nil {
-			return err
-		}
-		return showRetention(t.Out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
+		c := retentionCall{vhostCall: &q, limits: limits, mode: retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry}}
+		c.asks = c.mode.set && !yes && t.InTTY
+		ctx, name := cmd.Context(), args[0]
+		return q.orSuper(ctx, name, c.onStream(ctx, name), func(super *admin.SuperStream) error { return c.onSuper(ctx, super) })
 	}
 	return cmd
 }
 
-// confirmLimits asks the user unless a dry run shows that the limits delete nothing.
-func confirmLimits(ctx context.Context, q *vhostCall, name string, limits map[string]string) error {
-	var r admin.Retention
-	err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name)+"/retention"+limitQuery(limits), nil, &r)
-	var refusal *terminal.Problem
-	var effect string
-	switch {
-	case errors.As(err, &refusal) && refusal.Code == terminal.Unreachable: // the change itself needs no leader
-		effect = "its leader can't tell what they delete"
-	case err != nil:
-		return err
-	case r.Goes.Messages == 0 && reservation(&r) == "":
-		return nil
+// A retentionCall is one run of stream retention.
+type retentionCall struct {
+	*vhostCall
+	limits map[string]string
+	mode   retentionMode
+	asks   bool // the user must confirm limits that delete messages
+}
+
+func (c *retentionCall) send(ctx context.Context, stream string, mode retentionMode) (r admin.Retention, err error) {
+	switch path := remote.StreamPath(c.vhost, stream) + "/retention"; {
+	case mode.run:
+		err = c.Call(ctx, "POST", path+"/run", nil, &r)
+	case mode.set:
+		err = c.Call(ctx, "PUT", path, c.limits, &r)
 	default:
-		effect = outcome(&r, retentionMode{dry: true})
+		err = c.Call(ctx, "GET", path+limitQuery(c.limits), nil, &r)
 	}
-	return terminal.Confirm(q.Terminal, terminal.Sprintf("New limits for %s: ", name)+effect+". "+command.Final, name)
+	return r, err
+}
+
+func (c *retentionCall) onStream(ctx context.Context, name string) error {
+	if err := c.confirm(ctx, name, admin.Stream{Name: name}); err != nil {
+		return err
+	}
+	r, err := c.send(ctx, name, c.mode)
+	if err != nil {
+		return err
+	}
+	return showRetention(c.Terminal.Out, c.format, &r, c.mode)
+}
+
+// confirm asks the user once, unless dry runs show that the limits delete nothing in the streams.
+func (c *retentionCall) confirm(ctx context.Context, name string, streams ...admin.Stream) error {
+	if !c.asks {
+		return nil
+	}
+	var warnings []string
+	for _, s := range streams {
+		r, err := c.send(ctx, s.Name, retentionMode{dry: true})
+		effect := outcome(&r, retentionMode{dry: true})
+		switch {
+		case err != nil && terminal.Explain(err).Code == terminal.Unreachable: // the change itself needs no leader
+			effect = "its leader can't tell what they delete"
+		case err != nil:
+			return err
+		case r.Goes.Messages == 0 && reservation(&r) == "":
+			continue
+		}
+		warnings = append(warnings, terminal.Sprintf("New limits for %s: ", s.Name)+effect+".")
+	}
+	if len(warnings) == 0 {
+		return nil
+	}
+	return terminal.Confirm(c.Terminal, strings.Join(warnings, "\n")+" "+command.Final, name)
 }
 
 // parseLimits converts the values of --set to the API's stream arguments.
@@ -176,7 +198,7 @@ type retentionMode struct{ run, set, dry bool }
 
 func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
 	units := output.NewListing(output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
-		output.Right("USER").Named("user_bytes"), output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
+		sizeColumn, output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
 		output.Left("LAST MESSAGE"), output.Left("FATE"))
 	for i := range r.Units {
 		u := &r.Units[i]

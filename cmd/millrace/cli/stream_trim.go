@@ -23,6 +23,7 @@ func streamTrim(t *terminal.Terminal) *cobra.Command {
 all later ones stay. Messages go in whole units, as in retention, and the newest unit stays.
 So some older messages may remain: millrace stream retention NAME lists the units.
 --all ends the newest unit, and so deletes every message. It needs a leader of release 0.4.
+A super stream is trimmed in all partitions, by a time or by --all.
 
 Offsets do not change. Stored offsets stay, but those of deleted messages expire
 after tracking.grace. A replica that is down follows when it returns.`,
@@ -44,7 +45,7 @@ after tracking.grace. A replica that is down follows when it returns.`,
 		path := remote.StreamPath(q.vhost, args[0]) + "/trim"
 		var trimmed admin.Trimmed
 		if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
-			return err
+			return q.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return q.trimSuper(cmd.Context(), super, body) })
 		}
 		if body.DryRun && !q.dry && trimmed.Goes.Units > 0 {
 			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(trimmed.Goes))
@@ -52,7 +53,7 @@ after tracking.grace. A replica that is down follows when it returns.`,
 			// Delete only what the user has seen.
 			body = admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}
 			if all {
-				warning += " Messages that arrive before you answer go too."
+				warning += arrivalsGoToo
 				body = admin.TrimRequest{All: true}
 			}
 			if err := q.confirm(warning, args[0]); err != nil {
@@ -67,6 +68,8 @@ after tracking.grace. A replica that is down follows when it returns.`,
 	}
 	return cmd
 }
+
+const arrivalsGoToo = " Messages that arrive before you answer go too."
 
 func parseBefore(text string, all bool) (admin.TrimRequest, error) {
 	if all && text != "" {

@@ -156,7 +156,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 		q.Name, q.DryRun = args[0], true
 		streams, err := o.send(cmd, "purge", q)
 		if err != nil {
-			return err
+			return o.suggestTrim(cmd.Context(), q.Name, err)
 		}
 		o.noteDown(cmd.Context(), func(m admin.Member) bool {
 			return slices.ContainsFunc(streams, func(s admin.DeletedStream) bool { return slices.Contains(s.Silent, m.Node) })
@@ -179,6 +179,19 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 		return o.done(streams, "purged %s (%s)\n", q.Name, k.contents(streams))
 	}
 	return cmd
+}
+
+// suggestTrim explains the failed purge of a live stream. In RabbitMQ, a purge empties a queue.
+func (o *deletedOptions) suggestTrim(ctx context.Context, name string, err error) error {
+	if !isMissing(err) || o.request.ID != "" {
+		return err
+	}
+	q := vhostCall{apiCall: o.apiCall, vhost: o.request.VHost}
+	if _, missing := q.superNamed(ctx, name); missing != nil {
+		return err
+	}
+	return terminal.Fail(terminal.NotFound, "%q is not deleted, and purge only removes deleted streams", name).
+		Suggest("millrace stream trim " + command.InVHost(name, q.vhost) + " --all    delete all its messages")
 }
 
 func (k deletedKind) contents(streams []admin.DeletedStream) string {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -27,7 +28,7 @@ func superList(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		path := o.withVHost(cmd, superListPath)
 		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
-			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes"))
+			output.Right("MESSAGES"), sizeColumn)
 		return printList(cmd, &o.apiCall, path, out, func(s admin.SuperStream) []any {
 			messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
 			return []any{s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size}
@@ -50,35 +51,39 @@ func superStats(known bool, messages, userBytes uint64) (count, size output.Cell
 
 func superDescribe(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "describe NAME", Short: "show the partitions of a super stream", Args: command.Arguments(1, 1),
+		Use: "describe NAME", Aliases: []string{"info"}, Short: "show the partitions of a super stream", Args: command.Arguments(1, 1),
 		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a consumer has stored offsets only in other partitions.",
 		Example: command.Examples("millrace super describe orders", "", "millrace super describe orders -o name", "the partitions' names"),
 	}
 	var o vhostCall
 	o.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var s admin.SuperStream
-		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0]), nil, &s); err != nil {
-			return err
-		}
-		table := partitionListing(s.Partitions)
-		if o.format == "name" || o.format == "csv" {
-			return table.Print(t.Out, o.format)
-		}
-		return output.PrintOne(t.Out, o.format, s, func(w io.Writer) error {
-			messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
-			_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   user %s\n",
-				s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
-				messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
-			return cmp.Or(err, table.Print(w, o.format))
-		})
+		return o.describeSuper(cmd.Context(), args[0])
 	}
 	return cmd
 }
 
+func (q *vhostCall) describeSuper(ctx context.Context, name string) error {
+	var s admin.SuperStream
+	if err := q.Call(ctx, "GET", q.superPath(name), nil, &s); err != nil {
+		return err
+	}
+	table := partitionListing(s.Partitions)
+	if q.format == "name" || q.format == "csv" {
+		return table.Print(q.Terminal.Out, q.format)
+	}
+	return output.PrintOne(q.Terminal.Out, q.format, s, func(w io.Writer) error {
+		messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
+		_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   size %s\n",
+			s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
+			messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
+		return cmp.Or(err, table.Print(w, q.format))
+	})
+}
+
 func partitionListing(partitions []admin.Partition) *output.Listing {
 	out := output.NewListing(output.Left("PARTITION"), output.Left("KEY"), output.Right("MESSAGES"),
-		output.Right("USER").Named("user_bytes"), output.Left("LEADER"), output.Left("IN SYNC").Named("replicas_in_sync"),
+		sizeColumn, output.Left("LEADER"), output.Left("IN SYNC").Named("replicas_in_sync"),
 		output.Right("WORST LAG").Named("worst_lag_messages"))
 	for _, p := range partitions {
 		s := &p.Stream

@@ -19,22 +19,6 @@ import (
 // This file has the tracking commands, which show and change stored offsets, for super streams. Each
 // reads all partitions before it changes any, so a partition without a leader stops it in time.
 
-// superNamed returns the super stream that a name means, or nil. A stream of that name goes first.
-func (q *vhostCall) superNamed(ctx context.Context, name string) (*admin.SuperStream, error) {
-	missing := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil)
-	if !isMissing(missing) {
-		return nil, missing
-	}
-	supers, err := q.superStreams(ctx, q.vhost)
-	if i := slices.IndexFunc(supers, func(s admin.SuperStream) bool { return s.Name == name }); i >= 0 {
-		return &supers[i], nil
-	}
-	if err != nil && !isMissing(err) {
-		return nil, err
-	}
-	return nil, missing
-}
-
 // superReferences lists the references (consumer and publisher names) of all partitions. An empty
 // kind matches all. If a name is given, it lists only that reference, which must exist.
 func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
@@ -155,7 +139,7 @@ func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream,
 			}
 		}
 	}
-	return output.PrintOne(c.Terminal.Out, c.format, superMove{super.Name, moves}, func(w io.Writer) error {
+	return output.PrintOne(c.Terminal.Out, c.format, superResult[partitionMove]{super.Name, moves}, func(w io.Writer) error {
 		for _, m := range moves {
 			if _, err := fmt.Fprintln(w, terminal.Sprintf("%s:", m.Stream), moveReport(&m.offsetMove)); err != nil {
 				return err
@@ -165,15 +149,9 @@ func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream,
 	})
 }
 
-// superMove is the result of a set or copy in a super stream.
-type superMove struct {
-	SuperStream string          `json:"super_stream"`
-	Partitions  []partitionMove `json:"partitions"`
-}
-
 // stoppedAt tells the user that a change is half done, and returns err.
-func (c *confirmedCall) stoppedAt(partition string, done int, err error) error {
-	fmt.Fprintln(c.Terminal.Err, terminal.Sprintf("note: stopped at %s after %s; repeat the command to finish", partition, output.Plural(done, "change")))
+func (l *apiCall) stoppedAt(partition string, done int, err error) error {
+	fmt.Fprintln(l.Terminal.Err, terminal.Sprintf("note: stopped at %s after %s; repeat the command to finish", partition, output.Plural(done, "change")))
 	return err
 }
 

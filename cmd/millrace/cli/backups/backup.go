@@ -32,7 +32,7 @@ A stream that stays without a leader is saved from its best copy, or left out if
 then saves the other streams, names what is or may be missing, and exits with 8.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
-	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream, given as NAME or VHOST/NAME; can be repeated")
+	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream or super stream, given as NAME or VHOST/NAME; can be repeated")
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		return s.backUp(ctx, args[0], *skip)
 	})
@@ -93,6 +93,9 @@ func (s *session) catalogOrStale(ctx context.Context) (all backup.Catalog, err e
 		all, err = s.catalog(ctx)
 		return err
 	})
+	if err == nil && !s.only.isEverything() {
+		err = s.only.narrow(&all)
+	}
 	return all, err
 }
 

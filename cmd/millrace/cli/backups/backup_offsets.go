@@ -25,6 +25,7 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 	if err != nil {
 		return nil, err
 	}
+	skip = withPartitions(&all, skip)
 	early := earlyOffsets{}
 	for _, stream := range all.Streams {
 		early[stream.Incarnation] = new(streamOffsets)

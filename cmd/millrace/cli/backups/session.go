@@ -40,6 +40,7 @@ type session struct {
 	waits                  *waits
 	stale                  bool         // the metadata has no majority; see orStale
 	early                  earlyOffsets // set only by a backup
+	only                   selection    // set only by the export of a super stream
 }
 
 // A result is what a command prints.

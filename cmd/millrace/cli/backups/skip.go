@@ -23,10 +23,27 @@ func shortName(stream *backup.Stream) string {
 	return fullName(stream)
 }
 
+// withPartitions replaces the name of each super stream with those of its partitions. A stream of that name goes first.
+func withPartitions(all *backup.Catalog, names []string) []string {
+	expanded := slices.Clone(names)
+	for super, partitions := range partitionsOf(all.Definitions) {
+		whole := &backup.Stream{VHost: super.vhost, Name: super.name}
+		meansIt := func(name string) bool { return name == shortName(whole) || name == fullName(whole) }
+		if !slices.ContainsFunc(names, meansIt) || slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return key{s.VHost, s.Name} == super }) {
+			continue
+		}
+		expanded = slices.DeleteFunc(expanded, meansIt)
+		for _, p := range partitions {
+			expanded = append(expanded, shortName(&backup.Stream{VHost: super.vhost, Name: p.stream}))
+		}
+	}
+	return expanded
+}
+
 // skip removes the streams that --skip-stream names from the catalog, and returns them. An
 // unknown name is no error, so a scheduled backup still works after that stream is deleted.
 func (s *session) skip(all *backup.Catalog, names []string) (removed []archive.Skipped) {
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(withPartitions(all, names)))) {
 		i := slices.IndexFunc(all.Streams, func(stream backup.Stream) bool { return name == shortName(&stream) || name == fullName(&stream) })
 		if i < 0 {
 			s.note("there is no stream %q to skip", name)

@@ -25,7 +25,8 @@ func ExportCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "export NAME FILE", Short: "save a stream to a file", Args: withPath(2, 1),
 		Long: `Saves a stream's messages, stored offsets, publisher sequences and settings while clients use it.
 The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.
-If the stream stays without a leader, the command saves its best copy, says what may be missing, and exits with 8.`,
+If the stream stays without a leader, the command saves its best copy, says what may be missing, and exits with 8.
+A super stream is saved with all partitions in a new folder called FILE, which millrace restore reads.`,
 		Example: command.Examples("millrace stream export orders orders.export", ""),
 	}
 	vhost := cmd.Flags().String("vhost", "/", "virtual host")
@@ -41,7 +42,7 @@ If the stream stays without a leader, the command saves its best copy, says what
 		case err != nil:
 			return nil, err
 		case stream == nil:
-			return nil, terminal.Fail(terminal.NotFound, "stream %q does not exist in %q", name, *vhost).Suggest("millrace stream list")
+			return s.exportSuper(ctx, key{*vhost, name}, path)
 		case stream.Restoring:
 			return nil, terminal.Fail(terminal.Conflict, "%q is still being restored", name).Suggest("finish its restore or import first")
 		case !stream.Readable:

@@ -29,7 +29,7 @@ func BenchCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace bench consume --messages 5000000", "fill a stream, then read it",
 			"millrace bench e2e --rate 1000 --time 30s", "end-to-end latency at a fixed rate",
 			"millrace bench tracking", "1,000 references that store offsets beside a publisher",
-			"millrace bench produce --stream other:5552 -o json", "another broker, for scripts",
+			"millrace bench produce --addr other:5552 -o json", "another broker, for scripts",
 			"millrace bench disk --dir .", "the disk's own speed"),
 		benchLoad(t, "produce", "publish and wait for confirms", bench.Load{Producers: 1, Frame: 100}),
 		benchLoad(t, "consume", "read a filled stream from the first message on", bench.Load{Consumers: 1, Frame: 100, Messages: 5_000_000}),
@@ -75,7 +75,7 @@ func benchLoad(t *terminal.Terminal, kind, short string, defaults bench.Load) *c
 	}
 	if kind != "produce" {
 		f.IntVar(&o.load.Consumers, "consumers", defaults.Consumers, "consumers, each with a connection of its own")
-		f.BoolVar(&o.here, "here", false, "consumers read from the broker at --stream, whether it leads or not")
+		f.BoolVar(&o.here, "here", false, "consumers read from the broker at --addr, whether it leads or not")
 	}
 	f.BoolVar(&o.keep, "keep", false, "do not delete the streams")
 	f.IntVar(&o.serverPID, "server-pid", 0, "process id of the broker on this machine, to measure its CPU and memory")

@@ -49,7 +49,7 @@ at the end, unless you give --keep or the stream existed before.`,
 			"millrace bench tracking --server-pid $(pgrep -x millrace)", "with the broker's CPU time for each message",
 			"millrace bench tracking --producers 0 --fill 10000 --max-length-bytes 5000000 --segment-bytes 500000 --references 20 --store-rate 2000 --time 60s",
 			"a quiet stream: are its messages still there at the end?",
-			"millrace bench tracking --stream other:5552 --data-dir /var/lib/other -o json", "another broker, with its disk, for scripts",
+			"millrace bench tracking --addr other:5552 --data-dir /var/lib/other -o json", "another broker, with its disk, for scripts",
 			"millrace bench tracking --references 0", "the same without stores"),
 	}
 	o.access.AddFlags(cmd.Flags(), t, "configure, write and read")

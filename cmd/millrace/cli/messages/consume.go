@@ -159,6 +159,9 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 		return o.access.Problem(err, stream)
 	}
 	conn.Close()
+	if spec == wire.FromOffset(spec.Offset) && spec.Offset > 0 {
+		fmt.Fprintln(t.Err, "note: each partition has its own offsets, and --offset applies to each; name one partition to read only that")
+	}
 	out.nameStreams = true
 	var readers []*reader
 	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) { // a stream may have several keys

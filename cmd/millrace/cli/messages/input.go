@@ -15,39 +15,44 @@ import (
 // This file turns a line of the input into a routing key and a message.
 
 // splitKey returns a line's routing key, and the part of the line that is the message.
-func (o *publishOptions) splitKey(line []byte) (key string, rest []byte, err error) {
+func (p *publishRun) splitKey(line []byte) (key string, rest []byte, err error) {
 	switch {
-	case o.routingSeparator != "":
-		before, after, found := bytes.Cut(line, []byte(o.routingSeparator))
+	case p.routingSeparator != "":
+		before, after, found := bytes.Cut(line, []byte(p.routingSeparator))
 		if !found || len(before) == 0 {
-			return "", nil, fmt.Errorf("it does not start with a key and %q", o.routingSeparator)
+			return "", nil, fmt.Errorf("it does not start with a key and %q", p.routingSeparator)
 		}
 		return string(before), after, nil
-	case o.routingField != "":
-		key, err = fieldOf(line, o.routingField)
+	case p.routingField != "":
+		var isNumber bool
+		key, isNumber, err = fieldOf(line, p.routingField)
+		if isNumber && strings.ContainsAny(key, ".eE") && !p.notedNumber {
+			p.notedNumber = true
+			fmt.Fprintf(p.notes, "note: the key %s is routed as it is written, so equal numbers such as 5 and 5.0 may go to different partitions\n", key)
+		}
 	}
 	return key, line, err
 }
 
 // fieldOf returns a text or a number from a JSON object. Dots in path lead into inner objects,
 // unless a field has them in its name.
-func fieldOf(line []byte, path string) (string, error) {
+func fieldOf(line []byte, path string) (_ string, isNumber bool, _ error) {
 	var object map[string]any
 	if err := decodeLine(line, &object); err != nil {
-		return "", err
+		return "", false, err
 	}
 	for rest := path; object != nil; {
 		if number, ok := object[rest].(json.Number); ok {
-			return number.String(), nil
+			return number.String(), true, nil
 		}
 		if text, _ := object[rest].(string); text != "" {
-			return text, nil
+			return text, false, nil
 		}
 		var outer string
 		outer, rest, _ = strings.Cut(rest, ".")
 		object, _ = object[outer].(map[string]any)
 	}
-	return "", fmt.Errorf("it has no text or number in the field %q", path)
+	return "", false, fmt.Errorf("it has no text or number in the field %q", path)
 }
 
 // encode appends a line's message to dst.

@@ -25,7 +25,7 @@ func FuzzEncode(f *testing.F) {
 	f.Add([]byte(`{"to":[1],"application_properties":{"a":{"base64":"/w=="}},"body_value":[1.5,null]}`))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		o := &publishOptions{json: true}
-		_, _ = fieldOf(input, "a.b")
+		_, _, _ = fieldOf(input, "a.b")
 		_, _ = (&publishOptions{json: true, raw: true}).encode(nil, input)
 		message, err := o.encode(nil, input)
 		if err != nil {

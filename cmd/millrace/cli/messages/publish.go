@@ -204,6 +204,7 @@ type publishRun struct {
 	stream                   string
 	router                   *router // nil without a routing key
 	notes                    io.Writer
+	notedNumber              bool      // splitKey has printed its note
 	begin                    time.Time // written before forwarders
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32

@@ -1,6 +1,7 @@
 package output
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -30,10 +31,11 @@ func NewListing(columns ...Column) *Listing { return &Listing{Columns: columns} 
 
 // Column describes one column of a Listing.
 type Column struct {
-	title string
-	right bool // right-aligned
-	wide  bool // only in wide tables and CSV
-	csv   string
+	title  string
+	right  bool // right-aligned
+	wide   bool // only in wide tables and CSV
+	csv    string
+	former string // the title in earlier releases, which --sort still takes
 }
 
 // Left and Right declare a column with that alignment.
@@ -52,12 +54,18 @@ func (c Column) Named(csv string) Column {
 	return c
 }
 
+// Formerly gives a column's title in earlier releases. It stays in CSV, unless the column is Named.
+func (c Column) Formerly(title string) Column {
+	c.former = title
+	return c
+}
+
 // name returns the column's CSV header.
 func (c Column) name() string {
 	if c.csv != "" {
 		return c.csv
 	}
-	return strings.ReplaceAll(strings.ToLower(c.title), " ", "_")
+	return strings.ReplaceAll(strings.ToLower(cmp.Or(c.former, c.title)), " ", "_")
 }
 
 // Add appends a row. Each cell is a Cell or a string.

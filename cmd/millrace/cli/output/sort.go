@@ -14,7 +14,9 @@ import (
 func (l *Listing) Sort(by string) error {
 	name, descending := strings.CutPrefix(by, "-")
 	name = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(name))
-	column := slices.IndexFunc(l.Columns, func(c Column) bool { return c.name() == name || Left(c.title).name() == name })
+	column := slices.IndexFunc(l.Columns, func(c Column) bool {
+		return c.name() == name || Left(c.title).name() == name || Left(c.title).Formerly(c.former).name() == name
+	})
 	if column < 0 {
 		var names []string
 		for _, c := range l.Columns {

@@ -49,13 +49,13 @@ func withPort(address, port string) (string, error) {
 	return net.JoinHostPort(host, own), nil
 }
 
-// streamAddresses parses --stream, with port as the default port.
+// streamAddresses parses the addresses of stream ports, with port as the default port.
 func streamAddresses(text, port string) ([]string, error) {
 	var list []string
 	for _, item := range addressList(text) {
 		address, err := withPort(item, port)
 		if err != nil || strings.Contains(item, "/") {
-			return nil, terminal.Usage("--stream %s is not HOST:PORT", item).Suggest("--stream n1:"+port+",n2:"+port, "--stream n1    with port "+port)
+			return nil, terminal.Usage("the address %s is not HOST:PORT", item).Suggest("n1:"+port+",n2:"+port, "n1    with port "+port)
 		}
 		list = append(list, address)
 	}

@@ -97,6 +97,9 @@ const handingOver03 = "it is handing the stream over"
 // ErrMissing means that the node has nothing under a name that the user gave.
 var ErrMissing = errors.New("missing")
 
+// ErrStreamMissing is ErrMissing for the name of a stream.
+var ErrStreamMissing = fmt.Errorf("stream %w", ErrMissing)
+
 // ErrNotReady means that the node is still starting.
 var ErrNotReady = errors.New("not ready")
 
@@ -260,6 +263,8 @@ func refusal(res *http.Response) error {
 		p.Err = ErrHandingOver
 	}
 	switch f.Code {
+	case admin.StreamMissing:
+		p.Err = ErrStreamMissing
 	case admin.StreamEmpty:
 		p.Err = ErrStreamEmpty
 	case admin.NoSuchCall:

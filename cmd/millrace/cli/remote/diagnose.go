@@ -19,15 +19,14 @@ import (
 
 // A portKind holds what the advice after a failed connection needs to know about a port.
 type portKind struct {
-	flag   string // takes the address
 	name   string
 	number string // the default
 	useTLS string // how to turn TLS on
 }
 
 var (
-	streamKind = portKind{"--stream", "stream port", streamPort, "--tls"}
-	httpKind   = portKind{"--addr", "HTTP port", httpPort, "--addr https://HOST:PORT"}
+	streamKind = portKind{"stream port", streamPort, "--tls"}
+	httpKind   = portKind{"HTTP port", httpPort, "--addr https://HOST:PORT"}
 )
 
 // timeoutReason explains a request that timed out instead of being refused.
@@ -37,19 +36,19 @@ const timeoutReason = "the node or its machine hangs, or too few nodes of its cl
 // says whether the command used TLS.
 func (k portKind) diagnose(addr string, secure bool, err error) *terminal.Problem {
 	p := terminal.Fail(terminal.Unreachable, "no answer from %s: %w", addr, err)
-	others := k.flag + " HOST,HOST    name other nodes of the cluster"
-	rightPort := fmt.Sprintf("%s HOST:PORT    with the node's %s, by default %s", k.flag, k.name, k.number)
+	others := "--addr HOST,HOST    name other nodes of the cluster"
+	rightPort := fmt.Sprintf("--addr HOST:PORT    with the node's %s, by default %s", k.name, k.number)
 	hostPort := strings.TrimPrefix(strings.TrimPrefix(addr, "http://"), "https://")
 	_, unresolved := errors.AsType[*net.DNSError](err)
 	op, _ := errors.AsType[*net.OpError](err)
 	switch refused := errors.Is(err, syscall.ECONNREFUSED); {
 	case unresolved:
-		return p.Because("the host name can't be resolved").Suggest(k.flag + " HOST    check the spelling, or use an IP address")
+		return p.Because("the host name can't be resolved").Suggest("--addr HOST    check the spelling, or use an IP address")
 	case refused && hostPort == "localhost:"+k.number && serviceInstalled():
 		return p.Because("this machine's millrace service is stopped, is starting, or listens elsewhere").
-			Suggest("systemctl status millrace    see its state and log", "sudo systemctl start millrace", k.flag+" HOST    use a node elsewhere")
+			Suggest("systemctl status millrace    see its state and log", "sudo systemctl start millrace", "--addr HOST    use a node elsewhere")
 	case refused && hostPort == "localhost:"+k.number:
-		return p.Because("no node listens on this machine's default port").Suggest("millrace dev    start a node here", k.flag+" HOST    use a node elsewhere")
+		return p.Because("no node listens on this machine's default port").Suggest("millrace dev    start a node here", "--addr HOST    use a node elsewhere")
 	case refused:
 		return p.Because("nothing listens there: the node is down, or the port is wrong").Suggest(others, rightPort)
 	case op != nil && op.Op == "dial":
@@ -61,7 +60,7 @@ func (k portKind) diagnose(addr string, secure bool, err error) *terminal.Proble
 			return k.needsTLS(p)
 		case speaks == hangsUp && secure:
 			return p.Because("this port hangs up on a handshake: it does not speak TLS, or the node is at a limit").
-				Suggest(k.flag+" HOST:PORT    with the node's TLS port", "without --tls, --ca or https://, if nobody else can listen")
+				Suggest("--addr HOST:PORT    with the node's TLS port", "without --tls, --ca or https://, if nobody else can listen")
 		case speaks == speaksHTTP && k == streamKind:
 			return p.Because("this port speaks HTTP, not the stream protocol").Suggest(rightPort)
 		}

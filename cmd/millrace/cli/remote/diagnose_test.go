@@ -19,7 +19,7 @@ func TestDiagnose(t *testing.T) {
 	}{
 		{streamKind, "localhost:5552", syscall.ECONNREFUSED, "default port", "millrace dev"},
 		{httpKind, "http://localhost:7080", syscall.ECONNREFUSED, "default port", "millrace dev"},
-		{streamKind, "n2.invalid:5552", syscall.ECONNREFUSED, "the node is down", "--stream HOST,HOST"},
+		{streamKind, "n2.invalid:5552", syscall.ECONNREFUSED, "the node is down", "--addr HOST,HOST"},
 		{httpKind, "http://n2.invalid:7080", syscall.EHOSTUNREACH, "firewall", "--addr HOST,HOST"},
 		{streamKind, "n2.invalid:5552", &net.DNSError{}, "can't be resolved", "spelling"},
 	} {

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
+	"net/url"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -35,7 +38,13 @@ func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal, needs 
 	a.t, a.needs = t, needs
 	a.login.addFlags(flags, t)
 	a.tlsFlags.addFlags(flags, t)
-	flags.StringVar(&a.Addr, "stream", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "stream" { // the flag's name up to release 0.4
+			return "addr"
+		}
+		return pflag.NormalizedName(name)
+	})
+	flags.StringVar(&a.Addr, "addr", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
 	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure imply it (MILLRACE_TLS=1)")
 	a.flags = flags
 	flags.StringVar(&a.VHost, "vhost", "/", "virtual host")
@@ -62,6 +71,11 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 	if token := a.login.tokenSource(password); token != nil {
 		a.byToken, cfg.Token = true, func() (string, error) { return token(), nil }
 	}
+	if strings.HasPrefix(a.Addr, "http://") || strings.HasPrefix(a.Addr, "https://") {
+		if err := a.askForPort(); err != nil {
+			return cfg, err
+		}
+	}
 	port := streamPort
 	if a.secure() {
 		port = streamPortTLS
@@ -76,6 +90,33 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 	cfg.TLS, err = a.tlsFlags.Settings()
 	cfg.External = a.external()
 	return cfg, err
+}
+
+// askForPort replaces the URL of a node's HTTP API with the address of its stream port. With https
+// that is the TLS port, so that the password stays encrypted.
+func (a *StreamPort) askForPort() error {
+	const direct = "--addr HOST:" + streamPort + "    name the stream port itself"
+	api := API{Terminal: a.t, Login: a.login, Trust: a.tlsFlags, Addr: a.Addr, Timeout: a.Timeout}
+	a.tls = a.tls || strings.Contains(a.Addr, "https://")
+	if a.secure() && strings.Contains(a.Addr, "http://") {
+		return terminal.Usage("the command uses TLS, but an address with http:// would get the password without it").Suggest("--addr https://HOST:PORT", "--addr HOST")
+	}
+	var status admin.Status
+	if err := api.Call(context.Background(), "GET", "/api/v1/status", nil, &status); err != nil {
+		return terminal.Explain(err).Suggest(direct)
+	}
+	a.Addr = status.Addresses.Advertised
+	if a.secure() {
+		a.Addr = status.Addresses.AdvertisedTLS
+	}
+	host, port, err := net.SplitHostPort(a.Addr)
+	if err != nil {
+		return terminal.Usage("%s has no stream port with TLS", api.Addr).Suggest(direct)
+	}
+	if asked, err := url.Parse(api.Addr); err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback()) {
+		a.Addr = net.JoinHostPort(asked.Hostname(), port) // the node means its own machine
+	}
+	return nil
 }
 
 func (a *StreamPort) secure() bool { return a.tls || a.tlsFlags.given() }
@@ -122,7 +163,7 @@ func (a *StreamPort) Problem(err error, stream string) error {
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
 		return terminal.Fail(terminal.Failed, "%w", err)
 	case errors.Is(err, client.ErrNoBroker):
-		return terminal.Fail(terminal.Unreachable, "%w", err).Because(timeoutReason).Suggest("--stream HOST,HOST      name more nodes", "--timeout 5m            wait longer")
+		return terminal.Fail(terminal.Unreachable, "%w", err).Because(timeoutReason).Suggest("--addr HOST,HOST        name more nodes", "--timeout 5m            wait longer")
 	case errors.Is(err, context.Canceled):
 		return err
 	}
