@@ -47,7 +47,7 @@ var layers = []layer{
 		reason: "settings are checked without a running node"},
 	{path: "node/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config"}, libraries: []string{"node/hosting"},
 		reason: "which replicas run depends on neither clients nor operators"},
-	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext"},
+	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext", "internal/wait"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext"},

@@ -126,6 +126,7 @@ var calls = map[string]struct {
 	"GET /api/v1/streams/{vhost}/{stream}/segments/{file}/chunks":  {},
 	"GET /api/v1/streams/{vhost}/{stream}/tracking":                {},
 	"GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    {},
+	"GET /api/v1/streams/{vhost}/{stream}/lag/{reference}":         {},
 	"GET /console/streams/{vhost}/{stream}/history":                {},
 	"GET /console/streams/{vhost}/{stream}/messages":               {},
 	"POST /api/v1/streams/{vhost}/{stream}/groups/activate":        {body: always(admin.ActivateGroup{Group: "g"})},

@@ -109,7 +109,7 @@ func TestManagement_tendsTheCluster(t *testing.T) {
 	m.want(200, "POST exchanges/%2F/amq.default/publish", messageTo("a"))
 	_, err := rig.Dial(t, c.Nodes[1]).Subscribe(t.Context(), client.ConsumerConfig{Stream: "a", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}})
 	harness.Must(t, err)
-	const delivered = `"deliver":1,`, `"deliver_get":1,`
+	const delivered = `"deliver_get":1,`
 	rig.Eventually(t, "the delivery is counted", func() bool { return strings.Contains(m.get("overview"), delivered) })
 
 	m.get("connections/username/nobody", "[]")
@@ -117,7 +117,7 @@ func TestManagement_tendsTheCluster(t *testing.T) {
 	m.get("connections/username/guest", `"user":"guest"`)
 	m.want(204, "DELETE connections/username/guest", "")
 	rig.Eventually(t, "the connection is closed", func() bool { return m.get("connections") == "[]" })
-	m.get("queues/%2F/a", delivered)
+	m.get("queues/%2F/a", `"deliver":1,`, delivered)
 	m.get("queues/%2F/b", `"deliver":0,`)
 
 	m.want(204, "POST rebalance/queues", "{}")
