@@ -8,27 +8,18 @@ type setting struct {
 	key      string
 	field    any    // a pointer
 	reset    func() // gives the field its default
-	scope    scope
 	usage    string
 	fallback string // describes the value that applies while the setting is empty
 }
 
-// A scope says which commands list a setting in their help.
-type scope bool
-
-const (
-	devToo     scope = false
-	serverOnly scope = true
-)
-
-func row[T any](key string, field *T, standard T, f form, scope scope, usage string) setting {
-	return setting{form: f, key: key, field: field, reset: func() { *field = standard }, scope: scope, usage: usage}
+func row[T any](key string, field *T, standard T, f form, usage string) setting {
+	return setting{form: f, key: key, field: field, reset: func() { *field = standard }, usage: usage}
 }
 
 // brokerRow declares a field of broker.Config. The broker has its default and the range of its
 // numbers, because it also applies them to a Config that no Load has seen.
-func brokerRow(key string, field any, f form, scope scope, usage string) setting {
-	return setting{form: f, key: key, field: field, reset: func() {}, scope: scope, usage: usage}
+func brokerRow(key string, field any, f form, usage string) setting {
+	return setting{form: f, key: key, field: field, reset: func() {}, usage: usage}
 }
 
 func (s setting) ifEmpty(fallback string) setting {
