@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace/millrace/backup/archive"
@@ -90,8 +89,8 @@ func whileStale(step func() error) (err error) {
 // ErrWrongFolder means that a resume would continue in a folder without the streams' history.
 var ErrWrongFolder = errors.New("this does not look like the cluster's folder")
 
-// damagedKeyMark precedes the key of a corrupt part in the reason with which release 0.4 halts a stream.
-const damagedKeyMark = ", at the key "
+// ErrOldLeader means that a resume would give up history which a newer leader may keep.
+var ErrOldLeader = errors.New("a stream's leader runs release 0.4")
 
 // BeginResume fills in r with what the metadata's leader sees of the bucket. It returns a *BusyError while another
 // cluster may still be using the folder, and ErrNotHere if this node can't use the folder.
@@ -118,22 +117,13 @@ func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 	return nil
 }
 
-// Resume follows BeginResume. onAll runs ResumeStreams on every node. Errors: ErrWrongFolder, catalog.ErrOldMember, and others.
+// Resume follows BeginResume. onAll runs ResumeStreams on every node. Errors: ErrWrongFolder, ErrOldLeader, catalog.ErrOldMember, and others.
 func (s *Service) Resume(ctx context.Context, r *Resume, onAll func(*Resume) ([]Change, error)) ([]Change, error) {
 	if err := s.config.Metadata.View().Requires(catalog.Release05); err != nil && r.AcceptLoss {
 		return nil, err
 	}
-	if r.Halted && len(r.Claims) == 0 && !r.AcceptLoss {
-		dry := *r
-		dry.Dry = true
-		changes, err := onAll(&dry)
-		if err != nil {
-			return nil, err
-		}
-		if at := slices.IndexFunc(changes, func(c Change) bool { return len(c.Missing) > 0 }); at >= 0 {
-			return nil, fmt.Errorf("%w: %s/%s has no claim and lacks %s of %q, which no node has; correct bucket.url or the mount, "+
-				"or give --accept-loss if the objects are gone", ErrWrongFolder, r.URL, r.Ref.Cluster, changes[at].Missing[0], changes[at].Name)
-		}
+	if err := checkResume(s.config.Metadata.View(), *r, onAll); err != nil {
+		return nil, err
 	}
 	changes, err := onAll(r)
 	if err != nil {
@@ -141,6 +131,35 @@ func (s *Service) Resume(ctx context.Context, r *Resume, onAll func(*Resume) ([]
 	}
 	rest, err := s.finishResume(ctx, r)
 	return append(changes, rest...), err
+}
+
+// checkResume refuses a resume whose dry run shows that it would abandon history by mistake.
+func checkResume(view *catalog.State, r Resume, onAll func(*Resume) ([]Change, error)) error {
+	unclaimed := r.Halted && len(r.Claims) == 0 && !r.AcceptLoss
+	if !unclaimed && view.Agreed() >= catalog.Release05 {
+		return nil
+	}
+	r.Dry = true
+	changes, err := onAll(&r)
+	if err != nil {
+		return err
+	}
+	for _, c := range changes {
+		if unclaimed && len(c.Missing) > 0 {
+			return fmt.Errorf("%w: %s/%s has no claim and lacks %s of %q, which no node has; correct bucket.url or the mount, "+
+				"or give --accept-loss if the objects are gone", ErrWrongFolder, r.URL, r.Ref.Cluster, c.Missing[0], c.Name)
+		}
+		stream, exists := view.Incarnation(c.Stream)
+		if !exists || len(c.GivesUp) == 0 {
+			continue
+		}
+		// Release 0.4 gives up everything before a missing object, and the sweep then takes that for expired.
+		if leader, led := view.Node(stream.Leader.Node); led && catalog.KnownBy(leader.Version) < catalog.Release05 {
+			return fmt.Errorf("%w: %s would give up %s of %q; upgrade that node first, "+
+				"or choose another leader with millrace replica transfer", ErrOldLeader, leader.ID, c.GivesUp[0], c.Name)
+		}
+	}
+	return nil
 }
 
 // sameStore checks that this node reaches the same folder as the metadata's leader. If its settings led to an empty
@@ -187,11 +206,15 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 		if !exists || !stream.Saved() || stream.Leader.Node != s.config.Metadata.Node() {
 			continue
 		}
-		corrupt, err := stillCorrupt(ctx, folder, r.suspects(stream))
+		o := inventory.Of(stream.Incarnation)
+		halting, err := s.suspectsOfHalt(ctx, stream, o)
+		if err != nil {
+			return changes, fmt.Errorf("stream %q: %w", stream.Name, err)
+		}
+		corrupt, err := stillCorrupt(ctx, folder, r.suspects(stream, halting))
 		if err != nil {
 			return changes, err
 		}
-		o := inventory.Of(stream.Incarnation)
 		o.Condemn(corrupt)
 		found := o.Assess(old, stream, after)
 		if !r.Halted && stream.Stored.Halt == "" && len(found.Faults) == 0 && found.Note(stream) == nil {
@@ -208,10 +231,9 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 	return changes, nil
 }
 
-// suspects returns the keys of a stream's objects that have been found corrupt.
-func (r *Resume) suspects(s *catalog.Stream) []string {
-	_, halting, _ := strings.Cut(s.Stored.Halt, damagedKeyMark)
-	keys := slices.Concat(r.Damaged, s.Stored.Damage().Corrupt, []string{halting})
+// suspects returns the keys of a stream's objects that may be corrupt.
+func (r *Resume) suspects(s *catalog.Stream, halting []string) []string {
+	keys := slices.Concat(r.Damaged, s.Stored.Damage().Corrupt, halting)
 	keys = slices.DeleteFunc(keys, func(key string) bool { return streamOf(key) != s.Incarnation })
 	slices.Sort(keys)
 	return slices.Compact(keys)
