@@ -353,7 +353,8 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "stream_restoring", level: LevelWarning,
 	text: func(c *Cluster) string {
-		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count))
+		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count)+
+			when(c.bucket.url != "", " (if it reads the cluster's own folder in the bucket, nothing is deleted there meanwhile)"))
 	},
 	remedy: "if the millrace restore or stream import has stopped, run it again; to give up, delete these streams. After stream recover, see millrace bucket check",
 }, {
