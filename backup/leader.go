@@ -148,7 +148,8 @@ func (m *mirrorRestorePoints) first(user string, stream chunk.Incarnation) bool 
 
 // chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that
 // retention has deleted. The commands of release 0.2 don't send ?shared=true, and get each
-// sub-batch in a chunk of its own.
+// sub-batch in a chunk of its own. An accepted loss becomes an offset gap, unless the caller
+// sends ?lost=show because it reports what it lacks.
 func (l local) chunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {
@@ -159,10 +160,28 @@ func (l local) chunks(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.Query("lost") != "show" {
+		for i := range batch.Chunks {
+			CoverLoss(&batch.Chunks[i], from, l.stream.Stored.Damage().Accepted)
+			from = batch.Chunks[i].Next()
+		}
+	}
 	if r.Query("end") == "true" {
 		return binary(appendEnd(batch.Encode(), batch.Chunks, to)), nil
 	}
 	return binary(batch.Encode()), nil
+}
+
+// CoverLoss extends the offset gap before a chunk back to the offset that was due, if all offsets between
+// are accepted as lost. It reports whether it has.
+func CoverLoss(c *archive.Chunk, due chunk.Offset, accepted chunk.Holes) bool {
+	start := c.Start()
+	if due >= start || accepted.Between(due, start) != uint64(start-due) {
+		return false
+	}
+	c.Hole += start - due
+	c.MarksLost = true
+	return true
 }
 
 func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
@@ -189,7 +208,6 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 	defer cancel()
 	reader.Done = ctx.Done()
 	for size := 0; reader.Offset() < to; {
-		due := max(from, reader.Offset())
 		view, ok, err := reader.Next(last)
 		if err != nil || !ok {
 			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
@@ -198,9 +216,6 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		view.Release()
 		if err != nil {
 			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
-		}
-		if start := c.Start(); due < start && l.stream.Stored.Damage().Accepted.Between(due, start) == uint64(start-due) {
-			c.Hole += start - due // the copy gets an offset gap where the operator has accepted a loss
 		}
 		if c.BaseOffset < l.stream.Origin.CopiedNext() {
 			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one

@@ -56,6 +56,8 @@ type Stream struct {
 	Nodes    []string `json:"nodes"` // of its replicas
 	// SavedNext is the offset at which the stream's uploaded files of chunks end in the cluster's bucket.
 	SavedNext chunk.Offset `json:"saved_next,omitempty"`
+	// Lost are the offsets that the bucket lacks, and that the operator has accepted as lost.
+	Lost chunk.Holes `json:"lost,omitempty"`
 	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
 	// Timeline is missing before 0.5, where the incarnation takes its place.
@@ -187,7 +189,7 @@ func describe(s *catalog.Stream) *Stream {
 	return &Stream{
 		VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Origin: s.Origin.ID, Restoring: s.Restoring(),
 		Mirror: s.Mirrored(), Home: s.Mirror.Home, Readable: true, Nodes: nodesOf(s), SavedNext: s.Stored.Next, TrimmedBefore: new(s.Trim.Before),
-		Timeline: s.Timeline(),
+		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted,
 	}
 }
 

@@ -68,7 +68,7 @@ type Description struct {
 	Created chunk.Timestamp `json:"created_ms,omitempty"`
 	// LogFirst is where the log began whose LSNs the sequences have. Only the objects of a bucket have it.
 	LogFirst chunk.Offset `json:"log_first,omitempty"`
-	// MayLack is set if the stream was not read from its leader. It says what may be missing.
+	// MayLack is set if the stream was not read from its leader, or has an accepted loss. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
 	// Skips are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
 	// They may also lie before First, or from Next on.

@@ -49,6 +49,8 @@ type streamReport struct {
 
 	checksum uint32          // of the file
 	version  archive.Version // that the file needs
+	// incomplete means that this run has made an export that lacks, or may lack, messages.
+	incomplete bool
 }
 
 func (r *streamReport) key() key { return key{r.VHost, r.Name} }
@@ -80,7 +82,7 @@ func (s *session) amount(messages, bytes uint64, elapsed time.Duration) string {
 }
 
 func (r *streamReport) print(s *session, elapsed time.Duration) error {
-	if err := r.printResult(s, elapsed); err != nil || r.ReadFrom == "" {
+	if err := r.printResult(s, elapsed); err != nil || !r.incomplete {
 		return err
 	}
 	return terminal.Fail(terminal.Degraded, "the export may be incomplete; the note says how").Suggest("millrace status")

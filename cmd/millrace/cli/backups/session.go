@@ -214,10 +214,11 @@ func (s *session) restorePointAt(ctx context.Context, path string) (*archive.Bat
 
 var errOvertaken = errors.New("retention has deleted messages before they were copied")
 
-// read passes the chunks from one offset up to another to visit.
-func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chunk.Offset, visit func(*archive.Chunk) error) error {
+// read passes the chunks from one offset up to another to visit. An accepted loss becomes an offset gap
+// and is added to lost, unless that is nil.
+func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chunk.Offset, lost *losses, visit func(*archive.Chunk) error) error {
 	for from < to {
-		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true", pathOf("chunks", stream), from, to))
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true&lost=show", pathOf("chunks", stream), from, to))
 		if err != nil {
 			return err
 		}
@@ -225,6 +226,9 @@ func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chun
 			return errOvertaken
 		}
 		for _, c := range batch.Chunks {
+			if start := c.Start(); lost != nil && backup.CoverLoss(&c, from, stream.Lost) {
+				lost.lose(from, start)
+			}
 			if c.Start() != from {
 				return errOvertaken
 			}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -97,6 +98,15 @@ func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*st
 		if err != nil {
 			return nil, err
 		}
+		if from == nil {
+			var lost losses
+			for _, h := range stream.Lost {
+				if first := max(h.From, point.Description.First); first < h.To {
+					lost.lose(first, h.To)
+				}
+			}
+			point.Description.MayLack = lost.leaderLacks()
+		}
 		return reportOf(wouldExport, &archive.Contents{Description: *point.Description, Offsets: point.Offsets, Sequences: point.Sequences}), nil
 	})
 }
@@ -131,6 +141,10 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 		if !errors.Is(err, errOvertaken) {
 			return report, err
 		}
+		if now, _ := s.lookUp(ctx, stream.VHost, stream.Name); now != nil && !slices.Equal(now.Lost, stream.Lost) {
+			stream.Lost = now.Lost
+			err = errors.New("the offsets that are accepted as lost have changed")
+		}
 		s.note("%q: %v, so its export starts over", stream.Name, err)
 		prefix = nil
 	}
@@ -145,6 +159,12 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	point, err := s.restorePoint(ctx, stream)
 	if err != nil {
 		return nil, err
+	}
+	source := stream.Incarnation
+	if stream.Lost.End() > point.Description.First {
+		// No later run may continue this file, because it would take the loss for an offset gap of the stream's own.
+		source = 0
+		prefix = nil
 	}
 	resumes, err := s.continues(ctx, stream, point.Description, prefix)
 	if err != nil {
@@ -165,12 +185,14 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if resumes {
 		w = prefix.Continue(buffer)
 	} else {
-		w = archive.NewWriter(buffer, point.Description.Version(), stream.Incarnation, first)
+		w = archive.NewWriter(buffer, point.Description.Version(), source, first)
 	}
 	resumed := w.Messages()
-	if err := s.read(ctx, stream, w.Next(), point.Description.Next, w.Add); err != nil {
+	var lost losses
+	if err := s.read(ctx, stream, w.Next(), point.Description.Next, &lost, w.Add); err != nil {
 		return nil, err
 	}
+	point.Description.MayLack = lost.leaderLacks()
 	report, err := finishExport(w, point, buffer, file)
 	if err == nil {
 		report.Resumed = resumed
@@ -205,7 +227,7 @@ func (s *session) continues(ctx context.Context, stream *backup.Stream, now *arc
 	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next || prefix.First() < trimmed {
 		return false, nil
 	}
-	err = s.read(ctx, stream, prefix.Last.Start(), prefix.Last.Next(), func(c *archive.Chunk) error {
+	err = s.read(ctx, stream, prefix.Last.Start(), prefix.Last.Next(), nil, func(c *archive.Chunk) error {
 		same = reflect.DeepEqual(c.Content, prefix.Last.Content)
 		return nil
 	})

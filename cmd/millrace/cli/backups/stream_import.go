@@ -398,7 +398,7 @@ func (s *session) sendVerified(ctx context.Context, stream *backup.Stream, chunk
 
 func (s *session) verifyMessages(ctx context.Context, stream *backup.Stream, want archive.Extent) error {
 	held := archive.NewDigester(want.First)
-	if err := s.read(ctx, stream, want.First, want.Next, held.Add); err != nil {
+	if err := s.read(ctx, stream, want.First, want.Next, nil, held.Add); err != nil {
 		return err
 	}
 	if held.Extent() != want {

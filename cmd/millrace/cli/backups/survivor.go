@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
-	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -17,21 +16,11 @@ import (
 // the best is the one whose log ends latest, by epoch and then LSN. Among equals, one without damage wins.
 type survivor struct {
 	backup.Source
-	// lost counts the offsets that could not be read. They lie from firstLost up to lastLost.
-	lost                uint64
-	firstLost, lastLost chunk.Offset
+	losses
 }
 
 func (v *survivor) path(call string, stream *backup.Stream) string {
 	return fmt.Sprintf("%s&node=%s&epoch=%d&lsn=%d", pathOf(call, stream), url.QueryEscape(v.Best.Node), uint64(v.Best.Epoch), uint64(v.Best.LSN))
-}
-
-func (v *survivor) lose(from, to chunk.Offset) {
-	if v.lost == 0 {
-		v.firstLost = from
-	}
-	v.lost += uint64(to - from)
-	v.lastLost = to - 1
 }
 
 // mayLack says what may be missing from a copy that ends before an offset. It follows the words "read from".
@@ -39,7 +28,7 @@ func (v *survivor) mayLack(next chunk.Offset) string {
 	text := fmt.Sprintf("the copy on %s, without a majority%s: confirmed messages from offset %d on may be missing, and the last ones may be unconfirmed",
 		v.Best.Node, silence(v.Away), next)
 	if v.lost > 0 {
-		text += fmt.Sprintf("; %s from %d to %d could not be read", output.Plural(v.lost, "offset"), v.firstLost, v.lastLost)
+		text += "; " + v.lostText() + " could not be read"
 	}
 	if v.Best.NoTracking {
 		return text + "; its stored offsets and publisher sequences are missing"
