@@ -197,9 +197,11 @@ func (s *source) fetchResult(ctx context.Context, r *remoteStream, q backup.Fetc
 func (s *source) refreshAlone(ctx context.Context, r *remoteStream) (err error) {
 	*r = remoteStream{name: r.name, incarnation: r.incarnation}
 	if r.incarnation == 0 {
-		if r.incarnation, err = s.lookUp(ctx, r.name); err != nil {
+		stream, err := s.lookUp(ctx, r.name)
+		if err != nil {
 			return err
 		}
+		r.incarnation = stream.Incarnation
 	}
 	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&starts=%t", backup.Path, r.incarnation, s.takesStarts()))
 	r.point, err = decodeRestorePoint(body)

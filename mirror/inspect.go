@@ -125,6 +125,7 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 	w.mu.Lock()
 	a.there.offsets = maps.Clone(w.offsets)
 	w.mu.Unlock()
+	a.held = replica.Stats().Messages
 	now, err := forecast(ctx, replica, a.stream)
 	if err != nil {
 		return err
@@ -178,7 +179,10 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 				there.offsets[o.Reference] = o.Offset
 			}
 		}
-		return there, nil
+		if a.held < point.Description.Messages() {
+			a.readable, err = w.source.readable(ctx, name, &point.Description.Extent)
+		}
+		return there, err
 	}
 	there.next = w.seen().end
 	if a.here.first > 0 {

@@ -218,17 +218,26 @@ func offsetsOf(point *archive.Batch, wanted func(chunk.Offset) bool) map[string]
 }
 
 // lookUp finds a stream of a Millrace source.
-func (s *source) lookUp(ctx context.Context, name string) (chunk.Incarnation, error) {
+func (s *source) lookUp(ctx context.Context, name string) (*backup.Stream, error) {
 	var stream *backup.Stream
 	switch err := s.getJSON(ctx, backup.Path+"stream?"+url.Values{"vhost": {s.VHost}, "name": {name}}.Encode(), &stream); {
 	case err != nil:
-		return 0, err
+		return nil, err
 	case stream == nil:
-		return 0, errMissing
+		return nil, errMissing
 	case stream.Restoring:
-		return 0, sourceFailed(errors.New("the stream is being restored"))
+		return nil, sourceFailed(errors.New("the stream is being restored"))
 	}
-	return stream.Incarnation, nil
+	return stream, nil
+}
+
+// readable counts a stream's messages without those that the source has accepted as lost.
+func (s *source) readable(ctx context.Context, name string, e *archive.Extent) (uint64, error) {
+	stream, err := s.lookUp(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	return e.Messages() - min(e.Messages(), stream.Lost.Between(e.First, e.Next)), nil
 }
 
 // A transfer passes its chunks on once they have batchBytesTarget, or after groupFor. So a slow link stores what it

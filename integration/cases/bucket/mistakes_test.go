@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/mirror"
 )
 
 var keepBriefly = append([]string{"--bucket-keep-deleted", "1s"}, smallDisk...)
@@ -141,12 +143,38 @@ func TestMistake_corruptOldPart(t *testing.T) {
 	wantLines(t, cat(t, config, "orders").Want(8, "accepted as lost"), left)
 	s.restore(config, s.folderName(), "--only orders --as restored").Want(8, lost)
 	file := filepath.Join(t.TempDir(), "orders.stream")
-	s.run(0, "stream export orders "+file)
+	s.run(8, "stream export orders --dry-run "+file, "accepted as lost")
+	s.run(8, "stream export orders "+file, "accepted as lost", fmt.Sprintf("from %d to %d", part.First, part.Next-1))
+	s.run(8, "backup "+t.TempDir(), "accepted as lost")
+	harness.Must(t, os.Rename(file, file+".partial")) // as after an interruption
 	wantLines(t, s.run(0, "consume restored --offset first"), left)
 
 	data[200] ^= 1
 	harness.Must(t, s.folder().Put(t.Context(), part.Key(), data))
 	s.wantWhole(s.Node, "orders", 0)
+	s.run(0, "stream export orders -o yaml "+file, fmt.Sprint("messages: ", s.Next["orders"]))
+}
+
+// A mirror skips an accepted loss, and then the part returns to the source.
+func TestMistake_mirrorLacksWhatHasReturned(t *testing.T) {
+	t.Parallel()
+	s := startSaver(t, folderStore(t), smallDisk...)
+	orders := s.create("orders")
+	s.fill("orders", 4)
+	s.awaitHistory(s.Node, "orders")
+	key := s.objectsOf(orders).Parts[1].Key()
+	data := s.download(key)
+	harness.Must(t, s.folder().Delete(t.Context(), key))
+	s.run(0, "bucket resume --yes --accept-loss")
+	rig.Site{T: t, Node: s.Node}.Run("user add mover --tags administrator")
+	site := rig.Site{T: t, Node: startSaver(t, folderStore(t)).Node}
+	site.Run("mirror create dr --all --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
+	site.Await("orders", mirror.Level, uint64(s.Next["orders"]))
+	site.Run("mirror switch dr --dry-run")
+
+	harness.Must(t, s.folder().Put(t.Context(), key, data))
+	s.run(0, "bucket verify")
+	site.Expect(7, "has again", "mirror switch dr --dry-run")
 }
 
 // A restore of a deleted stream outlasts bucket.keep_deleted: first while it checks, and then while it is interrupted.
@@ -188,6 +216,7 @@ func TestMistake_slowRestoreIntoItself(t *testing.T) {
 	close(release)
 	await(sending)
 	restore.Signal(syscall.SIGKILL)
+	s.run(8, "status", "nothing is deleted there")
 	s.awaitClaims(13)
 	s.restore(server.Config, "", flags+" --dry-run").Want(0, "only sure to last until 2")
 	s.restore(server.Config, "", flags).Want(0, fmt.Sprint(s.Next["orders"], " messages"))
