@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // ImageVariable is set by the container image, to "server" or "development".
 const ImageVariable = "MILLRACE_IMAGE"
@@ -53,5 +56,18 @@ func (l *layers) readImage(environ []string) (image Image) {
 		rabbit["bootstrap.admin_user"] = given{texts: []string{"guest"}, source: pass.source, place: pass.place}
 	}
 	l[byRabbitMQ] = rabbit
+	if image.Development && l.replacesGuest(image) {
+		delete(l[byPackage], "stream.loopback_users")
+	}
 	return image
+}
+
+// replacesGuest reports whether the user has asked for a login other than guest. The development image must
+// then keep guest on loopback, because guest/guest may exist anyway: in older data, or after an ignored variable.
+func (l *layers) replacesGuest(image Image) bool {
+	c, _ := l.over(Config{}) // the caller reports wrong values
+	if name, given := c.FirstAdministrator(); given {
+		return name != "guest"
+	}
+	return image.LacksPassword || slices.Contains(image.Ignored, "RABBITMQ_DEFAULT_PASS_FILE")
 }
