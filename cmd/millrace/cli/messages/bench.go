@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime/pprof"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -232,6 +233,12 @@ func (o *benchOptions) makeStreams(ctx context.Context, cfg client.Config, runne
 
 // makeStream creates a stream. It accepts an existing one, even with different arguments.
 func makeStream(ctx context.Context, conn *client.Conn, name string, arguments map[string]string) (isNew bool, err error) {
+	// Other publishers would prefer the new stream to the super stream, and their messages would be deleted with it.
+	partitions, _ := conn.Partitions(ctx, name) // Create reports a lost connection or a bad name
+	if len(partitions) > 0 && !slices.Contains(partitions, name) {
+		return false, terminal.Usage("%q is a super stream, and this command needs a single stream", name).
+			Suggest("the same command without a name, which creates its own streams")
+	}
 	switch err := conn.Create(ctx, name, arguments); client.Code(err) {
 	case wire.CodeOK:
 		return true, nil
