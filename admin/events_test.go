@@ -31,7 +31,8 @@ var recordedBy = map[string][]string{
 		"PUT streams/tracking", "DELETE streams/tracking", "POST streams/tracking/copy", "POST streams/tracking/expire",
 		"POST streams/retention/run", "POST streams/repair", "DELETE connections", "POST cluster/transfer",
 	},
-	"nobody, because nothing changes": {"POST streams/verify", "POST cluster/join", "POST bucket/check", "POST bucket/verify"},
+	"nobody, because nothing changes":                        {"POST streams/verify", "POST cluster/join", "POST bucket/check", "POST bucket/verify"},
+	"nobody, because a restore repeats it at every interval": {"POST bucket/hold"},
 }
 
 func TestEvents_everyCallHasADecision(t *testing.T) {
