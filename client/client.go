@@ -25,6 +25,7 @@ type Client struct {
 	life    context.Context // ends with Close
 	end     context.CancelFunc
 	running sync.WaitGroup // the outboxes
+	unsent  unsentIDs
 
 	mu       sync.Mutex // guards what follows
 	cfg      Config     // Addrs grows by the brokers that the cluster names

@@ -62,7 +62,19 @@ func (c *Client) noteFailure(err error) {
 
 // send encodes and routes all messages before it queues any, so a bad one stops the whole call.
 func (c *Client) send(ctx context.Context, name string, messages []Message, report *Client) (*Confirmation, error) {
-	fail := func(err error) (*Confirmation, error) { return nil, publishError(name, err) }
+	ownIDs := len(messages) > 0 && messages[0].PublishingID != 0 && c.options.Reference != ""
+	if ownIDs {
+		if err := c.unsent.admit(name, messages); err != nil {
+			return nil, publishError(name, err)
+		}
+	}
+	queued := 0
+	fail := func(err error) (*Confirmation, error) {
+		if ownIDs && !errors.Is(err, ErrOrder) {
+			c.unsent.add(name, messages[queued:])
+		}
+		return nil, publishError(name, err)
+	}
 	if err := ctx.Err(); err != nil {
 		return fail(err)
 	}
@@ -71,6 +83,7 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 		return fail(err)
 	}
 	type routed struct {
+		index  int // in messages
 		stream string
 		outgoing
 	}
@@ -85,7 +98,7 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 			return fail(err)
 		}
 		for _, stream := range streams {
-			all = append(all, routed{stream, m})
+			all = append(all, routed{index: i, stream: stream, outgoing: m})
 		}
 	}
 	confirmation := &Confirmation{done: make(chan struct{}), report: report}
@@ -93,6 +106,7 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 	confirmation.settle() // a call without messages is done now
 	var o *outbox
 	for _, m := range all {
+		queued = m.index
 		if o == nil || o.stream != m.stream {
 			if o, err = c.outbox(m.stream); err != nil {
 				return fail(err)

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -121,4 +122,20 @@ func TestClient_filterValues(t *testing.T) {
 	}
 	all, _ := f.takeBatches("s", "app", client.BatchOptions{FilterValues: []string{"asia", "eu"}}, 3)
 	f.expect(idsOf(all), 0, 3)
+}
+
+func TestPublishingID_nothingOvertakesACallThatQueuedNothing(t *testing.T) {
+	f := newFront(t, client.Options{Reference: "r"})
+	ended, cancel := context.WithCancel(f.ctx)
+	cancel()
+	if err := f.Publish(ended, "s", client.Message{PublishingID: 1}, client.Message{PublishingID: 2}); !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	for id := uint64(1); id <= 2; id++ {
+		if err := f.Publish(f.ctx, "s", client.Message{PublishingID: 3}); !errors.Is(err, client.ErrOrder) {
+			t.Fatalf("id 3 before id %d: %v", id, err)
+		}
+		f.must(f.Publish(f.ctx, "s", client.Message{PublishingID: id}))
+	}
+	f.must(f.Publish(f.ctx, "s", client.Message{PublishingID: 3}))
 }
