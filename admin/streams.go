@@ -116,9 +116,6 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if hidesSuperStream(r.View, vhost, body.Name) {
-		return nil, fmt.Errorf("%w: a stream %q would get the messages that are meant for its partitions", catalog.ErrSuperStreamExists, body.Name)
-	}
 	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User})
 	stream, missing := findStream(s.cluster.View(), vhost, body.Name) // somebody may have deleted it again
 	if errors.Is(err, catalog.ErrStreamDiffers) && missing == nil {
@@ -132,16 +129,6 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 		return nil, err
 	}
 	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
-}
-
-// hidesSuperStream reports whether a new stream would take over a super stream's name, since commands and
-// the Go client prefer the stream. The partitions' names tell a super stream from any other direct exchange.
-func hidesSuperStream(view *catalog.State, vhost, name string) bool {
-	if _, exists := view.Stream(vhost, name); exists {
-		return false
-	}
-	super, ok := view.SuperStream(vhost, name)
-	return ok && len(super.Partitions) > 0 && strings.HasPrefix(super.Partitions[0].Stream, name+"-")
 }
 
 // parseArguments also keeps the arguments that have no effect.

@@ -117,15 +117,9 @@ func (c *Client) Close() error {
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as
 // "max-age": "7d" and "max-length-bytes": "20GB"; "max-bytes" is another name for the latter. Ages and sizes
-// are written as on the command line. It fails if the stream exists with other arguments, or if the name
-// means a super stream.
+// are written as on the command line. It fails if the stream exists with other arguments.
 func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[string]string) error {
-	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error {
-		if err := checkNoSuperStream(ctx, conn, name); err != nil {
-			return err
-		}
-		return conn.Create(ctx, name, arguments)
-	})
+	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error { return conn.Create(ctx, name, arguments) })
 }
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.

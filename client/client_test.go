@@ -294,17 +294,6 @@ func TestDeclareStream_limits(t *testing.T) {
 	}
 }
 
-func TestDeclareStream_doesNotHideASuperStream(t *testing.T) {
-	f := newFront(t, client.Options{})
-	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
-	if err := f.DeclareStream(f.ctx, "all", nil); client.Code(err) != wire.CodePreconditionFailed || !strings.Contains(err.Error(), "super stream") {
-		t.Fatalf("got %v, want a refusal", err)
-	}
-	// The protocol allows both, and a program that has both keeps working.
-	f.must(f.dial().Create(f.ctx, "all", nil))
-	f.must(f.DeclareStream(f.ctx, "all", nil))
-}
-
 func TestDeclare_takesTheValuesOfTheCommandLine(t *testing.T) {
 	f := newFront(t, client.Options{Patience: 3 * time.Second})
 	written := map[string]string{"max-age": "7d", "max-bytes": "20GB", "stream-max-segment-size-bytes": "1MiB"}

@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -89,19 +88,6 @@ func (c *Client) declare(ctx context.Context, name string, written map[string]st
 		return fmt.Errorf("declare %q: %s: %w", name, problem, err)
 	}
 	return fmt.Errorf("declare %q: %w", name, err)
-}
-
-// checkNoSuperStream refuses a new stream with a super stream's name, because lookUp would then send it the
-// partitions' messages. The partitions' names tell a super stream from any other direct exchange.
-func checkNoSuperStream(ctx context.Context, conn *Conn, name string) error {
-	partitions, _ := conn.Partitions(ctx, name) // Create reports a lost connection or a bad name
-	if len(partitions) == 0 || !strings.HasPrefix(partitions[0], name+"-") {
-		return nil
-	}
-	if _, err := conn.topology(ctx, name); Code(err) != wire.CodeStreamDoesNotExist {
-		return nil
-	}
-	return fmt.Errorf("it is a super stream: %w", check(wire.KeyCreate, wire.CodePreconditionFailed))
 }
 
 func exists(ctx context.Context, conn *Conn, stream string) bool {
