@@ -155,6 +155,7 @@ func TestRunning_rewindAfterAForcedPromotion(t *testing.T) {
 	b.Await("s", mirror.Level, 2)
 	b.Run("mirror status dr --wait")
 	rig.Eventually(t, "the offsets are copied", func() bool { return strings.Contains(b.Run("tracking list s"), "command") })
+	awaitCheckpoint(b, "dr")
 	b.Stop()
 	p := startPrograms(a)
 	p.publish("cd")
