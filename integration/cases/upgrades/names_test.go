@@ -22,18 +22,31 @@ func TestReleases_keepTheirNames(t *testing.T) {
 	program, err := harness.Binary()
 	harness.Must(t, err)
 	now := namesOf(t, program, harness.Start(t))
+	if acceptsFlag(program, "millrace-dev --never-released") {
+		t.Fatal("the test takes an unknown flag for a hidden one")
+	}
 	harness.EachRelease(t, func(t *testing.T, release *harness.Release) {
 		for kind, names := range namesOf(t, release.Binary(t), release.Start(t)) {
 			if len(names) < 20 {
 				t.Errorf("the test finds only these %s: %q", kind, names)
 			}
 			for _, name := range names {
-				if !slices.Contains(now[kind], name) {
+				if slices.Contains(now[kind], name) {
+					continue
+				}
+				if kind != "flags" || !acceptsFlag(program, name) {
 					t.Errorf("the %s lack %q", kind, name)
 				}
 			}
 		}
 	})
+}
+
+// acceptsFlag finds the flags that work although the help hides them. name is a manual page and a flag.
+func acceptsFlag(program, name string) bool {
+	page, flag, _ := strings.Cut(name, " ")
+	command := strings.Split(page, "-")[1:]
+	return exec.Command(program, append(command, "--help", flag+"=1")...).Run() == nil
 }
 
 // namesOf asks a binary and its running node what they offer.
