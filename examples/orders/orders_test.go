@@ -51,7 +51,7 @@ func TestOrders_exactlyOnceThroughFaults(t *testing.T) {
 	t.Log("a worker is paused with a batch in hand, and returns after another has saved it")
 	unlock := s.lockDatabase()
 	c.awaitLog("saving a batch", func() { importer.write(orderLines(6001, 7000)) })
-	c.signal(syscall.SIGSTOP)
+	c.pause()
 	unlock()
 	s.awaitOrders(7000)
 	c.awaitLog("saved already", func() { c.signal(syscall.SIGCONT) })

@@ -175,6 +175,13 @@ func (p *process) write(lines string) {
 
 func (p *process) signal(signal syscall.Signal) { p.shop.must(p.cmd.Process.Signal(signal)) }
 
+// pause returns when all threads have stopped. Until then one of them could still take SQLite's lock, and keep it.
+func (p *process) pause() {
+	p.signal(syscall.SIGSTOP)
+	_, err := syscall.Wait4(p.cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
+	p.shop.must(err)
+}
+
 // stop ends a worker gracefully, and expects the exit code 0.
 func (p *process) stop() {
 	p.shop.t.Helper()
