@@ -130,7 +130,7 @@ func (d *download) Read(p []byte) (int, error) {
 	for b := newBackoff(readWindow); d.left != 0; {
 		n, err := d.read(p)
 		switch {
-		case err == io.EOF:
+		case d.body != nil && errors.Is(err, io.EOF): // a broken connection may wrap io.EOF too, but leaves no body
 			return n, err
 		case n > 0:
 			return n, nil
