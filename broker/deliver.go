@@ -63,7 +63,9 @@ func (d *deliverer) deliver() (more bool, err error) {
 			d.out.favour(sub)
 			return false, nil
 		}
-		d.roundLeft -= n
+		if d.roundLeft -= n; d.roundLeft > 0 && !d.socket.Grow(turnBytes) {
+			break
+		}
 	}
 	return true, nil
 }

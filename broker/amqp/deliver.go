@@ -50,6 +50,9 @@ func (d *deliverer) deliver() (more bool, err error) {
 			d.out.favour(c)
 			return false, nil
 		}
+		if work < most && !d.socket.Grow(turnBytes) {
+			break
+		}
 	}
 	return true, nil
 }

@@ -96,6 +96,21 @@ func (w *Writer) RoundBytes(setting int) int {
 	return setting
 }
 
+// Grow is called before a turn that may add this many bytes to the round. It returns false if the round should end
+// instead. Flush alone would count too late: many writers could gather large rounds at once, and none would
+// find the budget tight. A small round is not counted yet, so that live deliveries don't touch the shared counter.
+func (w *Writer) Grow(bytes int) bool {
+	gathered := w.size - w.covered + len(w.Buf) - w.begun
+	if gathered < admission.TightBytes {
+		return true
+	}
+	if w.Tight() {
+		return false
+	}
+	w.account.Hold(admission.Answered, gathered+bytes)
+	return true
+}
+
 // Send is Refer for data that is counted elsewhere, such as by Admit. It flushes from time to time.
 //
 // Hundreds of connections may send the same message, and each step of another client's request waits until
