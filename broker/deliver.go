@@ -49,6 +49,7 @@ type deliverer struct {
 // writer's round, the output of its next write. more is true if the round filled up before they
 // were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
+	before := len(d.socket.Buf)
 	for d.roundLeft = d.socket.RoundBytes(d.roundBytes); d.roundLeft > 0 && !d.socket.Full(); {
 		sub, credit, seen := d.out.next()
 		if sub == nil {
@@ -61,7 +62,7 @@ func (d *deliverer) deliver() (more bool, err error) {
 		}
 		if d.socket.EndTurn() {
 			d.out.favour(sub)
-			return false, nil
+			return d.socket.FlushFirst(before), nil
 		}
 		if d.roundLeft -= n; d.roundLeft > 0 && !d.socket.Grow(turnBytes) {
 			break

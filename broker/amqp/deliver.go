@@ -35,6 +35,7 @@ type deliverer struct {
 // deliver lets the ready consumers take turns to add to the writer's round, the output of its next
 // write. more is true if the round filled up before they were done. All wait while one waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
+	before := len(d.socket.Buf)
 	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; {
 		c, credit := d.out.next()
 		if c == nil {
@@ -48,7 +49,7 @@ func (d *deliverer) deliver() (more bool, err error) {
 		work += t.Bytes
 		if d.socket.EndTurn() {
 			d.out.favour(c)
-			return false, nil
+			return d.socket.FlushFirst(before), nil
 		}
 		if work < most && !d.socket.Grow(turnBytes) {
 			break

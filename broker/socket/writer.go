@@ -82,6 +82,16 @@ func (w *Writer) EndTurn() (starved bool) {
 	return starved
 }
 
+// FlushFirst takes a starved Writer out of the queue for memory if deliveries have made Buf longer than before, and
+// then returns true. Writing them may block, and memory that is granted meanwhile would be of no use to anyone.
+func (w *Writer) FlushFirst(before int) bool {
+	delivered := len(w.Buf) > before
+	if delivered {
+		w.claim.Release()
+	}
+	return delivered
+}
+
 // Release gives back reserved memory, or the place in the queue for it.
 func (w *Writer) Release() { w.claim.Release() }
 
