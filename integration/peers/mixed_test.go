@@ -1,12 +1,14 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -140,12 +142,19 @@ func (p replays) measure(t *testing.T, run *run, into *result) {
 				r.measurements = measurements{}
 				flushDisk(t)
 				r.measurements[aloneP50] = r.complete(r.publishLive(r.dial(r.addrs[0]), live, r.span/2)).Confirm.P50
+				var together bench.Latency
+				if slices.Contains(into.subjects(), disk) {
+					var plain bench.Latency
+					p.during(r, old.Streams[0], fill.Messages, func(*client.Conn, *atomic.Int64) {
+						groups.around(t, func() { together, plain = p.besidePlain(r, live) })
+					})
+					t.Logf("p99 of plain appends %.3g ms", plain.P99)
+					into.rounds[disk] = append(into.rounds[disk], measurements{confirmP99: plain.P99})
+				}
 				p.during(r, old.Streams[0], fill.Messages, func(conn *client.Conn, received *atomic.Int64) { p.round(r, live, conn, received) })
+				r.measurements[confirmP99] = cmp.Or(together.P99, r.measurements[confirmP99])
 				t.Log(r.measurements)
 				into.rounds[s] = append(into.rounds[s], r.measurements)
-				if s == into.subject && slices.Contains(into.subjects(), disk) {
-					into.rounds[disk] = append(into.rounds[disk], p.plainRound(r, groups, old.Streams[0], fill.Messages))
-				}
 			}
 		})
 	}
@@ -171,14 +180,17 @@ func (p replays) during(r *round, old string, messages uint64, work func(*client
 	work(conn, &received)
 }
 
-func (p replays) plainRound(r *round, groups cappedGroups, old string, messages uint64) measurements {
-	var plain bench.Latency
-	p.during(r, old, messages, func(*client.Conn, *atomic.Int64) {
-		groups.around(r.t, func() {
-			plain = r.complete(diskDriver{}.endToEnd(r, paced(single, liveRate, scaled(p.span)))()).Confirm
-		})
-	})
-	return measurements{confirmP50: plain.P50, confirmP99: plain.P99}
+// besidePlain runs the live stream and plain appends in the same seconds. The tail comes from syncs that
+// queue behind slow reads. A virtual disk's host caches what was read, so whoever came second would win.
+func (p replays) besidePlain(r *round, live string) (broker, plain bench.Latency) {
+	appends := diskDriver{}.endToEnd(r, paced(single, liveRate, scaled(p.span)))
+	var appended bench.Result
+	var err error
+	var running sync.WaitGroup
+	running.Go(func() { appended, err = appends() })
+	broker = r.complete(r.publishLive(r.dial(r.addrs[0]), live, scaled(p.span))).Confirm
+	running.Wait()
+	return broker, r.complete(appended, err).Confirm
 }
 
 func (p replays) round(r *round, live string, conn *client.Conn, received *atomic.Int64) {

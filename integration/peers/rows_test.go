@@ -60,7 +60,7 @@ var pageRows = []row{
 	{"D2", "filter for one value of 100, in batches of 1,000", millrace1, load{round: filterScan}, []line{
 		{rate, rabbit1, ratioAtLeast(2)}}},
 	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, oneReplay.load(), []line{
-		{confirmP99, disk, ratioAtMost(2)}, {confirmP50, disk, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, nil, fullReplay}}},
+		{confirmP99, disk, ratioAtMost(2)}, {confirmP50, nil, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, nil, fullReplay}}},
 	{"N1", "publish 100 B, one message a frame", millrace1, publish(single), []line{
 		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
