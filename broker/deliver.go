@@ -251,7 +251,7 @@ func (d *deliverer) overtaken(sub *subscription, jumps uint64, from, to chunk.Of
 	sub.jumps += jumps
 	if now := time.Now(); now.Sub(sub.loggedAt) >= overtakenEvery {
 		sub.loggedAt = now
-		sub.log.Info("retention has overtaken a subscription, which goes on at the first message",
+		sub.log.Info("a subscription skips messages that retention has deleted or that were accepted as lost",
 			"stream", sub.use.stream.Name, "subscription", sub.id, "from", from, "to", to)
 	}
 }

@@ -93,7 +93,7 @@ func (d *deliverer) serve(c *consumer, credit int, t *cursor.Turn) (err error) {
 	d.forgetMessage()
 	d.cursors.End(&c.cursor)
 	if t.Counts.Overtaken > 0 {
-		d.client.Lost("retention has overtaken a consumer, which goes on at the first message", "stream", c.stream.Name, "consumer", c.tag)
+		d.client.Lost("a consumer skips messages that retention has deleted or that were accepted as lost", "stream", c.stream.Name, "consumer", c.tag)
 	}
 	if broken != nil {
 		d.failed(c, broken)
