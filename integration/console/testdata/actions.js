@@ -38,9 +38,9 @@ export async function streamActions() {
   });
   await row("streams", /new.*1 of 1.*2.1 GB, 14D/).waitFor();
   await open("segments?stream=orders");
-  await act(button("Verify"), "segment verify orders", { ends: "No damage" });
+  await act(button("Verify"), "segment verify orders", { ends: "No corruption" });
   await open("stream?stream=sensor-5");
-  await act(button("Change limits"), "stream retention sensor-5 --set max-bytes=30kB --set max-age=none", {
+  await act(button("Change retention"), "stream retention sensor-5 --set max-bytes=30kB --set max-age=none", {
     fill: { "Size limit": "30kB", "Age limit": "" }, warns: /delete [\d,]+ messages/, confirm: "sensor-5",
   });
   await see(/Size limit\s*30.0 kB set on the stream\s*Age limit\s*none set on the stream/);
@@ -95,7 +95,7 @@ export async function mirrorActions() {
   await open("mirrors");
   await row("mirrors", /copied.*overtaken.*offsets 1 to 4/).waitFor();
   await act(button("Accept gap"), "mirror resume old --stream copied --accept-gap", { warns: "for good", confirm: "copied" });
-  await row("mirrors", /copied.*level\s*6/).waitFor();
+  await row("mirrors", /copied.*caught up\s*6/).waitFor();
   await act(button("Promote"), "mirror promote old", { warns: "opens 1 stream", confirm: "old" });
   await see("There are no feeds");
 }
@@ -107,12 +107,12 @@ export async function policyActions() {
   });
   await row("policies", /sensors.*max-age 14D\s*12/).waitFor();
   await act(page.getByTitle("Change policy sensors"), "policy set sensors '^sensor-' --max-bytes 1GB --max-age 14D --priority 3", {
-    fill: { "Size limit": "1GB", Priority: "3" }, warns: "Lower limits for 12 streams", confirm: "sensors",
+    fill: { "Size limit": "1GB", Priority: "3" }, warns: "Shorter retention for 12 streams", confirm: "sensors",
   });
   await open("stream?stream=sensor-6");
   await page.getByText("by policy").first().waitFor();
   await open("policies");
-  await act(page.getByTitle("Delete policy sensors"), "policy delete sensors", { warns: "Lower limits", confirm: "sensors" });
+  await act(page.getByTitle("Delete policy sensors"), "policy delete sensors", { warns: "Shorter retention", confirm: "sensors" });
   assert.deepEqual(await api("policies"), []);
 }
 

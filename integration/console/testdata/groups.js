@@ -29,7 +29,7 @@ export async function wholeSuperStream() {
   await see(/Published: \d+ now, [1-9]\d* at the peak/);
   await see(/Age limit\s*7D/);
   await audit("super-stream-whole");
-  await act(button("Change limits"), "stream retention sales --set max-bytes=1GB", { fill: { "Size limit": "1GB" }, warns: "delete nothing now" });
+  await act(button("Change retention"), "stream retention sales --set max-bytes=1GB", { fill: { "Size limit": "1GB" }, warns: "deletes nothing now" });
   await see(/Size limit\s*1.0 GB\s*Age/);
   assert.equal((await api("streams/%2F/sales-5/retention")).max_bytes, 1e9);
 

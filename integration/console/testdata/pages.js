@@ -20,13 +20,13 @@ const pages = async () => [
   ["super-messages?name=invoices", "invoices-asia", "25 messages"],
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],
-  ["bucket", "The cluster saves to no bucket"],
+  ["bucket", "The cluster has no bucket"],
   ["consumers", "billing", /shipping\s*orders.*2\s*1 of 1\s*99/],
   ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active", "has not stored its offset"],
   ["connections", /worker-2.{0,70}orders/],
   ["nodes", "n3", "Open descriptors"],
   ["users", "administrator"],
-  ["events", "latest events"],
+  ["events", "The audit log"],
 ];
 
 // checkText makes sure that no client's text hides or reverses its neighbours, or becomes markup.

@@ -65,7 +65,7 @@ export async function superOffsets() {
   assert.deepEqual(await stored(), [9, 4, 9]);
   await act(button("Set offsets", billing), "tracking set sales billing next", move);
   assert.deepEqual(await stored(), [9, 9, 9]);
-  await row("consumers", /billing.*level/).waitFor();
+  await row("consumers", /billing.*caught up/).waitFor();
   await api("streams/%2F/sales-2/tracking/billing", "DELETE");
   await act(button("Delete", billing), "tracking delete sales billing", { warns: "in 2 partitions", confirm: "billing" });
   assert.deepEqual(await stored(), [undefined, undefined, undefined]);
@@ -179,29 +179,29 @@ export async function bucket() {
   const halted = { ...saving, stream: "refunds", state: "halted", reason: "the bucket has newer messages" };
   await page.route("**/api/v1/bucket", (route) => route.fulfill({ json: { ...status, halt: "another cluster writes the claim", streams: [saving, halted] } }));
   await open("bucket");
-  await see(/Saving is halted: another cluster writes the claim.*Unsaved for\s*unknown/);
+  await see(/Uploads are halted: another cluster writes the claim.*Unsaved for\s*unknown/);
   assert.match(await row("streams").first().innerText(), /refunds/);
   await audit("bucket-halted");
 }
 
 export async function auditRefuses() {
   await open("mirrors");
-  await row("mirrors", /early.*level/).waitFor();
+  await row("mirrors", /early.*caught up/).waitFor();
   assert.deepEqual(await row("mirrors").locator("a").allInnerTexts(), ["late", "early"]);
   await audit("mirrors-stopped");
-  await link("Audit").press("Enter");
-  await see("The audit refuses a promotion");
+  await link("Check").press("Enter");
+  await see("The promotion check fails with");
   await row("findings", /refuses\s*messages\s*late.*--force/).waitFor();
   await row("findings", /refuses\s*rights.*"app".*--accept rights/).waitFor();
   await audit("audit");
 }
 
 export async function auditAccepted() {
-  await button("Audit again").press("Enter");
+  await button("Check again").press("Enter");
   await row("findings", "--force").waitFor({ state: "detached" });
   await loaded();
   await button("Promote").press("Enter");
-  await page.locator("dialog").getByText("The audit refuses").waitFor();
+  await page.locator("dialog").getByText("The promotion check fails").waitFor();
   await audit("promote");
   await page.keyboard.press("Escape");
   await act(button("Promote"), "mirror promote old --accept rights", { tick: "--accept rights", warns: "opens 2 streams", confirm: "old" });

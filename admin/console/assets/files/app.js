@@ -39,7 +39,7 @@ const views = [
   { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
-  { path: "audit", title: "Audit", View: Audit, parent: "mirrors", right: "administrator" },
+  { path: "audit", title: "Promotion check", View: Audit, parent: "mirrors", right: "administrator" },
   { path: "bucket", title: "Bucket", View: Bucket, right: "administrator" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },

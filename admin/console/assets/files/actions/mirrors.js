@@ -66,7 +66,7 @@ export function promoteFeed(feed, seen = []) {
   return {
     label: "Promote",
     title: `Promote the mirrors of ${feed}`,
-    fields: offered.length > 0 ? [{ key: "flags", label: "Go on in spite of the findings", type: "checkboxes", options: offered, value: [] }] : [],
+    fields: offered.length > 0 ? [{ key: "flags", label: "Proceed despite the findings", type: "checkboxes", options: offered, value: [] }] : [],
     command(v) {
       const q = request(v);
       return command("mirror promote", [feed], { accept: q.accept, "lift-max-age": q.lift_max_age, "shorten-retention": q.shorten_retention });
@@ -74,8 +74,8 @@ export function promoteFeed(feed, seen = []) {
     async preview(v) {
       const { streams, findings } = await audit(request(v));
       const refusals = findings.filter((f) => f.verdict === "refuses");
-      const advice = seen.length > 0 ? undefined : "Audit, beside the feed, lists all findings and lets you accept them";
-      if (refusals.length) throw Object.assign(new Error(`The audit refuses. ${listed(refusals)}`), { advice });
+      const advice = seen.length > 0 ? undefined : "The link Check, beside the feed, lists all findings and lets you accept them";
+      if (refusals.length) throw Object.assign(new Error(`The promotion check fails. ${listed(refusals)}`), { advice });
       return { text: `The source has stopped changing. This opens ${counted(streams.length, "stream")} to publishers, and ends the feed. ${listed(findings)}`, confirm: feed };
     },
     run: (v) => change("promote", request(v)).then(() => go("mirrors")),

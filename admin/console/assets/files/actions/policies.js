@@ -33,14 +33,14 @@ function change(verb, requestOf) {
       if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
       const { streams } = await send({ ...request, dry_run: true });
       const lowered = streams.filter((s) => s.shortened).sort((a, b) => b.goes.messages - a.goes.messages);
-      if (lowered.length === 0) return { text: `This changes the limits of ${counted(streams.length, "stream")}. None keeps less.` };
+      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. None keeps less.` };
       shortens.add(v);
       const names = lowered.slice(0, namesMax).map((s) => s.name).join(", ") + (lowered.length > namesMax ? ", …" : "");
       const lost = `${counted(sum(lowered, (s) => s.goes.messages), "message")} (${bytes(sum(lowered, (s) => s.goes.user_bytes))})`;
       const later = sum(lowered, (s) => s.goes_later?.messages ?? 0);
-      const more = later > 0 ? ` They delete ${counted(later, "more message")} later.` : "";
+      const more = later > 0 ? ` It deletes ${counted(later, "more message")} later.` : "";
       const unknown = lowered.some((s) => s.unknown) ? " Some leaders can't tell, so it may be more." : "";
-      return { text: `Lower limits for ${counted(lowered.length, "stream")} (${names}) delete ${lost} now.${more}${unknown}`, confirm: request.name };
+      return { text: `Shorter retention for ${counted(lowered.length, "stream")} (${names}) deletes ${lost} now.${more}${unknown}`, confirm: request.name };
     },
     async run(v) {
       const request = requestOf(v);

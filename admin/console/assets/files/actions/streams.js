@@ -7,7 +7,7 @@ const limits = [
   { key: "max-bytes", argument: "max-length-bytes", parse: parseSize, label: "Size limit", hint: "Such as 20GB. Leave it empty for no limit." },
   { key: "max-age", argument: "max-age", parse: parseAge, label: "Age limit", hint: "Such as 12h or 7d. Leave it empty for no limit." },
 ];
-const settings = [...limits, { key: "replicas", argument: "initial-cluster-size", parse: String, label: "Replicas", hint: "Leave it empty to let the cluster choose." }];
+const settings = [...limits, { key: "replicas", argument: "initial-cluster-size", parse: String, label: "Replicas", hint: "The replication factor. Leave it empty to let the cluster choose." }];
 
 const argumentsOf = (fields, v) => Object.fromEntries(fields.map((f) => [f.argument, v[f.key] && f.parse(v[f.key])]));
 const newArguments = (v) => argumentsOf(settings.filter((f) => v[f.key]), v);
@@ -59,8 +59,8 @@ export function changeLimits(at, current, streams = [at.stream]) {
   }));
   const changed = (v) => fields.filter((f) => v[f.key] !== f.value);
   return {
-    label: "Change limits",
-    title: `Change the limits of ${at.stream}`,
+    label: "Change retention",
+    title: `Change the retention of ${at.stream}`,
     right: "policymaker",
     fields,
     command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
@@ -68,9 +68,9 @@ export function changeLimits(at, current, streams = [at.stream]) {
       const trials = await Promise.all(streams.map((stream) => get(url("/api/v1/stream/retention", { ...at, stream, ...argumentsOf(changed(v), v) }))));
       const [now, later] = [sum(trials, (t) => t.goes.messages), sum(trials, (t) => t.goes_later?.messages)];
       const unsure = trials.every((t) => t.leads && t.goes_later) ? "" : " The leader can't tell exactly, so it may be more.";
-      const more = later ? ` They delete ${counted(later, "more message")} later.` : unsure;
-      if (now === 0 && !more) return { text: "These limits delete nothing now." };
-      return { text: `These limits delete ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
+      const more = later ? ` It deletes ${counted(later, "more message")} later.` : unsure;
+      if (now === 0 && !more) return { text: "This retention deletes nothing now." };
+      return { text: `This retention deletes ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
     },
     async run(v) {
       if (changed(v).length === 0) return;
@@ -101,7 +101,7 @@ export const verify = (at) => ({
     const files = await call("POST", url("/api/v1/stream/verify", at));
     const problems = files.flatMap((f) => (f.problems ?? []).map((problem) => `${f.node} ${f.file}: ${problem}`));
     if (problems.length > 0) throw new Error(problems.join("; "));
-    return { report: `No damage in ${counted(files.length, "file")} (${bytes(sum(files, (f) => f.bytes))}).` };
+    return { report: `No corruption in ${counted(files.length, "file")} (${bytes(sum(files, (f) => f.bytes))}).` };
   },
 });
 
@@ -134,7 +134,7 @@ export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
 
 /** @param {{vhost: string, name: string, id: string, super_stream?: string}} deleted */
 export function undelete({ vhost, name, id, super_stream: parent }) {
-  const [all, lift, shorten] = ["The whole super stream", "Lift its age limit", "Accept lower limits"];
+  const [all, lift, shorten] = ["The whole super stream", "Lift its age limit", "Accept shorter retention"];
   const request = (v) => ({
     vhost, id, name: v.what === all ? parent : name, super: v.what === all, as: v.as,
     lift_max_age: v.limits.includes(lift), shorten_retention: v.limits.includes(shorten),

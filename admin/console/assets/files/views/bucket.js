@@ -21,7 +21,7 @@ const columns = [
   text("Virtual host", (s) => s.vhost),
   text("State", (s) => s.state, (_, s) => stateOf(s)),
   number("Messages", (s) => s.messages),
-  number("History", (s) => s.history_messages, undefined, "The messages that have left the disks."),
+  { ...number("Tiered", (s) => s.history_messages, undefined, "The messages that are only in tiered storage."), csv: "History" },
   number("Saved", (s) => s.bytes, bytes),
   number("On disk", (s) => s.disk_bytes, bytes, "Bytes on the leader's disk."),
   number("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
@@ -39,7 +39,7 @@ function Saving({ status: { url, folder, halt, streams } }) {
   return html`
     ${(halt || needsResume) && html`
       <p class="notice warning">
-        ${halt ? `Saving is halted: ${halt}.` : "Some streams are halted or damaged."} <code>millrace bucket resume</code> says what it would do, and asks.
+        ${halt ? `Uploads are halted: ${halt}.` : "Some streams are halted or damaged."} <code>millrace bucket resume</code> shows its plan before it changes anything.
       </p>`}
     <${Facts} kind="tiles" list=${[
       ["State", halt ? "halted" : troubled.length > 0 ? "incomplete" : "saving"],
@@ -54,10 +54,10 @@ function Saving({ status: { url, folder, halt, streams } }) {
 }
 
 export const Bucket = () => html`
-  <${Heading} title="Bucket" note="The nodes save streams, stored offsets and definitions continuously to S3 or to a folder." />
+  <${Heading} title="Bucket" note="Continuous backup and tiered storage: the nodes upload streams, stored offsets and definitions to S3 or to a folder." />
   <${Loaded} from=${useLive("/api/v1/bucket")}>
     ${(status) => (status.url ? html`<${Saving} status=${status} />` : html`
-      <p class="card empty">The cluster saves to no bucket. The setting bucket.url turns that on.</p>`)}
+      <p class="card empty">The cluster has no bucket. Set bucket.url to start uploading.</p>`)}
   <//>`;
 
 /**
@@ -70,7 +70,7 @@ export function StreamInBucket({ stream }) {
   return s && html`
     <${Card} title="Bucket" from=${status}>${() => html`<${Facts} kind="facts spread" list=${[
       ["State", stateOf(s)],
-      ["Last saved", time(s.saved_at)],
+      ["Last upload", time(s.saved_at)],
       ["Saved", `${bytes(s.bytes)} in ${counted(s.messages, "message")}`],
       ["On the leader's disk", bytes(stream.figures_of && stream.bytes.disk)],
       ["Oldest unsaved change", s.state === "saved" ? "none" : period(unsavedOf(s))],

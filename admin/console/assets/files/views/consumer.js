@@ -26,7 +26,7 @@ function trend(lag, points = []) {
   if (recent.length < 3) return "";
   const slope = (recent.at(-1).v - recent[0].v) / (recent.at(-1).t - recent[0].t);
   if (Math.abs(slope) < 0.5) return "Its lag is steady.";
-  return slope > 0 ? `It falls behind by ${rate(slope)}.` : `It catches up by ${rate(-slope)}, and is level in about ${period((1000 * lag) / -slope)}.`;
+  return slope > 0 ? `It falls behind by ${rate(slope)}.` : `It catches up by ${rate(-slope)}, and will be caught up in about ${period((1000 * lag) / -slope)}.`;
 }
 
 /** @param {{user: {monitor: boolean}, reader: object, consumers: {items: object[], unknown?: string[]}}} props */

@@ -19,7 +19,7 @@ export const connectionColumn = text("Connection", (c) => c.connection,
 
 export const keyOf = (r) => [r.vhost, r.stream, r.reference, r.reference_base64].join("\0");
 const levels = { connected: "good", active: "good", deactivating: "warning", level: "good", late: "warning", "beyond the end": "warning", overtaken: "critical" };
-export const stateBadge = (state) => badge(levels[state] ?? "plain", state);
+export const stateBadge = (state) => badge(levels[state] ?? "plain", state === "level" ? "caught up" : state);
 const lateMs = 60_000;
 const lateMessages = 100_000;
 
@@ -31,7 +31,7 @@ export function paceOf(r) {
   return r.lag_ms >= lateMs || r.lag_messages >= lateMessages ? "late" : "behind";
 }
 
-export const referenceColumn = text("Reference", (r) => r.reference, (_, r) => consumerLink(r));
+export const referenceColumn = { ...text("Consumer", (r) => r.reference, (_, r) => consumerLink(r)), csv: "Reference" };
 export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute or by 100,000 messages. Overtaken: retention has passed the offset.");
 export const expiredColumn = number("Expired", (r) => r.expired_messages_total ?? 0, count,
   "Messages that were deleted before the consumer had read them. A new leader counts only those after the stored offset.");

@@ -11,7 +11,7 @@ import { buttons, number, Table, text } from "../lib/table.js";
 const levels = { level: "good", copying: "plain", detached: "plain", unreachable: "warning", unknown: "warning" };
 
 /** @param {import("../actions/mirrors.js").Mirror} mirror */
-const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, stuck`) : badge(levels[state] ?? "critical", state));
+const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, stuck`) : badge(levels[state] ?? "critical", state === "level" ? "caught up" : state));
 
 /**
  * Puts the mirrors first that have stopped, and then those that may recover by themselves.
@@ -25,7 +25,7 @@ const feedColumns = [
   text("Source", (f) => [...(f.from ?? []), ...f.from_http].join(", "), (words, f) => html`${words}${f.failure && html` <small>${f.failure}</small>`}`),
   text("Pattern", (f) => f.match, (pattern) => (pattern ? html`<code>${pattern}</code>` : "all")),
   buttons((f) => mayRun(promoteFeed(f.name)) && html`
-    <a href=${href("audit", { name: f.name })} title="Audit the mirrors of ${f.name}">Audit</a>${actionButton(promoteFeed(f.name))}`),
+    <a href=${href("audit", { name: f.name })} title="Run the promotion check for ${f.name}">Check</a>${actionButton(promoteFeed(f.name))}`),
 ];
 
 const mirrorColumns = [
@@ -84,8 +84,8 @@ const findingColumns = [
 function Findings({ feed, report: { findings, streams, compared_at: comparedAt } }) {
   const refusals = findings.filter((f) => f.verdict === "refuses").length;
   const verdict = refusals > 0
-    ? `The audit refuses a promotion, for ${counted(refusals, "finding")}.`
-    : `The audit allows the promotion of ${counted(streams.length, "stream")}.`;
+    ? `The promotion check fails with ${counted(refusals, "finding")}.`
+    : `The promotion check passes for ${counted(streams.length, "stream")}.`;
   return html`
     <p class="notice ${refusals > 0 ? "critical" : "good"}">${verdict} ${comparedAt && html`It compared both sides on ${time(comparedAt)}.`}</p>
     <${Card} title="Findings">
@@ -107,8 +107,8 @@ export function Audit({ params: { name: feed = "" } }) {
   }
   useLayoutEffect(run, []);
   return html`
-    <${Heading} title="Audit of ${feed}" note="What applications would notice if you promoted this feed's mirrors now. An audit takes a few seconds.">
-      <button onClick=${() => (report.data || report.error) && run()}>Audit again</button>
+    <${Heading} title="Promotion check of ${feed}" note="What applications would notice if you promoted this feed's mirrors now. The check takes a few seconds.">
+      <button onClick=${() => (report.data || report.error) && run()}>Check again</button>
       ${report.data && actionButton(promoteFeed(feed, report.data.findings), "primary")}
     <//>
     <${Loaded} from=${report}>${(data) => html`<${Findings} feed=${feed} report=${data} />`}<//>`;

@@ -23,7 +23,7 @@ const columns = [
 export function Policies() {
   const vhosts = useLive("/api/v1/vhosts", 10_000).data?.map((v) => v.name);
   return html`
-    <${Heading} title="Policies" note="A policy gives retention limits to the streams whose names match. An operator policy caps them.">
+    <${Heading} title="Policies" note="A policy sets the retention of the streams whose names match. An operator policy caps it.">
       ${vhosts && [actionButton(setPolicy(true, vhosts)), actionButton(setPolicy(false, vhosts), "primary")]}
     <//>
     <${Card} from=${useLive("/api/v1/policies")}>

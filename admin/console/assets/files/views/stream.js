@@ -26,12 +26,12 @@ const replicaColumns = [
 ];
 const publisherColumns = [
   connectionColumn,
-  text("Reference", (p) => p.reference),
+  { ...text("Publisher", (p) => p.reference), csv: "Reference" },
   number("Published", (p) => p.published),
   number("Confirmed", (p) => p.confirmed),
   number("Refused", (p) => p.refused),
 ];
-const sequenceColumns = [text("Reference", (r) => r.reference), number("Last publishing ID", (r) => r.value), number("Publishers", (r) => r.sessions ?? 0)];
+const sequenceColumns = [{ ...text("Publisher", (r) => r.reference), csv: "Reference" }, number("Last publishing ID", (r) => r.value), number("Publishers", (r) => r.sessions ?? 0)];
 
 // deletion says when retention will delete the unit that holds an offset.
 function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offset) {
@@ -40,7 +40,7 @@ function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offse
   const unit = units[index];
   if (offset < unit.first_offset) return "already";
   if (unit.goes) return "at the next check";
-  if (unit.in_bucket) return maxAge || maxBytes ? "when the limits reach it in the bucket" : "never";
+  if (unit.in_bucket) return maxAge || maxBytes ? "when retention reaches it in the bucket" : "never";
   const byAge = maxAge && unit.last_time && `in about ${period(Date.parse(unit.last_time) + maxAge - Date.parse(now))}`;
   const bySize = maxBytes && `after about ${bytes(Math.max(maxBytes - sum(units.slice(index), (u) => u.user_bytes), 0))} more`;
   return [byAge, bySize].filter(Boolean).join(" or ") || "never";

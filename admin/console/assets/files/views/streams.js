@@ -20,7 +20,7 @@ const columns = [
   number("Rate", (s) => s.rate, rate, "Messages committed per second"),
   number("Worst lag", (s) => s.readers?.[0].lag_messages, count, "Unread messages of the consumer that is furthest behind"),
   number("Oldest", (s) => s.oldest_ms && Date.now() - s.oldest_ms, period, "Age of the oldest message"),
-  text("Limits", (s) => [s.max_bytes && bytes(s.max_bytes), s.max_age].filter(Boolean).join(", ")),
+  { ...text("Retention", (s) => [s.max_bytes && bytes(s.max_bytes), s.max_age].filter(Boolean).join(", ")), csv: "Limits" },
 ];
 
 const deletedColumns = [
@@ -28,7 +28,7 @@ const deletedColumns = [
   text("Super stream", (s) => s.super_stream),
   number("On disk", (s) => s.disk_bytes, bytes),
   number("Deleted", (s) => Date.parse(s.deleted), time),
-  number("Kept for", (s) => s.left_ms, period, "It goes earlier if its space is needed"),
+  number("Kept for", (s) => s.left_ms, period, "It is purged earlier if its space is needed"),
   buttons((s) => actionButton(undelete(s))),
 ];
 

@@ -114,7 +114,7 @@ function retentionFacts(streams) {
     ["Size limit", limit((s) => s.max_bytes && bytes(s.max_bytes))],
     ["Age limit", limit((s) => s.max_age)],
     ["Oldest message", time(streams.map((s) => s.oldest_ms).sort((a, b) => a - b)[0])],
-  ]} /><small>The limits apply to each partition.</small>`;
+  ]} /><small>Retention applies to each partition.</small>`;
 }
 
 /** @param {{vhost: string, name: string, partitions: object[]}} s */

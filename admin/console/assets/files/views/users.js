@@ -9,7 +9,7 @@ import { buttons, number, Table, text } from "../lib/table.js";
 
 const nameOf = (row) => row.name;
 const pattern = (expression) => (expression ? html`<code>${expression}</code>` : html`<small>nothing</small>`);
-const limitsColumn = text("Limits", (row) => Object.entries(row.limits ?? {}).map((pair) => pair.join(" ")).join(", "));
+const limitsColumn = { ...text("Quotas", (row) => Object.entries(row.limits ?? {}).map((pair) => pair.join(" ")).join(", ")), csv: "Limits" };
 
 const userColumns = [
   text("Name", nameOf),
