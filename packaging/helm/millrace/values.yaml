@@ -6,7 +6,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of nodes. Before you lower it, run `millrace cluster remove` for the last pods.
+# The number of nodes, not the replication factor of streams. High availability needs at least three.
+# Before you lower it, run `millrace cluster remove` for the last pods.
 replicas: 3
 
 # Required: a Secret whose key "secret" holds the secret that the nodes share.
@@ -21,7 +22,8 @@ adminUser: admin
 # Each pod imports it when it starts.
 definitionsSecret: ""
 
-# Continuous backup. The other bucket.* settings go into `settings`.
+# Continuous backup and tiered storage. Put the other bucket.* settings, such as the local retention
+# bucket.local_max_age, into `settings`.
 bucket:
   # s3://BUCKET/PREFIX, or file:///PATH in one of extraVolumes that all pods share.
   url: ""

@@ -67,7 +67,7 @@ func oneStream() dashboard {
 		number("Size of a replica", "bytes", "max(millrace_stream_disk_bytes"+ofStream+")"),
 		number("Segments", "short", "max(millrace_stream_segments"+ofStream+")"),
 		number("Replicas reporting", "short", "count(millrace_stream_leads"+ofStream+")"),
-		problem("Damaged segments", "sum(millrace_stream_damaged_segments"+ofStream+")"),
+		problem("Corrupt segments", "sum(millrace_stream_damaged_segments"+ofStream+")"),
 		problem("Publishers stopped", "max(millrace_stream_publishers_stopped"+ofStream+")"),
 
 		// A follower that catches up grows faster than the stream, so only the leader counts.
@@ -79,11 +79,11 @@ func oneStream() dashboard {
 
 		chart("Offsets", "none", query{"first", "max(millrace_stream_first_offset" + ofStream + ")"}, query{"next", "max(millrace_stream_next_offset" + ofStream + ")"}),
 		chart("Leader", "none", query{perNode, "millrace_stream_leads" + ofStream}),
-		chart("Chunks that followers lack", "short", query{"{{node}}", "max by (node) (millrace_stream_replica_behind_chunks" + ofStream + ")"}),
+		chart("Replication lag in chunks", "short", query{"{{node}}", "max by (node) (millrace_stream_replica_behind_chunks" + ofStream + ")"}),
 
 		chart("Bytes by purpose", "bytes", query{"{{kind}}", "max by (kind) (millrace_stream_segment_bytes" + ofStream + ")"}),
-		chart("Bytes of references", "bytes",
-			query{"{{kind}}", "max by (kind) (millrace_stream_tracking_bytes" + ofStream + ")"}, query{"bound for offsets", "max(millrace_stream_tracking_bound_bytes" + ofStream + ")"}),
-		chart("References", "short", query{"{{kind}}", "max by (kind) (millrace_stream_tracking_entries" + ofStream + ")"}),
+		chart("Bytes of stored offsets and sequences", "bytes",
+			query{"{{kind}}", "max by (kind) (millrace_stream_tracking_bytes" + ofStream + ")"}, query{"maximum for offsets", "max(millrace_stream_tracking_bound_bytes" + ofStream + ")"}),
+		chart("Consumer and publisher names", "short", query{"{{kind}}", "max by (kind) (millrace_stream_tracking_entries" + ofStream + ")"}),
 	}}
 }
