@@ -61,14 +61,14 @@ func (b *BucketHealth) expiryText() string {
 		return ""
 	}
 	e := b.Expiry
-	return fmt.Sprintf("the bucket's lifecycle rule %q deletes saved messages of %s from %s on", e.Rule, some(e.Names, e.Streams), e.FirstLoss.Format(time.DateOnly)) +
+	return fmt.Sprintf("the bucket's lifecycle rule %q deletes uploaded messages of %s from %s on", e.Rule, some(e.Names, e.Streams), e.FirstLoss.Format(time.DateOnly)) +
 		when(e.StopsEviction, "; new messages stay on the disks meanwhile")
 }
 
 // tieredDiskRemedy advises no shorter retention, because that would delete from the bucket too.
 func (h *Health) tieredDiskRemedy() string {
 	return when(h.Bucket != nil && h.Bucket.Tiered,
-		"saved messages leave the disk by themselves, so look for streams that are not saved with millrace bucket status; or free or add space on NODE")
+		"tiered storage frees the disk once messages are uploaded, so look for late or excluded streams with millrace bucket status; or free or add space on NODE")
 }
 
 // AddLate counts a stream that is late.
@@ -91,14 +91,14 @@ func (b *BucketHealth) upkeepText() string {
 	if b == nil {
 		return ""
 	}
-	return because("the upkeep of the bucket fails", b.Upkeep)
+	return because("bucket maintenance is failing", b.Upkeep)
 }
 
 func (b *BucketHealth) unreadableText() string {
 	if b == nil || len(b.Unreadable) == 0 {
 		return ""
 	}
-	return "consumers can't read the history of " + firstOf(b.Unreadable)
+	return "consumers can't read the tiered messages of " + firstOf(b.Unreadable)
 }
 
 // bucketReport is what the catalog says is wrong with the bucket.
@@ -158,7 +158,7 @@ func (t *tally) note(format string, args ...any) {
 }
 
 func (r *bucketReport) haltText() string {
-	return cmp.Or(because("nothing is saved to the bucket", r.halt), r.halted.text("streams are no longer saved to the bucket"))
+	return cmp.Or(because("nothing is uploaded to the bucket", r.halt), r.halted.text("streams are no longer uploaded to the bucket"))
 }
 
 var bucketMetrics = []metric[BucketHealth]{
@@ -175,9 +175,9 @@ var bucketMetrics = []metric[BucketHealth]{
 	scalar("bucket_sent_bytes_total", "Bytes uploaded to the bucket.", func(b *BucketHealth) uint64 { return b.Sent }),
 	scalar("bucket_received_bytes_total", "Bytes downloaded from the bucket.", func(b *BucketHealth) uint64 { return b.Received }),
 	scalar("bucket_saved_bytes", "Bytes of messages that the bucket holds of the streams that this node leads.", func(b *BucketHealth) uint64 { return b.Saved }),
-	scalar("bucket_cache_bytes", "Memory that holds messages from the bucket for readers.", func(b *BucketHealth) int64 { return b.CacheBytes }),
-	scalar("bucket_waiting_readers", "Readers that wait for messages from the bucket.", func(b *BucketHealth) int { return b.WaitingReaders }),
-	scalar("bucket_unreadable_streams", "Streams whose history a reader on this node has failed to get within the last minute.", func(b *BucketHealth) int { return len(b.Unreadable) }),
-	scalar("bucket_unsaved_streams", "Streams that this node leads, and that have changed since they were saved.", func(b *BucketHealth) int { return b.UnsavedStreams }),
-	scalar("bucket_unsaved_seconds_max", "The age of the oldest change that the bucket lacks, in the streams that this node leads.", func(b *BucketHealth) float64 { return float64(b.UnsavedMS) / 1000 }),
+	scalar("bucket_cache_bytes", "Memory that caches tiered messages for consumers.", func(b *BucketHealth) int64 { return b.CacheBytes }),
+	scalar("bucket_waiting_readers", "Consumers that are waiting for tiered messages from the bucket.", func(b *BucketHealth) int { return b.WaitingReaders }),
+	scalar("bucket_unreadable_streams", "Streams whose tiered messages this node has failed to read within the last minute.", func(b *BucketHealth) int { return len(b.Unreadable) }),
+	scalar("bucket_unsaved_streams", "Streams that this node leads, and that have changed since their last upload.", func(b *BucketHealth) int { return b.UnsavedStreams }),
+	scalar("bucket_unsaved_seconds_max", "Upload lag: the age of the oldest change that is not in the bucket yet, in the streams that this node leads.", func(b *BucketHealth) float64 { return float64(b.UnsavedMS) / 1000 }),
 }

@@ -89,7 +89,7 @@ func (s *Seen) judgeLinks() {
 
 // linkRemedy returns "" unless a broken link explains the missing nodes and replicas.
 func (c *Cluster) linkRemedy() string {
-	return when(c.copies.brokenLink, "all nodes run, so repair the network between them")
+	return when(c.copies.brokenLink, "all nodes are running, so repair the network between them")
 }
 
 func (c *Cluster) downText() string {
@@ -162,7 +162,7 @@ func (j *copyJudge) downRemedy() string {
 	for _, name := range j.down {
 		node := protocol.NodeID(name)
 		if lost := j.view.LostWithout(node, j.up); len(lost) > 0 {
-			return fmt.Sprintf("start %s, because %s can't do without it; if it is gone for good, see millrace stream recover --help", node, firstOf(lost))
+			return fmt.Sprintf("start %s, because %s needs its replica; if it is gone for good, see millrace stream recover --help", node, firstOf(lost))
 		}
 		var needy []string
 		after, streams := j.view.Shrinking(&catalog.MarkNode{ID: node, Draining: true, Leaving: true})

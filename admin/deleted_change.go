@@ -56,7 +56,7 @@ func (q *DeletedRequest) find(view *catalog.State) ([]*catalog.Deleted, error) {
 	case len(list) == 0 && slices.ContainsFunc(view.DeletedStreams(), super.names):
 		return nil, fmt.Errorf("%w: %q is a super stream; use millrace super undelete or super purge", catalog.ErrNotKept, q.Name)
 	case len(list) == 0:
-		return nil, fmt.Errorf("%w: %q in virtual host %q; deleted streams go when their time is over, their space is needed, or more than %d are kept, and at once with --now%s",
+		return nil, fmt.Errorf("%w: %q in virtual host %q; a deleted stream is purged after undelete.window, when its disk space is needed, when more than %d are kept, or at once with --now%s",
 			catalog.ErrNotKept, q.Name, q.VHost, catalog.DeletedMax, when(view.Bucket() != nil, "; millrace restore with --until may bring it back from the bucket"))
 	case at < 0:
 		return nil, fmt.Errorf("%w: %q with id %q", catalog.ErrNotKept, q.Name, q.ID)

@@ -26,13 +26,13 @@ type Failure struct {
 // Errors that mounted APIs use too.
 var (
 	ErrNotAllowed   = errors.New("the user's tags do not allow this")
-	ErrBadBody      = errors.New("the body is not the JSON that this call takes")
+	ErrBadBody      = errors.New("the request body is not the JSON that this endpoint expects")
 	ErrBadQuery     = router.ErrBadQuery
 	ErrNoConnection = errors.New("no such connection")
 	ErrManyDeleted  = errors.New("more than one deleted stream has that name")
 	ErrNotLed       = errors.New("the stream has no leader at present")
 	ErrSource       = errors.New("the source can't be read")
-	ErrNoBucket     = errors.New("nothing is saved to a bucket")
+	ErrNoBucket     = errors.New("nothing is uploaded to a bucket")
 	ErrBucket       = errors.New("the bucket can't be used")
 	ErrSilent       = errors.New("the node does not answer")
 )
@@ -46,14 +46,14 @@ var (
 	errSessionEnded    = errors.New("the session has ended")
 	errReadOnly        = errors.New("the console of this node is read-only")
 	errLimitedLogin    = errors.New("too many different wrong passwords came from your address for this user")
-	errLoopbackLogin   = errors.New("the user is let in from loopback alone, and not through a proxy")
+	errLoopbackLogin   = errors.New("the user may log in only from loopback, and not through a proxy")
 	errLateLogin       = errors.New("the password could not be checked in time")
 	errOtherHost       = errors.New("the Host header is not a name of this node")
 	errManyConnections = errors.New("more than one connection has that name")
 	errPartitionExists = errors.New("nothing was created")
 	errNoBinding       = errors.New("no such binding")
-	errNoReference     = errors.New("nothing is stored under the reference")
-	errReferenceTaken  = errors.New("something is stored under the reference already")
+	errNoReference     = errors.New("nothing is stored under that name")
+	errReferenceTaken  = errors.New("something is already stored under that name")
 	errNothingRead     = errors.New("the stream is empty, so there is no offset to store")
 )
 
@@ -72,7 +72,7 @@ const HandingOver = "handing_over"
 
 const (
 	tryAfterElection  = "ask again in a moment; a leader is being elected"
-	tryEmptyDirectory = "a node changes its cluster only with an empty data directory: stop it, move that away, start it with --join"
+	tryEmptyDirectory = "a node can join another cluster only with an empty data directory: stop it, move the directory away, and start it with --join"
 )
 
 // statuses maps errors to responses. The first matching row applies.
@@ -83,7 +83,7 @@ var statuses = []struct {
 	try    string
 }{
 	{errNoCredentials, http.StatusUnauthorized, "no_credentials", "send a user and password (basic authentication)"},
-	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check user and password; guest is let in from loopback alone"},
+	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check the user and password; guest may log in only from loopback"},
 	{errLoopbackLogin, http.StatusUnauthorized, "loopback_only", "log in as another user, or on the node's own machine"},
 	{errLimitedLogin, http.StatusUnauthorized, "too_many_guesses", "wait for a minute and log in with the right password"},
 	{tokens.ErrExpired, http.StatusUnauthorized, "token_expired", "get a new token from the issuer"},
@@ -103,19 +103,19 @@ var statuses = []struct {
 	{catalog.ErrExchangeDiffers, http.StatusConflict, "exchange_differs", "choose another name"},
 	{catalog.ErrExchangeMissing, http.StatusNotFound, "exchange_missing", "see millrace exchange list"},
 	{errNoBinding, http.StatusNotFound, "binding_missing", "see millrace exchange bindings"},
-	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
-	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
+	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream already exists with the same arguments, so there is nothing to do"},
+	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes a stream's retention; add --dry-run to see what would be deleted"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, StreamMissing, "see millrace stream list"},
 	{catalog.ErrNotKept, http.StatusNotFound, "not_kept", "see millrace stream deleted"},
-	{errNotErased, http.StatusGatewayTimeout, "not_erased", "the node goes on erasing by itself; millrace status shows whether its disk works"},
+	{errNotErased, http.StatusGatewayTimeout, "not_erased", "the node keeps erasing in the background; millrace status shows whether its disk works"},
 	{catalog.ErrNameTaken, http.StatusConflict, "name_taken", "choose another name with millrace stream undelete STREAM --as NAME, or delete the new one first"},
 	{ErrManyDeleted, http.StatusConflict, "many_deleted", "choose one with --id; millrace stream deleted lists them"},
 	{catalog.ErrReplicaMissing, http.StatusConflict, "replica_missing", "millrace stream describe names the nodes that have one"},
-	{catalog.ErrReplicaExists, http.StatusConflict, "replica_exists", "it is there: nothing is left to do; millrace replica list STREAM shows all"},
+	{catalog.ErrReplicaExists, http.StatusConflict, "replica_exists", "the replica already exists; millrace replica list STREAM lists them"},
 	{catalog.ErrVHostExists, http.StatusConflict, "vhost_exists", ""},
 	{catalog.ErrVHostMissing, http.StatusNotFound, "vhost_missing", "see millrace vhost list"},
 	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
-	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
+	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the shorter retention"},
 	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
 	{ErrNoBucket, http.StatusNotFound, "no_bucket", "see millrace bucket status, and the settings bucket.url and bucket.streams"},
 	{segstore.ErrHistory, http.StatusServiceUnavailable, "history_unreadable", "see millrace status and millrace bucket check"},
@@ -130,7 +130,7 @@ var statuses = []struct {
 	{errElsewhere, http.StatusConflict, "elsewhere", "ask again; the stream's leader has just changed"},
 	{ErrNoSegment, http.StatusNotFound, "no_segment", "see millrace segment list STREAM"},
 	{errNoReference, http.StatusNotFound, "reference_missing", "see millrace tracking list STREAM"},
-	{errReferenceTaken, http.StatusConflict, "reference_exists", "ask for it to be overwritten"},
+	{errReferenceTaken, http.StatusConflict, "reference_exists", "repeat the request with overwrite"},
 	{replication.ErrReferenceInUse, http.StatusConflict, "reference_in_use", "close the publisher first"},
 	{errNothingRead, http.StatusConflict, StreamEmpty, "give an offset, or wait until the stream has messages"},
 	{catalog.ErrGroupMissing, http.StatusNotFound, "group_missing", "see millrace consumer groups"},
@@ -141,14 +141,14 @@ var statuses = []struct {
 	{ErrSilent, http.StatusGatewayTimeout, "node_silent", "see millrace cluster members; another replica of the stream answers with --node"},
 	{hosting.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
 	{ErrNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},
-	{errManyConnections, http.StatusConflict, "many_connections", "say which node's (--node, ?node=)"},
+	{errManyConnections, http.StatusConflict, "many_connections", "name the node (--node, ?node=)"},
 	{catalog.ErrUnsafe, http.StatusPreconditionFailed, "unsafe", ""},
 	{catalog.ErrOldMember, http.StatusConflict, "old_member", "millrace cluster members -o wide shows the version of each node"},
 	{catalog.ErrNodeMissing, http.StatusNotFound, "node_missing", "see millrace cluster members"},
 	{catalog.ErrNodeInUse, http.StatusConflict, "node_in_use", "see millrace cluster members"},
 	{cluster.ErrOtherCluster, http.StatusConflict, "other_cluster", tryEmptyDirectory},
 	{cluster.ErrTwin, http.StatusConflict, "other_cluster", tryEmptyDirectory},
-	{cluster.ErrUnavailable, http.StatusServiceUnavailable, "unavailable", "see millrace cluster members; a majority of the metadata's voters must answer"},
+	{cluster.ErrUnavailable, http.StatusServiceUnavailable, "unavailable", "see millrace cluster members; a quorum of the metadata's voters must answer"},
 	{catalog.ErrLimit, http.StatusTooManyRequests, "limit", ""},
 	{replication.ErrNotLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{replication.ErrUnavailable, http.StatusServiceUnavailable, "not_led", tryAfterElection},

@@ -174,7 +174,7 @@ func reasons(g *catalog.Group, visible connectionSet) []string {
 func reason(g *catalog.Group, m *catalog.Member, contact int) string {
 	switch {
 	case m.Reach == catalog.PresumedDown:
-		return fmt.Sprintf("node %s has been out of contact for too long; others go on without it", m.Node)
+		return fmt.Sprintf("node %s has been out of contact for too long; the group continues without it", m.Node)
 	case m.Reach == catalog.Disconnected && m.Role == catalog.Stopping:
 		return fmt.Sprintf("was told to stop, but node %s is out of contact; it may still be reading", m.Node)
 	case m.Reach == catalog.Disconnected && m.Role == catalog.Active:
@@ -184,9 +184,9 @@ func reason(g *catalog.Group, m *catalog.Member, contact int) string {
 	case m.Role == catalog.Stopping:
 		return "was told to stop and has not answered; the next one waits for that"
 	case m.Role == catalog.Active && g.Partition != catalog.Plain:
-		return fmt.Sprintf("partition %d goes to number %d of those in contact, counted from 0", g.Partition, g.Partition%contact)
+		return fmt.Sprintf("partition %d is assigned to reachable member %d, counted from 0", g.Partition, g.Partition%contact)
 	case m.Role == catalog.Active:
-		return "came first of those that are in contact"
+		return "is the oldest reachable member"
 	}
 	return ""
 }

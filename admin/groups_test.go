@@ -51,7 +51,7 @@ func TestGroups_why(t *testing.T) {
 	if len(groups) != 2 || groups[0].Partition != nil || *groups[1].Partition != 1 || groups[0].Members[1].Subscription != 2 {
 		t.Fatalf("%+v", groups)
 	}
-	want(groups[0], "active (connected): came first of those that are in contact", "waiting (connected): a on node n1 is active")
+	want(groups[0], "active (connected): is the oldest reachable member", "waiting (connected): a on node n1 is active")
 	want(groups[1], "deactivating (connected): was told to stop and has not answered; the next one waits for that",
 		"waiting (connected): waits for a on node n1 to answer that it has stopped")
 
@@ -70,7 +70,7 @@ func TestGroups_why(t *testing.T) {
 	// An operator need not wait for it.
 	h.must(h.pretend(&catalog.ActivateGroup{Group: catalog.GroupRef{VHost: "/", Stream: "s", Name: "part"}}))
 	want(list("/api/v1/groups?vhost=%2F&stream=s")[1], "waiting (connected): b on node n2 is active",
-		"active (connected): partition 1 goes to number 1 of those in contact, counted from 0")
+		"active (connected): partition 1 is assigned to reachable member 1, counted from 0")
 	if r, _ := call(t, handler, "root", "POST", "/api/v1/streams/%2F/s/groups/activate", ActivateGroup{Group: "none"}); r.StatusCode != http.StatusNotFound {
 		t.Errorf("activation of no group: %d", r.StatusCode)
 	}
@@ -78,8 +78,8 @@ func TestGroups_why(t *testing.T) {
 	for now, lines := range map[catalog.Reach][]string{
 		catalog.Disconnected: {"active (disconnected): node n1 is out of contact; it may still be reading",
 			"waiting (connected): waits for node n1, which is out of contact and may still be reading"},
-		catalog.PresumedDown: {"active (presumed down): node n1 has been out of contact for too long; others go on without it",
-			"active (connected): came first of those that are in contact"},
+		catalog.PresumedDown: {"active (presumed down): node n1 has been out of contact for too long; the group continues without it",
+			"active (connected): is the oldest reachable member"},
 	} {
 		reach(catalog.Connected)
 		if err := h.pretend(&catalog.ActivateGroup{Group: ref}); err != nil {

@@ -61,7 +61,7 @@ func showUserLimits(r *Request) (any, error) {
 // set changes the given limits and keeps the others.
 func (a limitsAPI) set(r *Request, limits Limits) (any, error) {
 	if len(limits) == 0 {
-		return nil, fmt.Errorf("%w: name a limit, of %v", catalog.ErrBadArgument, a.names)
+		return nil, fmt.Errorf("%w: name a quota, one of %v", catalog.ErrBadArgument, a.names)
 	}
 	var list []catalog.Limit
 	for _, name := range slices.Sorted(maps.Keys(limits)) {

@@ -131,7 +131,7 @@ func (l *LocalReplicas) with(handle func(*Request, *replication.Replica) (any, e
 	})
 }
 
-var errCommitUnknown = errors.New("the replica here has not heard yet how far the stream is committed")
+var errCommitUnknown = errors.New("this replica does not know the stream's committed offset yet")
 
 // commitUnknown reports whether a replica knows of no committed message although there may be
 // some, as after a start without the journal in which the node notes each commit position. An

@@ -61,7 +61,7 @@ var healthMetrics = []metric[Health]{
 }
 
 var loginMetrics = []metric[logins.Guard]{
-	family("failed_logins_total", "Failed logins by port (stream, amqp, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, a refused token, no_keys of the issuer for a token, late checks.", func(g *logins.Guard, add addSeries) {
+	family("failed_logins_total", "Failed logins by port (stream, amqp, http) and reason: wrong (bad credentials), limited (too many guesses), loopback_only (a remote login of a local user), token (refused), no_keys (the issuer's keys are missing) or late (the check timed out).", func(g *logins.Guard, add addSeries) {
 		for _, f := range g.Failures() {
 			add(float64(f.Count), f.Port.String(), f.Reason)
 		}
@@ -86,13 +86,13 @@ var trafficMetrics = []metric[broker.Stats]{
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
-	scalar("blocked_connections", "Connections that the node doesn't read because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
-	scalar("refused_connections_total", "Clients of the stream and AMQP ports that a connection limit turned away.", func(s *broker.Stats) uint64 { return s.Refused }),
+	scalar("blocked_connections", "Connections under backpressure: the node has stopped reading them because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
+	scalar("refused_connections_total", "Stream and AMQP connections that were refused because of a connection limit.", func(s *broker.Stats) uint64 { return s.Refused }),
 	scalar("unopened_connections", "Clients of the stream and AMQP ports that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
 	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *broker.Stats) uint64 { return s.Unanswered }),
-	scalar("overtaken_subscriptions_total", "Times that retention deleted unread messages, so that a subscription skipped to the first message.", func(s *broker.Stats) uint64 { return s.Overtaken }),
+	scalar("overtaken_subscriptions_total", "Times that a subscription skipped unread messages, because retention had deleted them or an operator had accepted their loss.", func(s *broker.Stats) uint64 { return s.Overtaken }),
 	scalar("held_offsets", "Stored offsets that this node holds until their stream's leader takes them.", func(s *broker.Stats) int { return s.OffsetsHeld }),
-	scalar("dropped_offsets_total", "Stored offsets that this node gave up, because a later change may have overtaken them or no leader took them in time.", func(s *broker.Stats) uint64 { return s.OffsetsDropped }),
+	scalar("dropped_offsets_total", "Stored offsets that this node dropped, because a later change may have superseded them or no leader accepted them in time.", func(s *broker.Stats) uint64 { return s.OffsetsDropped }),
 	family("protocol_errors_total", "Answers to stream clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
 		for code, n := range s.Errors {
 			add(float64(n), strconv.Itoa(int(code)))
@@ -101,7 +101,7 @@ var trafficMetrics = []metric[broker.Stats]{
 }
 
 var usageMetrics = []metric[usage]{
-	scalar("streams", "Streams in the catalog.", func(u *usage) int { return u.Streams }),
+	scalar("streams", "Streams in the cluster.", func(u *usage) int { return u.Streams }),
 	scalar("connections", "Connected clients.", func(u *usage) int { return u.Connections }),
 	scalar("amqp_connections", "Connected clients that speak AMQP 0-9-1.", func(u *usage) int { return u.AMQPConnections }),
 	scalar("amqp_channels", "Open channels of AMQP clients.", func(u *usage) int { return u.AMQPChannels }),
@@ -113,16 +113,16 @@ var usageMetrics = []metric[usage]{
 	scalar("disk_low", "1 while the disk is below its low-water mark.", func(u *usage) uint64 { return oneIf(u.Disk.Level == levelLow || u.Disk.Level == levelAlarm) }),
 	scalar("disk_alarm", "1 while publishers are stopped because the disk is low.", func(u *usage) uint64 { return oneIf(u.Disk.Level == levelAlarm) }),
 	scalar("disk_failed", "1 while the node can't find, create or write its files.", func(u *usage) uint64 { return oneIf(u.Disk.Failed != "") }),
-	scalar("shared_log_bytes", "Bytes in the shared log that a start would replay.", func(u *usage) uint64 { return uint64(u.SharedLog.Bytes) }),
-	scalar("shared_log_records_total", "Small writes that the shared log has taken.", func(u *usage) uint64 { return u.SharedLog.Records }),
-	scalar("shared_log_syncs_total", "Syncs of the shared log. Each serves all records that wait.", func(u *usage) uint64 { return u.SharedLog.Syncs }),
-	scalar("shared_log_refusals_total", "Small writes that synced their own file, because the shared log was full or had failed.", func(u *usage) uint64 { return u.SharedLog.Refusals }),
-	scalar("damaged_segments", "Damaged segments and log ends that are not repaired yet.", func(u *usage) int { return u.DamagedSegments }),
-	scalar("scrubbed_bytes_total", "Bytes that the scrub has read and checked.", func(u *usage) uint64 { return u.Scrub.Bytes }),
+	scalar("shared_log_bytes", "Bytes in the write-ahead log that a start would replay.", func(u *usage) uint64 { return uint64(u.SharedLog.Bytes) }),
+	scalar("shared_log_records_total", "Small writes that the write-ahead log has taken.", func(u *usage) uint64 { return u.SharedLog.Records }),
+	scalar("shared_log_syncs_total", "Syncs of the write-ahead log. Each serves all records that wait.", func(u *usage) uint64 { return u.SharedLog.Syncs }),
+	scalar("shared_log_refusals_total", "Small writes that synced their own file, because the write-ahead log was full or had failed.", func(u *usage) uint64 { return u.SharedLog.Refusals }),
+	scalar("damaged_segments", "Corrupt segments and log tails that are not repaired yet.", func(u *usage) int { return u.DamagedSegments }),
+	scalar("scrubbed_bytes_total", "Bytes that the scrub, a background check for corruption, has verified.", func(u *usage) uint64 { return u.Scrub.Bytes }),
 	scalar("scrub_rounds_total", "Completed rounds of the scrub.", func(u *usage) uint64 { return u.Scrub.Rounds }),
 	scalar("scrub_progress_ratio", "Progress of the scrub's current round, 0 to 1.", func(u *usage) float64 { return float64(u.Scrub.RoundDone) / max(float64(u.Scrub.RoundBytes), 1) }),
-	scalar("scrub_damaged_files_total", "Segment files that the scrub has found damaged or could not open.", func(u *usage) uint64 { return u.Scrub.Damaged + u.Scrub.Unread }),
-	scalar("tracking_bound_ratio_max", "The highest ratio, in any stream, of the bytes of stored offsets to their bound.", func(u *usage) float64 { return u.boundRatioMax }),
+	scalar("scrub_damaged_files_total", "Segment files that the scrub has found corrupt or could not open.", func(u *usage) uint64 { return u.Scrub.Damaged + u.Scrub.Unread }),
+	scalar("tracking_bound_ratio_max", "The highest ratio, in any stream, of the bytes of stored offsets to the maximum allowed for them.", func(u *usage) float64 { return u.boundRatioMax }),
 	scalar("tracking_window_seconds_max", "The longest time that a stored offset may wait to be written, in any stream.", func(u *usage) float64 { return float64(u.windowMSMax) / 1000 }),
 	scalar("compaction_droppable_bytes", "Bytes that compaction could free now.", func(u *usage) uint64 { return u.droppable }),
 	family("log_bytes", "Bytes of this node's logs, by purpose.", func(u *usage, add addSeries) {

@@ -51,10 +51,10 @@ func byKind(kinds []streamKind) writeSeries {
 var streamMetrics = []streamMetric{
 	{"stream_first_offset", "Offset of the first readable record.", single(func(f *LogStats) uint64 { return f.FirstOffset })},
 	{"stream_next_offset", "Offset that the next committed record gets.", single(func(f *LogStats) uint64 { return f.NextOffset })},
-	{"stream_used_offsets", "Offsets below the next one, without the holes of forced promotions and recoveries.", single((*LogStats).Published)},
+	{"stream_used_offsets", "Offsets below the next one, without the offset gaps of forced promotions and recoveries.", single((*LogStats).Published)},
 	{"stream_messages", "Records that can be read.", single(func(f *LogStats) uint64 { return f.Messages })},
 	{"stream_segments", "Files of the log.", single(func(f *LogStats) uint64 { return uint64(f.Segments) })},
-	{"stream_damaged_segments", "Segments that are known to be damaged; the log's end counts as one.", single(func(f *LogStats) uint64 { return uint64(f.DamagedSegments) })},
+	{"stream_damaged_segments", "Segments with known corruption; a corrupt log tail counts as one.", single(func(f *LogStats) uint64 { return uint64(f.DamagedSegments) })},
 	{"stream_segment_bytes", "Bytes of the log by purpose.", byKind([]streamKind{
 		{"user", func(f *LogStats) uint64 { return f.Bytes.User }},
 		{"trailer", func(f *LogStats) uint64 { return f.Bytes.Trailer }},
@@ -64,21 +64,21 @@ var streamMetrics = []streamMetric{
 		{"index", func(f *LogStats) uint64 { return f.Bytes.Index }},
 	})},
 	{"stream_disk_bytes", "Bytes of the log's files.", single(func(f *LogStats) uint64 { return f.Bytes.Disk })},
-	{"stream_tracking_entries", "References in the tracking state by purpose.", byKind([]streamKind{
+	{"stream_tracking_entries", "Consumer names and publisher names that the stream tracks, by kind.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsets) }},
 		{"sequence", func(f *LogStats) uint64 { return uint64(f.Sequences) }},
 	})},
-	{"stream_tracking_entries_max", "The limit on references. Beyond it, the least recently used one is evicted.", byKind([]streamKind{
+	{"stream_tracking_entries_max", "Maximum number of consumer names or publisher names. Beyond it, the least recently used one is evicted.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsetsMax) }},
 		{"sequence", func(f *LogStats) uint64 { return uint64(f.SequencesMax) }},
 	})},
-	{"stream_tracking_evictions_total", "References evicted because of the limit.", byKind([]streamKind{
+	{"stream_tracking_evictions_total", "Consumer names and publisher names that were evicted at the maximum.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return f.StoredOffsetsEvicted }},
 		{"sequence", func(f *LogStats) uint64 { return f.SequencesEvicted }},
 	})},
 	{"stream_stale_offsets_evicted_total", "Stored offsets that this replica has evicted as leader, tracking.grace after retention passed them.", single(func(f *LogStats) uint64 { return f.StaleOffsetsEvicted })},
 	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *LogStats) uint64 { return uint64(f.StoredOffsetsPending) })},
-	{"stream_tracking_bytes", "Bytes of the log that store references, by purpose.", byKind([]streamKind{
+	{"stream_tracking_bytes", "Bytes of the log that store consumer offsets and publisher sequences, by purpose.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return f.TrackingBytes }},
 		{"sequence", func(f *LogStats) uint64 { return f.SequenceBytes }},
 	})},
@@ -94,9 +94,9 @@ var streamMetrics = []streamMetric{
 		{"merge", func(f *LogStats) uint64 { return f.Compaction.Merges }},
 	})},
 	{"stream_leads", "1 where the replica leads its stream.", single(func(f *LogStats) uint64 { return oneIf(f.Leads) })},
-	{"stream_publishers_stopped", "1 while the leader stops publishers because no majority of the stream's nodes has disk space.", single(func(f *LogStats) uint64 { return oneIf(f.PublishersStopped) })},
+	{"stream_publishers_stopped", "1 while the leader stops publishers because no quorum of the stream's nodes has disk space.", single(func(f *LogStats) uint64 { return oneIf(f.PublishersStopped) })},
 	{"stream_compaction_failures_total", "Compaction steps that failed.", single(func(f *LogStats) uint64 { return f.Compaction.Failures })},
-	{"stream_replica_behind_chunks", "Chunks of the leader's log that are not known to be durable on another node.", func(p *metricsText, s *streamStats) {
+	{"stream_replica_behind_chunks", "Replication lag: chunks of the leader's log that are not known to be durable on a follower.", func(p *metricsText, s *streamStats) {
 		for _, f := range s.Followers {
 			p.series(s).label("node", f.Node).value(f.Behind)
 		}
@@ -111,20 +111,20 @@ var streamMetrics = []streamMetric{
 			p.series(s).value(uint64(limit))
 		}
 	}},
-	{"consumer_lag_messages", "Unread messages that the stream still has, whether or not their consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
+	{"consumer_lag_messages", "Consumer lag: unread messages that the stream still has, whether or not their consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			p.series(s).reference(c.Reference).value(c.Messages)
 		}
 	}},
-	{"consumer_lag_seconds", "Age of the first of those messages; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
+	{"consumer_lag_seconds", "Age of the consumer's oldest unread message; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			if c.AgeKnown {
 				p.series(s).reference(c.Reference).seconds(c.AgeMS)
 			}
 		}
 	}},
-	{"consumer_lag_bytes", "Estimated size of those messages. Absent without lag or without max-length-bytes.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Bytes })},
-	{"consumer_headroom_bytes", "How much the stream can grow before max-length-bytes deletes the first unread message. Absent in the same cases.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Headroom })},
+	{"consumer_lag_bytes", "Estimated size of the consumer's unread messages. Absent without lag or without max-length-bytes.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Bytes })},
+	{"consumer_headroom_bytes", "How much the stream can grow before max-length-bytes deletes the first unread message. Absent without lag or without max-length-bytes.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Headroom })},
 	{"consumer_expired_messages_total", "Messages that were deleted before the consumer had read them. A new leader starts with those after the stored offset.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			p.series(s).reference(c.Reference).value(c.Expired)

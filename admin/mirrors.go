@@ -48,7 +48,7 @@ var mirrorMetrics = []metric[Health]{
 			add(float64(f.Behind), f.Feed)
 		}
 	}, "feed"),
-	family("mirror_lag_seconds", "The longest time since a mirror that this node leads was known to be level with its source.", func(h *Health, add addSeries) {
+	family("mirror_lag_seconds", "The longest time since a mirror that this node leads was known to be caught up with its source.", func(h *Health, add addSeries) {
 		for _, f := range h.Feeds {
 			add(f.LagSeconds, f.Feed)
 		}

@@ -42,7 +42,7 @@ paths:
       responses: {'200': {$ref: '#/components/responses/Text'}}
   /readyz:
     get:
-      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, has lost the metadata's leader, its disk has failed, or it has withdrawn for a stalled disk."
+      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no quorum, has lost the metadata's leader, its disk has failed, or it has withdrawn for a stalled disk."
       security: []
       parameters:
         - {name: for, in: query, description: "With balancer, a drained node answers 503 too.", schema: {type: string, enum: [balancer]}}
@@ -108,7 +108,7 @@ paths:
   /api/v1/cluster/members/{node}:
     parameters: [{name: node, in: path, required: true, schema: {type: string}}]
     delete: &deleteClusterMember
-      summary: Removes a node permanently, after moving its replicas. 412 names the majority that would be lost.
+      summary: Removes a node permanently, after moving its replicas. 412 names the quorum that would be lost.
       x-tag: administrator
       parameters:
         - {name: with, in: query, description: further nodes that leave at the same time; nodes before 0.4 ignore it, schema: {type: array, items: {type: string}}}
@@ -119,7 +119,7 @@ paths:
     parameters:
       - {name: node, in: path, required: true, schema: {type: string}}
     get: &getClusterMemberStop
-      summary: Whether metadata and all streams would go on without the node.
+      summary: Whether metadata and all streams would keep their quorum without the node.
       x-tag: monitoring
       responses:
         '200':
@@ -373,7 +373,7 @@ paths:
                 super: {type: boolean, description: The name is that of a super stream.}
                 id: {type: string, description: Chooses among deleted streams of one name. For a super stream it is any partition's.}
                 as: {type: string, description: A new name for an undeleted stream.}
-                shorten_retention: {type: boolean, description: Lets policies give an undeleted stream lower limits than it had. Lets its max-age delete all its messages.}
+                shorten_retention: {type: boolean, description: Lets policies give an undeleted stream shorter retention than it had. Lets its max-age delete all its messages.}
                 lift_max_age: {type: boolean, description: Brings the stream back without a max-age.}
                 dry_run: {type: boolean}
       responses: &deletedResponses
@@ -429,7 +429,7 @@ paths:
                               vhost: {type: string}
                               name: {type: string}
                               reason: {type: string}
-                        deletions: {type: array, items: *feedDefinition, description: 'They wait for /api/v1/mirrors/resume. A dry run lists all that would go.'}
+                        deletions: {type: array, items: *feedDefinition, description: 'They wait for /api/v1/mirrors/resume. A dry run lists all that would be deleted.'}
                   mirrors:
                     type: array
                     items:
@@ -482,11 +482,11 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/promote:
     post:
-      summary: Audits mirrors, and makes them ordinary streams. 412 if a finding refuses.
+      summary: Fails over to mirrors. It runs the promotion check, and makes them writable streams. 412 if a finding refuses.
       x-tag: administrator
       parameters:
         - {name: report, in: query, schema: {type: boolean}, description: 'Answers as /api/v1/mirrors/switch does, also if a finding refuses.'}
-        - &bySwitch {name: switch, in: query, schema: {type: boolean}, description: Another cluster's switch sets it. Only that switch takes its demotion back without a hole.}
+        - &bySwitch {name: switch, in: query, schema: {type: boolean}, description: Another cluster's switch sets it. Only that switch takes its demotion back without an offset gap.}
       requestBody: &mirrorRequest
         required: true
         content:
@@ -497,7 +497,7 @@ paths:
                 feed: {type: string}
                 vhost: {type: string, default: /, description: Counts only without a feed.}
                 streams: {type: array, items: {type: string}, description: Streams or super streams. The default is all mirrors of the feed or all without one.}
-                force: {type: boolean, description: Promotes whatever the audit finds.}
+                force: {type: boolean, description: Promotes whatever the promotion check finds.}
                 no_hole: {type: boolean, description: A promoted stream continues at the end of its copy.}
                 dry_run: {type: boolean, description: Only for a promotion or a switch.}
                 lift_max_age: {type: boolean, description: Takes max-age from the promoted streams in which it would delete messages at once.}
@@ -519,7 +519,7 @@ paths:
                     stream: {type: string}
                     next_offset: {type: integer, description: After a promotion the end of the copy.}
                     continues_at: {type: integer, description: After a promotion the offset of the stream's first own message.}
-                    warning: {type: string, description: Why a forced promotion leaves no hole.}
+                    warning: {type: string, description: Why a forced promotion leaves no offset gap.}
                     rewound: {type: array, items: {type: string}, description: The consumers that a forced promotion has set back to the mirror's checkpoint.}
                     ahead_base64: {type: array, items: {type: string}, description: The names in base64 of the consumers that may still be ahead of another stream. Rewind them.}
                     error: {type: string}
@@ -577,7 +577,7 @@ paths:
       x-tag: administrator
       responses:
         '200':
-          description: The status. url is empty if the cluster saves to no bucket.
+          description: The status. url is empty if the cluster has no bucket.
           content:
             application/json:
               schema:
@@ -604,10 +604,10 @@ paths:
                         next_offset: {type: integer}
                         messages: {type: integer}
                         bytes: {type: integer}
-                        history_messages: {type: integer, description: Those that have left the leader's disk.}
+                        history_messages: {type: integer, description: Tiered messages that are no longer on the leader's disk.}
                         lost_offsets: {type: integer, description: Missing offsets whose loss is accepted.}
                         history_unknown: {type: boolean, description: No leader has counted them.}
-                        saved_at: {type: string, format: date-time, description: The time of the last cut.}
+                        saved_at: {type: string, format: date-time, description: The time of the last restore point.}
                         unsaved_ms: {type: integer, description: The age of the oldest change that the bucket lacks.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/check:
@@ -680,7 +680,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/resume:
     post:
-      summary: Ends a halt, and mends streams whose objects are missing or flawed. 412 while another cluster writes claims, or if the folder lacks both claims and history.
+      summary: Ends a halt, and repairs streams whose objects are missing or corrupt. 412 while another cluster writes claims, or if the folder lacks both claims and tiered messages.
       x-tag: administrator
       requestBody:
         required: true
@@ -768,14 +768,14 @@ paths:
       summary: Gives the stream a replica on the node; it counts once it has caught up. 412 explains a refusal.
       x-tag: administrator
       parameters:
-        - {name: instead, in: query, description: the node whose replica goes once the new one counts, schema: {type: string}}
+        - {name: instead, in: query, description: the node whose replica is removed once the new one has caught up, schema: {type: string}}
       responses:
         '202':
           description: It has begun; the replicas now.
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Replica'}}}}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteStreamReplica
-      summary: Removes the node's replica, even if the node is down; a leader hands over first. 412 names the majority that would be lost.
+      summary: Removes the node's replica, even if the node is down; a leader hands over first. 412 names the quorum that would be lost.
       x-tag: administrator
       responses:
         '202':
@@ -784,7 +784,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/balance:
     post:
-      summary: Evens out leaders, or leaders and replicas, over the nodes.
+      summary: Rebalances leaders, or leaders and replicas, across the nodes.
       x-tag: administrator
       parameters:
         - {name: what, in: query, description: stop starts no further move of an earlier call, schema: {type: string, enum: [leaders, all, stop], default: leaders}}
@@ -796,14 +796,14 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/recover-streams:
     post:
-      summary: Continues streams that have lost their majority, each from its best copy. Confirmed messages may be lost.
+      summary: Continues streams that have lost quorum, each from its best copy. Confirmed messages may be lost.
       x-tag: administrator
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Recover'}}}
       responses:
         '200':
-          description: The selected streams without a majority, and how each continues or would continue.
+          description: The selected streams without a quorum, and how each continues or would continue.
           content: {application/json: {schema: {$ref: '#/components/schemas/Recovered'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/replicas:
@@ -821,7 +821,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/retention:
     parameters: *stream
     get: &getStreamRetention
-      summary: What the stream's limits delete. Limits in the query make it a dry run.
+      summary: What the stream's retention deletes. Retention settings in the query make it a dry run.
       x-tag: management
       parameters:
         - {name: max-length-bytes, in: query, description: 'a dry run; empty for no bound, or default', schema: {type: string}}
@@ -832,14 +832,14 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamRetention
-      summary: Changes the stream's limits; they are in force at once, and after restarts.
+      summary: Changes the stream's retention. The change applies at once and survives restarts.
       x-tag: policymaker
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Limits'}}}
       responses:
         '200':
-          description: What the new limits delete.
+          description: What the new retention deletes.
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/retention/run:
@@ -905,7 +905,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/tracking:
     parameters: *stream
     get: &getStreamTracking
-      summary: The stream's stored offsets and publisher sequences, by reference.
+      summary: The stream's stored offsets and publisher sequences, by consumer name or publisher name.
       x-tag: management
       description: Answered by the stream's leader; 503 while there is none.
       parameters:
@@ -913,7 +913,7 @@ paths:
         - {name: subscribed, in: query, description: also list the named subscriptions that have stored nothing, schema: {type: boolean, default: false}}
       responses:
         '200':
-          description: The references.
+          description: The stored offsets and sequences.
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Reference'}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/lag/{reference}:
@@ -935,7 +935,7 @@ paths:
       - {name: stream, in: path, required: true, schema: {type: string}}
       - {name: reference, in: path, required: true, schema: {type: string}}
     get: &getStreamReference
-      summary: What is stored under one reference.
+      summary: What is stored under one consumer name or publisher name.
       x-tag: management
       parameters:
         - {name: subscribed, in: query, description: 'if no offset is stored, answer with the subscription of that name', schema: {type: boolean, default: false}}
@@ -943,7 +943,7 @@ paths:
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:
         '200':
-          description: The reference.
+          description: The stored offset or sequence.
           content: {application/json: {schema: {$ref: '#/components/schemas/Reference'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamReference
@@ -1122,11 +1122,11 @@ paths:
       x-tag: management
       responses:
         '200':
-          description: The limits.
+          description: The quotas.
           content: {application/json: {schema: {$ref: '#/components/schemas/VHostLimits'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putVhostLimits
-      summary: Changes the limits that the body names. A negative value removes a limit. Existing use above a new limit continues.
+      summary: Changes the quotas that the body names. A negative value removes a quota. Existing use above a new quota continues.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/VHostLimits'}}}
@@ -1134,7 +1134,7 @@ paths:
         '204': {description: They are changed.}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteVhostLimits
-      summary: Takes all limits away, or those that ?limit= names.
+      summary: Removes all quotas, or those that ?limit= names.
       x-tag: administrator
       parameters:
         - {name: limit, in: query, schema: {type: string}}
@@ -1145,15 +1145,15 @@ paths:
     parameters:
       - {name: user, in: path, required: true, schema: {type: string}}
     get: &getUserLimits
-      summary: The user's limits on connections and channels.
+      summary: The user's quotas on connections and channels.
       x-tag: administrator
       responses:
         '200':
-          description: The limits.
+          description: The quotas.
           content: {application/json: {schema: {$ref: '#/components/schemas/UserLimits'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putUserLimits
-      summary: Changes the limits that the body names. A negative value removes a limit. Existing use above a new limit continues.
+      summary: Changes the quotas that the body names. A negative value removes a quota. Existing use above a new quota continues.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/UserLimits'}}}
@@ -1161,7 +1161,7 @@ paths:
         '204': {description: They are changed.}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteUserLimits
-      summary: Takes all limits away, or those that ?limit= names.
+      summary: Removes all quotas, or those that ?limit= names.
       x-tag: administrator
       parameters:
         - {name: limit, in: query, schema: {type: string}}
@@ -1197,7 +1197,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/topic-permissions:
     get:
-      summary: The limits on users' keys for topic exchanges, in one virtual host (?vhost=), of one user (?user=), or all.
+      summary: The topic permissions, in one virtual host (?vhost=), of one user (?user=), or all.
       x-tag: administrator
       responses:
         '200':
@@ -1250,19 +1250,19 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/policies/set:
     post:
-      summary: Creates or replaces a policy. An operator policy needs the tag administrator. 412 names the streams that would get lower limits.
+      summary: Creates or replaces a policy. An operator policy needs the tag administrator. 412 names the streams that would get shorter retention.
       x-tag: policymaker
       requestBody: &policyRequest
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/PolicyRequest'}}}
       responses: &policyResponses
         '200':
-          description: The streams whose limits change.
+          description: The streams whose retention changes.
           content: {application/json: {schema: {$ref: '#/components/schemas/PolicyEffect'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/policies/delete:
     post:
-      summary: Deletes the policy that vhost, name and operator identify. Its streams may get lower limits too.
+      summary: Deletes the policy that vhost, name and operator identify. Its streams may get shorter retention too.
       x-tag: policymaker
       requestBody: *policyRequest
       responses: *policyResponses
@@ -1285,7 +1285,7 @@ paths:
       parameters:
         - {name: dry_run, in: query, schema: {type: boolean}, description: Changes nothing.}
         - {name: vhost, in: query, schema: {type: string}, description: Imports into this virtual host.}
-        - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets the file lower the limits of existing streams.}
+        - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets the file shorten the retention of existing streams.}
         - {name: access_only, in: query, schema: {type: boolean}, description: 'Takes only virtual hosts, new users and permissions.'}
       requestBody:
         content: {application/json: {schema: {type: object}}}
@@ -1327,17 +1327,17 @@ paths:
       parameters: *ofNodes
       responses:
         '200':
-          description: The publishers, by stream and reference, and the nodes that did not answer.
+          description: The publishers, by stream and name, and the nodes that did not answer.
           content: {application/json: {schema: {type: object, properties: {items: {type: array, items: {$ref: '#/components/schemas/Publisher'}}, unknown: *silent}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/consumers:
     get:
-      summary: The subscriptions, on any node. A consumer that is not connected has its reference in its stream's tracking.
+      summary: The subscriptions, on any node. A consumer that is not connected has its stored offset in its stream's tracking.
       x-tag: management
       parameters: *ofNodes
       responses:
         '200':
-          description: The consumers, by stream and reference, and the nodes that did not answer.
+          description: The consumers, by stream and name, and the nodes that did not answer.
           content: {application/json: {schema: {type: object, properties: {items: {type: array, items: {$ref: '#/components/schemas/Consumer'}}, unknown: *silent}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/connections/{name}:
@@ -1544,7 +1544,7 @@ components:
         common_version: {type: string, description: the newest release whose features all members know}
         streams: {type: integer}
         without_leader: {type: integer, description: streams}
-        under_replicated: {type: integer, description: streams with a replica that is missing or does not count now}
+        under_replicated: {type: integer, description: streams with a replica that is missing or out of sync}
         moving: {type: integer, description: streams with a replica that is being moved or removed}
         balancing: {type: boolean, description: a balance of the replicas that an operator has ordered is under way}
         blocked_streams: {type: integer, description: streams whose publishers wait or are refused}
@@ -1580,7 +1580,7 @@ components:
         removed: {type: boolean, description: the node is no member of its cluster any more}
         waiting: {type: string, description: what the start waits for}
         stale: {type: boolean, description: "other nodes hear the metadata's leader, and this one does not"}
-        no_majority: {type: string, description: the nodes that are missing for a majority}
+        no_majority: {type: string, description: the nodes that are missing for a quorum}
         disk_failure: {type: string, description: why the disk can't be read or written}
         disk_level: {type: string, enum: [ok, low, alarm]}
         disk_pace: {type: string, enum: [slow, stalled, recovering], description: absent while the disk answers well}
@@ -1637,14 +1637,14 @@ components:
               failure: {type: string}
         bucket:
           type: object
-          description: Sums up the node's share of saving. Absent without a bucket.
+          description: Sums up the node's uploads. Absent without a bucket.
           properties:
             unsaved_streams: {type: integer}
             unsaved_ms: {type: integer}
             late_streams: {type: integer}
             late: {type: array, items: {type: string}}
             failure: {type: string}
-            unreadable: {type: array, items: {type: string}, description: why consumers have lately failed to read the history of some streams}
+            unreadable: {type: array, items: {type: string}, description: why consumers have lately failed to read the tiered messages of some streams}
             tiered: {type: boolean, description: the node has a local limit}
             expiry:
               type: object
@@ -1667,7 +1667,7 @@ components:
               stream: {type: string}
               group: {type: string}
               connection: {type: string}
-        stuck_streams: {type: integer, description: 'streams that the node leads and that have no majority, or whose messages have waited 8 s for one'}
+        stuck_streams: {type: integer, description: 'streams that the node leads and that have no quorum, or whose messages have waited 8 s for one'}
         stuck: {type: array, items: {type: string}, description: some of them}
         unreached: {type: array, items: {type: string}, description: nodes to which it has had no link for 5 s}
         silent: {type: string, description: why another node could not be asked}
@@ -1692,9 +1692,9 @@ components:
       type: object
       properties:
         node: {type: string}
-        safe: {type: boolean, description: metadata and all streams would go on}
+        safe: {type: boolean, description: metadata and all streams would keep their quorum}
         metadata: {type: string, description: why the metadata could not change any more}
-        streams: {type: array, items: {type: string}, description: 'NAME: why it would be without a majority in sync'}
+        streams: {type: array, items: {type: string}, description: 'NAME: why it would be without a quorum in sync'}
         checked: {type: integer, description: streams that have a replica there}
     Joining:
       type: object
@@ -1768,9 +1768,9 @@ components:
         since: {type: string, format: date-time, description: when the level was reached}
         free_bytes: {type: integer}
         total_bytes: {type: integer}
-        watched: {type: boolean, description: the limits are at work}
-        low_below_bytes: {type: integer, description: 'retention runs below this, and stopped publishers go on from here'}
-        alarm_below_bytes: {type: integer, description: publishers are stopped below this; consumers and deletions go on}
+        watched: {type: boolean, description: the free-space thresholds are enforced}
+        low_below_bytes: {type: integer, description: 'retention runs below this, and stopped publishers resume above it'}
+        alarm_below_bytes: {type: integer, description: publishers are stopped below this; consumers and deletions continue}
         floor_bytes: {type: integer, description: no message is written below this}
         error: {type: string, description: why the disk could not be measured}
         began_empty: {type: boolean, description: the data directory had no node in it when this process started}
@@ -1792,11 +1792,11 @@ components:
         unknown: {type: string, description: why the leader's figures are missing}
         first_offset: {type: integer, description: the first message now}
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}
-        clock_doubted: {type: boolean, description: 'this node''s clock says something else, or too few clocks are known and nothing goes for its age'}
+        clock_doubted: {type: boolean, description: 'this node''s clock says something else, or too few clocks are known and nothing is deleted by age'}
         next_check: {type: string, format: date-time}
         goes: &going
           type: object
-          description: what the units that go add up to
+          description: the totals of the units that are deleted
           properties:
             units: {type: integer}
             messages: {type: integer}
@@ -1818,10 +1818,10 @@ components:
               disk_bytes: {type: integer}
               first_time: {type: string, format: date-time, description: of messages}
               last_time: {type: string, format: date-time}
-              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays until enough newer messages follow; size, age, trim: it is to go'}
-              goes: {type: boolean, description: 'it goes now, or as soon as held_by ends. Other units beyond a limit count in goes_later: they wait for a newer unit, or for the end of a restore''s grace'}
+              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays until enough newer messages follow; size, age, trim: it will be deleted'}
+              goes: {type: boolean, description: 'it is deleted now, or as soon as held_by ends. Other units beyond a limit count in goes_later: they wait for a newer unit, or for the end of a restore''s grace'}
               held_by: {type: string, description: what delays the deletion}
-              in_bucket: {type: boolean, description: 'only the bucket has these messages; they go in smaller steps, and last_time is an upper bound'}
+              in_bucket: {type: boolean, description: 'only the bucket has these messages; they are deleted in smaller steps, and last_time is an upper bound'}
     TrimRequest:
       type: object
       description: Give an offset, a time or all.
@@ -1858,7 +1858,7 @@ components:
         dry_run: {type: boolean, description: nothing was changed}
         leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
         replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
-        later: {type: integer, description: moves of replicas for which nodes have no room at once}
+        later: {type: integer, description: moves of replicas that have to wait}
         continues: {type: boolean, description: the cluster moves replicas until the nodes are even; replicas is its plan}
     Recover:
       type: object
@@ -1912,7 +1912,7 @@ components:
         vhost: {type: string}
         stream: {type: string}
         replicas: {type: integer, description: how many it has now}
-        from: {type: integer, description: the wanted number before}
+        from: {type: integer, description: the previous replication factor}
         to: {type: integer}
     Move:
       type: object
@@ -1923,7 +1923,7 @@ components:
         to: {type: string}
     Limits:
       type: object
-      description: limits of retention by the names of a stream's arguments; an empty value lifts one, one that is not named stays
+      description: retention settings by the names of a stream's arguments; an empty value lifts one, one that is not named stays
       additionalProperties: false
       properties:
         max-length-bytes: {type: string}
@@ -1951,7 +1951,7 @@ components:
         priority: {type: integer}
         definition: {type: object, description: RabbitMQ's keys; the page on policies says which have an effect}
         dry_run: {type: boolean}
-        shorten_retention: {type: boolean, description: allows lower limits for existing streams; a dry run does not need it}
+        shorten_retention: {type: boolean, description: allows shorter retention for existing streams; a dry run does not need it}
     PolicyEffect:
       type: object
       properties:
@@ -1980,14 +1980,14 @@ components:
         incarnation: {type: string, description: one life of the name; 16 hex digits}
         created: {type: string, format: date-time}
         creator: {type: string}
-        arguments: {type: object, additionalProperties: {type: string}, description: with the limits that are in force}
+        arguments: {type: object, additionalProperties: {type: string}, description: with the retention that is in force}
         limit_sources: *limitSources
         other_arguments: {type: object, description: the declared arguments that have no effect}
         leader: {type: string}
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
-        wanted_replicas: {type: integer, description: how many replicas it should have; a smaller cluster keeps one on each node}
-        missing_replicas: {type: integer, description: how many of the wanted replicas it lacks although the cluster has nodes for them}
+        wanted_replicas: {type: integer, description: the replication factor; a smaller cluster keeps one on each node}
+        missing_replicas: {type: integer, description: how many replicas it lacks although the cluster has nodes for them}
         restoring: {type: boolean, description: the stream refuses clients until its restore has finished}
         mirror: {type: boolean, description: It copies another stream and refuses publishers.}
         pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
@@ -1995,12 +1995,12 @@ components:
         unknown: {type: string, description: why the figures are unknown}
         first_offset: {type: integer}
         next_offset: {type: integer, description: the offset that the next committed record gets unless continues_at is set}
-        continues_at: {type: integer, description: the offset of the next record while the stream ends before a hole}
+        continues_at: {type: integer, description: the offset of the next record while the stream ends before an offset gap}
         skipped_offsets: {type: integer, description: offsets below next_offset that a forced promotion or a recovery has skipped}
-        messages: {type: integer, description: next_offset − first_offset without the holes}
+        messages: {type: integer, description: next_offset − first_offset without the offset gaps}
         history:
           type: object
-          description: The oldest messages, which only the bucket has. bytes does not count them. Absent if the disk has all.
+          description: The tiered messages, which only the bucket has. bytes does not count them. Absent if the disk has all.
           properties:
             next_offset: {type: integer, description: the first one on disk}
             messages: {type: integer}
@@ -2153,7 +2153,7 @@ components:
       type: object
       properties:
         reference: {type: string, description: with U+FFFD in place of what is not UTF-8}
-        reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
+        reference_base64: {type: string, format: byte, description: 'the bytes of the name, where they are not UTF-8'}
         kind: {type: string, enum: [offset, writer]}
         value: {type: integer, description: the stored offset, or the last publishing id}
         state: {type: string, enum: [written, pending, unstored]}
@@ -2168,7 +2168,7 @@ components:
         stale: {type: boolean, description: retention has taken messages that were not read}
         ahead: {type: boolean, description: the stored offset is beyond the log's end}
         lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}
-        sessions: {type: integer, description: that publish under the reference now}
+        sessions: {type: integer, description: the publishers that use the name now}
     SetOffset:
       type: object
       additionalProperties: false
@@ -2186,7 +2186,7 @@ components:
       properties:
         from: {type: string}
         to: {type: string}
-        from_base64: {type: string, format: byte, description: 'in place of from, for references that are not UTF-8'}
+        from_base64: {type: string, format: byte, description: 'in place of from, for names that are not UTF-8'}
         to_base64: {type: string, format: byte, description: in place of to}
         overwrite: {type: boolean}
         dry_run: {type: boolean}
@@ -2194,7 +2194,7 @@ components:
       type: object
       properties:
         reference: {type: string}
-        reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
+        reference_base64: {type: string, format: byte, description: 'the bytes of the name, where they are not UTF-8'}
         before: {type: integer, description: absent if nothing was stored}
         from_start: {type: boolean, description: the consumer was to begin at offset 0}
         value: {type: integer}
@@ -2367,7 +2367,7 @@ components:
         stream: {type: string}
         vhost: {type: string}
         reference: {type: string}
-        reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
+        reference_base64: {type: string, format: byte, description: 'the bytes of the name, where they are not UTF-8'}
         node: {type: string}
         connection: {type: string}
         user: {type: string}
@@ -2383,7 +2383,7 @@ components:
         stream: {type: string}
         vhost: {type: string}
         reference: {type: string}
-        reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
+        reference_base64: {type: string, format: byte, description: 'the bytes of the name, where they are not UTF-8'}
         node: {type: string}
         connection: {type: string}
         user: {type: string}

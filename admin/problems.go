@@ -130,12 +130,12 @@ var nodeConditions = []condition[Health]{{
 	remedy: "wait for NODE, and read its log if this lasts",
 }, {
 	kind: "no_majority", level: LevelCritical, unready: true,
-	text:   func(h *Health) string { return when(!h.Withdrawn, because("it is without a majority", h.NoMajority)) },
+	text:   func(h *Health) string { return when(!h.Withdrawn, because("it has lost quorum", h.NoMajority)) },
 	remedy: "start the missing nodes or repair the network; if they are lost for good, see millrace cluster recover --help",
 }, {
 	kind: "node_stale", level: LevelCritical, unready: true,
 	text: func(h *Health) string {
-		return when(h.Stale, "it does not hear the metadata's leader, although other nodes do, and so serves no clients")
+		return when(h.Stale, "it can't reach the metadata's leader, although other nodes can, and so serves no clients")
 	},
 	remedy: "repair the network between NODE and the metadata's leader",
 }, {
@@ -189,11 +189,11 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return when(h.MissingFolders > 0, "streams wait for their folders: "+some(h.Missing, h.MissingFolders))
 	},
-	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, millrace stream recover STREAM goes on without its messages",
+	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, millrace stream recover STREAM continues without its messages",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {
-		return when(h.StuckStreams > 0, "no majority confirms the messages of "+some(h.Stuck, h.StuckStreams))
+		return when(h.StuckStreams > 0, "no quorum confirms the messages of "+some(h.Stuck, h.StuckStreams))
 	},
 	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
 }, {
@@ -211,7 +211,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return because("mirrors have made no progress for a minute", h.feedsText(func(f *FeedHealth) string { return some(f.Stuck, f.StuckMirrors) }))
 	},
-	remedy: "check the source and the way to it; millrace mirror status gives the last error",
+	remedy: "check the source and the network path to it; millrace mirror status gives the last error",
 }, {
 	kind: "feed_failing", level: LevelWarning,
 	text: func(h *Health) string {
@@ -227,11 +227,11 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "bucket_unsaved", level: LevelWarning,
 	text:   func(h *Health) string { return h.Bucket.lateText() },
-	remedy: "millrace bucket check tries the bucket from every node; if that works, NODE gets more messages than it can upload",
+	remedy: "millrace bucket check tests the bucket from every node; if that works, NODE gets more messages than it can upload",
 }, {
 	kind: "bucket_unreadable", level: LevelCritical,
 	text:   func(h *Health) string { return h.Bucket.unreadableText() },
-	remedy: "millrace bucket check tries the bucket from every node; if that works, millrace bucket verify --read names the objects to put back",
+	remedy: "millrace bucket check tests the bucket from every node; if that works, millrace bucket verify --read names the objects to put back",
 }, {
 	kind: "bucket_expiring", level: LevelCritical,
 	text:   func(h *Health) string { return h.Bucket.expiryText() },
@@ -239,7 +239,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "bucket_failing", level: LevelWarning,
 	text:   func(h *Health) string { return h.Bucket.upkeepText() },
-	remedy: "millrace bucket check tries the bucket from every node; saving goes on by itself once that works",
+	remedy: "millrace bucket check tests the bucket from every node; uploads resume automatically once that works",
 }, {
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
@@ -253,21 +253,21 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "time_outvoted", level: LevelWarning,
 	text: func(h *Health) string {
-		return when(h.TimeOutvoted, "most nodes keep another time, so it deletes nothing by age")
+		return when(h.TimeOutvoted, "its time differs from that of most nodes, so it deletes nothing by age")
 	},
-	remedy: "wait some seconds until NODE has taken their time; if this lasts, check the clocks of all nodes",
+	remedy: "wait a few seconds until NODE has adopted their time; if this lasts, check the clocks of all nodes",
 }, {
 	kind: "oauth_no_keys", level: LevelCritical,
 	text: func(h *Health) string {
 		return when(h.OAuthKeys == 0, because("it accepts no token, because it has no keys", h.OAuthFailure))
 	},
-	remedy: "check the issuer, the way to it from NODE, and the oauth settings; NODE tries again by itself",
+	remedy: "check the issuer, the network path to it from NODE, and the oauth settings; NODE tries again by itself",
 }, {
 	kind: "oauth_old_keys", level: LevelWarning,
 	text: func(h *Health) string {
 		return when(h.OAuthKeys > 0, because("it checks tokens with the keys that it loaded earlier", h.OAuthFailure))
 	},
-	remedy: "check the issuer and the way to it from NODE; don't restart NODE meanwhile, because it would lose the keys",
+	remedy: "check the issuer and the network path to it from NODE; don't restart NODE meanwhile, because it would lose the keys",
 }, {
 	kind: "keys_differ", level: LevelCritical,
 	text: func(h *Health) string {
@@ -280,7 +280,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return because("it uses its previous keys, and could not start again", h.Keys.Unloadable)
 	},
-	remedy: "mend that file on NODE, which then loads it by itself",
+	remedy: "fix that file on NODE, which then loads it by itself",
 }, {
 	kind: "second_secret", level: LevelAdvice,
 	text: func(h *Health) string {
@@ -290,7 +290,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "extra_authority", level: LevelAdvice,
 	text: func(h *Health) string {
-		return when(h.Keys.moreAuthorities, "it accepts more authorities than another node, so a change of the authority is not finished")
+		return when(h.Keys.moreAuthorities, "it accepts more certificate authorities than another node, so a change of the authority is not finished")
 	},
 	remedy: "give all nodes the same node.tls.ca; once all have new certificates, remove the old authority on NODE",
 }, {
@@ -313,11 +313,11 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(!c.Seen, "no leader of the metadata answers: streams can't be created or elect leaders")
 	},
-	remedy: "bring back a majority of the voters in millrace cluster members",
+	remedy: "bring back a quorum of the voters in millrace cluster members",
 }, {
 	kind: "guest_password", level: LevelAdvice,
 	text: func(c *Cluster) string {
-		return when(c.guestPassword, "guest still has its first password, and a proxy on a node's machine can let strangers use it")
+		return when(c.guestPassword, "guest still has its default password, and a proxy on a node's machine can let strangers use it")
 	},
 	remedy: "millrace user passwd guest, or add another administrator and delete guest",
 }, {
@@ -328,9 +328,9 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "stream_damaged", level: LevelCritical,
 	text: func(c *Cluster) string {
-		return c.copies.stranded.text("consumers stop at damage, and no good copy answers")
+		return c.copies.stranded.text("consumers are blocked by corruption, and no healthy replica answers")
 	},
-	remedy:     "bring back a good copy, or delete the damage with millrace stream trim",
+	remedy:     "bring back a healthy replica, or delete the corrupt messages with millrace stream trim",
 	particular: func(c *Cluster) string { return c.copies.stranded.remedy },
 }, {
 	kind: "replica_damaged", level: LevelWarning,
@@ -342,13 +342,13 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.WithoutLeader > 0, "streams without a leader: "+some(c.leaderless, c.WithoutLeader))
 	},
-	remedy: "bring back a majority of the replicas in millrace replica list STREAM",
+	remedy: "bring back a quorum of the replicas in millrace replica list STREAM",
 }, {
 	kind: "stream_no_majority", level: LevelCritical,
 	text: func(c *Cluster) string {
-		return when(c.Seen && c.stranded.count > 0, "streams without a majority of good replicas: "+some(c.stranded.names, c.stranded.count))
+		return when(c.Seen && c.stranded.count > 0, "streams that have lost quorum: "+some(c.stranded.names, c.stranded.count))
 	},
-	remedy:     "start the nodes that are down; if their data is lost for good, millrace stream recover --all says what may be lost, and asks",
+	remedy:     "start the nodes that are down; if their data is lost for good, millrace stream recover --all shows what may be lost before it changes anything",
 	particular: (*Cluster).linkRemedy,
 }, {
 	kind: "stream_restoring", level: LevelWarning,
@@ -362,13 +362,13 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.held.count > 0, "publishers wait or are refused: "+some(c.held.names, c.held.count))
 	},
-	remedy: "end the alarm or the drain of the named node, or repair its link to the stream's leader; a blocked connection goes on once its other streams do",
+	remedy: "end the alarm or the drain of the named node, or repair its link to the stream's leader; a blocked connection resumes once its other streams do",
 }, {
 	kind: "under_replicated", level: LevelWarning,
 	text: func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
 	},
-	remedy:     "start the nodes that are down, or add one that has room and is not drained; millrace stream list and replica list STREAM show the progress",
+	remedy:     "start the nodes that are down, or add one that has free space and is not drained; millrace stream list and replica list STREAM show the progress",
 	particular: (*Cluster).linkRemedy,
 }, {
 	kind: "follower_behind", level: LevelWarning,
@@ -379,10 +379,12 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "bucket_halted", level: LevelWarning,
 	text:   func(c *Cluster) string { return c.bucket.haltText() },
-	remedy: "check bucket.url and its mount, and stop any copy of this cluster; if the halt stays, millrace bucket resume says what it would do, and asks",
+	remedy: "check bucket.url and its mount, and stop any clone of this cluster; if uploads stay halted, run millrace bucket resume, which shows its plan first",
 }, {
 	kind: "bucket_damaged", level: LevelCritical,
-	text:   func(c *Cluster) string { return c.bucket.damaged.text("saved streams can't be read from the bucket") },
+	text: func(c *Cluster) string {
+		return c.bucket.damaged.text("uploaded streams can't be read from the bucket")
+	},
 	remedy: "put the objects back if you can; millrace bucket resume then uploads what the nodes still have, and with --accept-loss lets readers skip the rest",
 }, {
 	kind: "bucket_unmatched", level: LevelWarning,
@@ -391,9 +393,9 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "bucket_differs", level: LevelWarning,
 	text: func(c *Cluster) string {
-		return c.bucket.differing.text("the cluster saves to " + c.bucket.url + ", but")
+		return c.bucket.differing.text("the cluster uploads to " + c.bucket.url + ", but")
 	},
-	remedy: "give all nodes the same bucket.url; to stop saving there, change it on all nodes and run millrace bucket off",
+	remedy: "give all nodes the same bucket.url; to stop uploading there, change it on all nodes and run millrace bucket off",
 }, {
 	kind: "bucket_foreign", level: LevelAdvice,
 	text: func(c *Cluster) string {
@@ -407,7 +409,7 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "few_nodes", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.crampedText() },
-	remedy: "start another node with --join, or lower the number with millrace replica count",
+	remedy: "start another node with --join, or lower the replication factor with millrace replica count",
 }, {
 	kind: "rack_needed", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.racksText() },
@@ -415,9 +417,9 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "nodes_uneven", level: LevelAdvice,
 	text: func(c *Cluster) string {
-		return when(c.uneven, "some nodes hold much more than others, and these replicas don't move by themselves")
+		return when(c.uneven, "the nodes are unbalanced, and these replicas are not rebalanced automatically")
 	},
-	remedy: "millrace replica balance --all moves them; with replicas.balance = on, the nodes stay even",
+	remedy: "millrace replica balance --all moves them; with replicas.balance = on, rebalancing is automatic",
 }, {
 	kind: "policy_keys_idle", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.idle.policies.text("keys of policies have no effect") },
@@ -425,7 +427,7 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "arguments_idle", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.idle.streams.text("arguments of streams have no effect") },
-	remedy: "millrace stream retention STREAM --set max-age=AGE gives a limit; the other features of queues need a change of the application",
+	remedy: "millrace stream retention STREAM --set max-age=AGE sets retention; the other features of queues need a change of the application",
 }}
 
 // Values of Disk.Level and Health.DiskLevel other than ok.

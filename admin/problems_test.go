@@ -21,7 +21,7 @@ func TestProblems_ofOneNode(t *testing.T) {
 		{"a node that waits", Health{Waiting: "it waits for n2"}, []string{"node_waiting"}, "it waits for n2"},
 		{"a removed node", Health{Removed: true}, []string{"node_removed"}, "it was removed from the cluster and is no longer a member"},
 		{"a failed disk", Health{DiskFailure: "I/O error"}, []string{"disk_failed"}, "the disk has failed: I/O error"},
-		{"no majority", Health{NoMajority: "n2 and n3 are missing"}, []string{"no_majority"}, "it is without a majority: n2 and n3 are missing"},
+		{"no majority", Health{NoMajority: "n2 and n3 are missing"}, []string{"no_majority"}, "it has lost quorum: n2 and n3 are missing"},
 		{"a replica that has stopped", Health{StoppedReplicas: 1, Stopped: []string{"orders"}}, []string{"replica_stopped"}, ""},
 		{"a low disk", Health{DiskLevel: "low"}, []string{"disk_low"}, ""},
 		{"a disk alarm", Health{DiskLevel: "alarm"}, []string{"disk_alarm"}, ""},

@@ -188,7 +188,7 @@ func (a replicasAPI) accepted(r *Request, stream *catalog.Stream) (any, error) {
 func (a replicasAPI) balance(r *Request) (any, error) {
 	what, dry := r.Query("what"), r.Query("dry_run")
 	if what != "" && what != "leaders" && what != "all" && what != "stop" || dry != "" && dry != "true" && dry != "false" {
-		return nil, fmt.Errorf("%w: what is stop, leaders or all, dry_run true or false", ErrBadQuery)
+		return nil, fmt.Errorf("%w: what must be stop, leaders or all, and dry_run must be true or false", ErrBadQuery)
 	}
 	if what == "stop" {
 		out := Balance{DryRun: dry == "true", Leaders: []Move{}, Replicas: []Move{}}

@@ -124,7 +124,7 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 		return nil, err
 	}
 	if len(limits) == 0 {
-		return nil, fmt.Errorf("%w: name a limit, such as max-length-bytes or max-age", catalog.ErrBadArgument)
+		return nil, fmt.Errorf("%w: name a retention setting, such as max-length-bytes or max-age", catalog.ErrBadArgument)
 	}
 	// Ask before the change, because the deleted units are gone right after it.
 	values := url.Values{}
@@ -171,7 +171,7 @@ func (a retentionAPI) awaitLimits(r *Request, incarnation chunk.Incarnation) err
 			return err
 		}
 	}
-	return errors.New("the stream's leader has not applied the new limits yet")
+	return errors.New("the stream's leader has not applied the new retention yet")
 }
 
 // pollPause is the time between two checks of a replica that is about to apply a change.

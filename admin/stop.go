@@ -89,9 +89,9 @@ func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	}
 	switch {
 	case !c.Seen:
-		return "nobody leads the metadata now"
+		return "the metadata has no leader now"
 	case 2*answering <= len(c.Members):
-		return fmt.Sprintf("it could not start again, because that takes a majority of all %d members; remove those that are gone for good", len(c.Members))
+		return fmt.Sprintf("it could not start again, because that takes a quorum of all %d members; remove those that are gone for good", len(c.Members))
 	case !isVoter:
 		return ""
 	}

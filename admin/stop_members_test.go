@@ -12,7 +12,7 @@ func TestStopCheck_needsAMajorityOfMembers(t *testing.T) {
 	for i, node := range []string{"n1", "n2", "n3", "n4", "n5", "n6"} {
 		c.Members = append(c.Members, Member{Node: node, Voter: i < 3, State: StateOf(i < 3)})
 	}
-	if why := metadataWithout(c, "n1", nil); !strings.Contains(why, "majority of all 6 members") {
+	if why := metadataWithout(c, "n1", nil); !strings.Contains(why, "quorum of all 6 members") {
 		t.Errorf("three of six: %q", why)
 	}
 	c.Members = c.Members[:5]

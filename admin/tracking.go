@@ -366,7 +366,7 @@ func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error)
 
 func checkReference(reference string) error {
 	if len(reference) == 0 || len(reference) > referenceMax {
-		return fmt.Errorf("%w: a reference has 1 to %d bytes", ErrBadQuery, referenceMax)
+		return fmt.Errorf("%w: a consumer name or publisher name must have 1 to %d bytes", ErrBadQuery, referenceMax)
 	}
 	return nil
 }

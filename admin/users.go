@@ -32,7 +32,7 @@ const passwordBytesMax = 4 << 10
 func (s Secret) Stored() (string, error) {
 	switch {
 	case s.Password != "" && s.Hash != "":
-		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
+		return "", fmt.Errorf("%w: give a password or a hash, not both", catalog.ErrBadArgument)
 	case s.Hash != "":
 		hash, err := password.Import(cmp.Or(s.Algorithm, "rabbit_password_hashing_sha256"), s.Hash)
 		if errors.Is(err, password.ErrBadHash) {

@@ -98,7 +98,7 @@ func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePo
 	body := l.batchOf(point, r.Query("starts") == "true").Encode() // commands and mirrors of release 0.3 can't read starts
 	if len(body) > forwardedRestorePointBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
-			"%q has more references than one node can pass to another", s.Name)
+			"%q has more consumer names and publisher names than one node can pass to another", s.Name)
 	}
 	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorRestorePoints.first(r.User, s.Incarnation)) {
 		r.Log("export started", "stream", s.Name, "vhost", s.VHost)
@@ -303,7 +303,7 @@ func Append(ctx context.Context, leader *replication.Replica, batch *archive.Bat
 func (l local) finish(r *admin.Request) (any, error) {
 	var body Finish
 	if text, err := io.ReadAll(r.Body); err != nil || len(text) > 0 && json.Unmarshal(text, &body) != nil {
-		return nil, fmt.Errorf("%w: it does not list the stream's holes", admin.ErrBadBody)
+		return nil, fmt.Errorf("%w: it does not list the stream's offset gaps", admin.ErrBadBody)
 	}
 	command := &catalog.FinishRestore{Stream: l.stream.Incarnation}
 	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all offset gaps

@@ -259,17 +259,17 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	}
 	if body.Replicas != 0 {
 		if err := cmp.Or(catalog.CheckCopies(body.Replicas), r.View.Permits(catalog.Command{Body: &catalog.WantCopies{}})); err != nil {
-			return nil, fmt.Errorf("%q has its own number of replicas: %w", body.Name, err)
+			return nil, fmt.Errorf("%q has its own replication factor: %w", body.Name, err)
 		}
 	}
 	if body.Extended() {
 		if err := r.View.Requires(catalog.Release03); err != nil {
-			return nil, fmt.Errorf("%q has holes, or sub-batches that share chunks: %w", body.Name, err)
+			return nil, fmt.Errorf("%q has offset gaps, or sub-batches that share chunks: %w", body.Name, err)
 		}
 	}
 	if body.EndsBeforeHole() {
 		if err := r.View.Requires(catalog.Release04); err != nil {
-			return nil, fmt.Errorf("%q ends before a hole: %w", body.Name, err)
+			return nil, fmt.Errorf("%q ends before an offset gap: %w", body.Name, err)
 		}
 	}
 	create := cluster.CreateStream{
@@ -355,7 +355,7 @@ func (s *service) forward(r *admin.Request) (any, error) {
 	}
 	if len(body) > 0 && stream.Restoring() {
 		if node := s.shortNode(r, stream, len(body)); node != "" {
-			return refusal(http.StatusInsufficientStorage, "low_disk", "make room on "+node+", and run the same command again; it continues where it stopped",
+			return refusal(http.StatusInsufficientStorage, "low_disk", "free disk space on "+node+", and run the same command again; it continues where it stopped",
 				"the restore stops here, because the disk of %s would get low", node), nil
 		}
 	}

@@ -181,7 +181,7 @@ func (l local) copyChunks(r *admin.Request) (any, error) {
 			from = max(lack.Next, from+1)
 			continue
 		case errors.Is(err, segstore.ErrHistory) && len(batch.Chunks) == 0:
-			return nil, fmt.Errorf("%w; a node that starts without bucket.url exports its copy without the history", err)
+			return nil, fmt.Errorf("%w; a node that starts without bucket.url exports its copy without the tiered messages", err)
 		case err != nil && !damaged && !errors.Is(err, segstore.ErrHistory):
 			return nil, err
 		}

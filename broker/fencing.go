@@ -22,7 +22,7 @@ var (
 func (s *session) admit(sub *subscription, q *wire.Subscribe) (err error) {
 	if text, given := q.Properties.Get(wire.PropertyTimeline); given {
 		if sub.timeline, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return fmt.Errorf("%w: %s is no number", catalog.ErrBadArgument, wire.PropertyTimeline)
+			return fmt.Errorf("%w: %s is not a number", catalog.ErrBadArgument, wire.PropertyTimeline)
 		}
 	}
 	if stream, ok := s.access.stream(q.Stream); ok {

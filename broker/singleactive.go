@@ -112,7 +112,7 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 // Any goroutine may call it.
 func (s *session) closeOverdue(m *member) {
 	s.broker.stats.unanswered.Add(1)
-	s.log.Warn("a single active consumer did not answer in time; its connection is closed, the next one has its turn",
+	s.log.Warn("a single active consumer did not answer in time; its connection is closed, and the next member takes over",
 		"stream", m.group.Stream, "group", m.group.Name, "subscription", m.sub.id,
 		"error", errNoUpdate, "limit", s.config.ConsumerUpdateTimeout)
 	s.Kill()

@@ -170,7 +170,7 @@ func (s *Service) verify(r *admin.Request, q Verify) (_ any, err error) {
 		case !exists:
 			return nil, fmt.Errorf("%w: %q in %q", catalog.ErrStreamMissing, q.Stream, cmp.Or(q.VHost, "/"))
 		case !stream.Saved():
-			return nil, fmt.Errorf("%w: %q is not saved", admin.ErrNoBucket, q.Stream)
+			return nil, fmt.Errorf("%w: %q is not uploaded", admin.ErrNoBucket, q.Stream)
 		}
 		only = stream.Incarnation
 	}
@@ -263,7 +263,7 @@ const holdIntervals = 10
 func (s *Service) hold(r *admin.Request) (any, error) {
 	b := r.View.Bucket()
 	if !b.Started() {
-		return nil, fmt.Errorf("%w: saving has not begun", admin.ErrNoBucket)
+		return nil, fmt.Errorf("%w: uploads have not begun", admin.ErrNoBucket)
 	}
 	result, err := s.parts.Cluster.Propose(r.Context(), &catalog.PauseSweep{Cluster: b.Cluster, Millis: holdIntervals * b.IntervalMillis})
 	return Hold{RenewMS: b.IntervalMillis}, cmp.Or(err, result.Err())

@@ -109,7 +109,7 @@ func (s *Service) endpointWarning() string {
 	if s.store == nil || s.store.Location.Bucket == "" || s.parts.Config.Bucket.Endpoint != "" || objects.EnvironmentEndpoint(os.Getenv) == "" {
 		return ""
 	}
-	return `the node saves to Amazon although AWS_ENDPOINT_URL is set; bucket.endpoint = "env" follows that variable`
+	return `the node uploads to Amazon although AWS_ENDPOINT_URL is set; bucket.endpoint = "env" follows that variable`
 }
 
 // Run saves streams until ctx ends.
@@ -139,7 +139,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 		case s.Restoring() && !s.Origin.AwaitsOffsets:
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: layout.ReasonRestoring})
 		case !s.Saved():
-			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not saved to the bucket"})
+			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: "it was not uploaded to the bucket"})
 		default:
 			m.Streams = append(m.Streams, archive.Entry{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, MayLack: s.Stored.Halt})
 		}
@@ -172,8 +172,8 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cl
 		})
 	}
 	if group.Wait(); early.Load() {
-		return fmt.Errorf("%w: the bucket lacks the last changes, because saving has not begun since the start; "+
-			"try again in two minutes, or delete without --now", catalog.ErrUnsafe)
+		return fmt.Errorf("%w: the bucket lacks the last changes, because uploads have not begun since the start; try again in "+
+			"two minutes, or delete without --now", catalog.ErrUnsafe)
 	}
 	return nil
 }

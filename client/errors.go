@@ -29,7 +29,7 @@ var (
 	// the stream for as long as its Recovery allows.
 	ErrNoBroker = errors.New("no broker serves the stream")
 	// ErrTakenOver: another publisher now uses the same reference.
-	ErrTakenOver = errors.New("another publisher has taken over the reference")
+	ErrTakenOver = errors.New("another publisher has taken over the publisher name")
 	// ErrMessagesLost ends a ReliablePublisher with a reference whose caller chooses the publishing ids,
 	// after a restore, a recovery or a forced promotion. Open a new one, and send all after its Last.
 	// A Client returns it for messages with a PublishingID.

@@ -66,8 +66,8 @@ func TestMoves_avoidSickDisks(t *testing.T) {
 		n2.SetTight(true)
 		n2.SetDisk(disks.Sound)
 		until(t, "n1 knows of the tight disk", func() bool { return n1.Disks()["n2"] == disks.Tight })
-		refused(n1.AddReplica(within(t), single.Incarnation, "n2"), "too little room")
-		refused(n1.MoveReplica(within(t), single.Incarnation, "n1", "n2"), "too little room")
+		refused(n1.AddReplica(within(t), single.Incarnation, "n2"), "too little free space")
+		refused(n1.MoveReplica(within(t), single.Incarnation, "n1", "n2"), "too little free space")
 		if planned() == 0 {
 			t.Error("a tight disk gets no leader")
 		}

@@ -121,7 +121,7 @@ func (c *Cluster) refusals(ctx context.Context, bodies ...catalog.Body) (list []
 func (c *Cluster) checkFreeSpace(node protocol.NodeID) error {
 	switch disk := c.Disks()[node]; {
 	case !disk.HasFreeSpace():
-		return fmt.Errorf("%w: the disk of node %q has too little room for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
+		return fmt.Errorf("%w: the disk of node %q has too little free space for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
 	case disk.Is(disks.Stalled):
 		return fmt.Errorf("%w: the disk of node %q has stalled; choose another node", catalog.ErrUnsafe, node)
 	}

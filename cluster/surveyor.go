@@ -168,7 +168,7 @@ func (v *surveyor) verify(s *catalog.Stream, key proofKey, p *proof) {
 	err := v.inspector.Verify(v.life, s, key.node)
 	<-v.slots
 	if err != nil && v.life.Err() == nil {
-		v.log.Warn("a stream keeps its other replicas until its last one is whole", "stream", s.Name, "vhost", s.VHost, "node", key.node, "error", err)
+		v.log.Warn("a stream keeps its other replicas until its last one is verified", "stream", s.Name, "vhost", s.VHost, "node", key.node, "error", err)
 		select {
 		case <-time.After(findingsLast + time.Since(began)):
 		case <-v.life.Done():

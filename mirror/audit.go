@@ -147,7 +147,7 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 		switch {
 		case promoted[at] || a.feed.Released(vhost, name):
 		case exists && a.here.FeedOf(twin) == a.feed:
-			a.add(Refuses, KindChanging, at, "it has got its mirror during the audit; try again")
+			a.add(Refuses, KindChanging, at, "it got its mirror during the promotion check; try again")
 		case offers[at] != nil && a.unmirrored[at] == "":
 			a.add(refusesIf(!a.named), KindChanging, at, "it is new on the source, and has no mirror yet")
 		case offers[at] != nil:
@@ -160,7 +160,7 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 		}
 	}
 	if len(others) > 0 {
-		a.add(Noted, KindLeftOut, qualifiedName{vhost: vhost}, "queues that are no streams stay on the source: %s", quoted(others))
+		a.add(Noted, KindLeftOut, qualifiedName{vhost: vhost}, "queues that are not streams stay on the source: %s", quoted(others))
 	}
 }
 
@@ -204,7 +204,7 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 
 func (a *audit) replicas(s *catalog.Stream, source *offered) {
 	if source != nil && s.Staying() < source.replicas {
-		a.add(Noted, KindReplicas, qualifiedNameOf(s), "it has %s, and its source %d; it wants %d, and this cluster has %s",
+		a.add(Noted, KindReplicas, qualifiedNameOf(s), "it has %s, and its source %d; its replication factor is %d, and this cluster has %s",
 			counted(s.Staying(), "replica"), source.replicas, s.WantedCopies(), counted(a.here.StayingNodes(), "node"))
 	}
 }

@@ -95,7 +95,7 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 		a.add(Noted, KindRights, qualifiedName{}, "user %q has the tags %q here, and %q on the source", u.Name, u.Tags, there.TagList())
 	}
 	if ours, theirs := limitsIn(here.Limits), limitsIn(there.Limits); !maps.Equal(ours, theirs) {
-		a.add(Noted, KindRights, qualifiedName{}, "user %q has the limits %s here, and %s on the source", u.Name, here.Limits, cmp.Or(string(there.Limits), "{}"))
+		a.add(Noted, KindRights, qualifiedName{}, "user %q has the quotas %s here, and %s on the source", u.Name, here.Limits, cmp.Or(string(there.Limits), "{}"))
 	}
 }
 

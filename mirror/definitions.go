@@ -250,7 +250,7 @@ func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) stri
 // whyWait returns why deletions wait for an operator, or "".
 func whyWait(deletions []catalog.Item, suspicion string) string {
 	if suspicion == "" && len(deletions) > deletionsAtOnce {
-		return fmt.Sprintf("%d definitions would go at once", len(deletions))
+		return fmt.Sprintf("%d definitions would be deleted at once", len(deletions))
 	}
 	return suspicion
 }

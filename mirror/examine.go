@@ -94,7 +94,7 @@ var errNothing = fmt.Errorf("%w: there is nothing to promote", catalog.ErrNoMirr
 func (q *Request) check(view *catalog.State) error {
 	for _, kind := range q.Accept {
 		if !slices.Contains(Acceptable, kind) {
-			return fmt.Errorf("%w: %q is no kind of finding that can be accepted; those are %s", catalog.ErrBadArgument, kind, Acceptable)
+			return fmt.Errorf("%w: %q is not a kind of finding that can be accepted; those are %s", catalog.ErrBadArgument, kind, Acceptable)
 		}
 	}
 	if q.LiftMaxAge {
@@ -161,7 +161,7 @@ func (p *promotion) inspect(sourceAnswers bool) {
 		case m.failed() && !unsettled[at]:
 			p.add(Refuses, KindMessages, at, "%s", m.Error)
 		case m.Inspection == nil:
-			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not audit retention")
+			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not check retention")
 		case !m.failed():
 			p.findingList = append(p.findingList, m.Inspection.Findings...)
 			p.compared(m.Inspection.LevelAt)
@@ -228,7 +228,7 @@ func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 		err = cluster.ErrNoLeader
 	}
 	if err != nil && p.q.Force {
-		p.add(Noted, KindUnknown, qualifiedName{}, "the definitions were not compared, so streams, limits, routes and rights may be missing: %v", err)
+		p.add(Noted, KindUnknown, qualifiedName{}, "the definitions were not compared, so streams, retention, routes and rights may be missing: %v", err)
 		return false, nil
 	}
 	p.findingList = append(p.findingList, answer.Findings...)

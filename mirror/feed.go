@@ -112,7 +112,7 @@ type adoption struct {
 var (
 	errNameTaken  = errors.New("a stream of this name exists")
 	errReleased   = errors.New("the feed no longer follows the stream")
-	errLimitsKept = errors.New("it keeps its limits until it is level with its source")
+	errLimitsKept = errors.New("it keeps its retention until it is caught up with its source")
 )
 
 // adoptionTimeout bounds the creation of a mirror, and then its update. It does not cover the request for the

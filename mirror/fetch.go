@@ -142,7 +142,7 @@ type remoteStream struct {
 	epoch  chunk.Epoch // of the leader that took it; 0 if unknown
 }
 
-var errLate = errors.New("the stream's leader or its majority does not answer")
+var errLate = errors.New("the stream's leader or its quorum does not answer")
 
 // refresh gives a stream its present restore point. It may also return the first chunks that q asks for.
 func (s *source) refresh(ctx context.Context, r *remoteStream, q backup.FetchRequest) ([]archive.Chunk, error) {

@@ -40,11 +40,11 @@ func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holeP
 		holes = s.Holes.Before(q.Next)
 	case !q.Force, undoesDemotion(s, q.Undo):
 	case view.Agreed() < catalog.Release04:
-		plan.Warning = "it has no hole, because that needs version 0.4.0 on all nodes" + reusesOffsets
+		plan.Warning = "it has no offset gap, because that needs version 0.4.0 on all nodes" + reusesOffsets
 	default:
 		if holes, ok = s.Holes.Skip(q.Next, q.Shown, q.Now); !ok {
 			holes = s.Holes.Reached(q.Next)
-			plan.Warning = "it has no hole, because its offsets are too high for one" + reusesOffsets
+			plan.Warning = "it has no offset gap, because its offsets are too high for one" + reusesOffsets
 		}
 	}
 	if !slices.Equal(holes, s.Holes) {

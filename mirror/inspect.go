@@ -87,7 +87,7 @@ func (w *worker) lacks(a *streamAudit) {
 	case w.stream.Mirror.Demoted && w.stream.Mirror.Switched:
 		a.add(Noted, KindUnknown, at, "a switch has handed it to another site, so it lacks the messages which that site has taken")
 	case w.stream.Mirror.Demoted:
-		a.add(Noted, KindUnknown, at, "it was demoted here, so it continues without a hole; if another site has taken messages since, their offsets are used again")
+		a.add(Noted, KindUnknown, at, "it was demoted here, so it continues without an offset gap; if another site has taken messages since, their offsets are used again")
 	case m.State == Detached:
 		a.add(Noted, KindUnknown, at, "it has no feed, so it was not compared with a source")
 	case m.State.stopped():
@@ -95,7 +95,7 @@ func (w *worker) lacks(a *streamAudit) {
 	case m.Behind > 0:
 		a.add(Refuses, KindMessages, at, "it lacks at least %s of its source, and its stored offsets may be older", counted(m.Behind, "offset"))
 	case m.LevelAt.IsZero():
-		a.add(Refuses, KindMessages, at, "its leader has never seen it level, so it may lack any later message or stored offset")
+		a.add(Refuses, KindMessages, at, "its leader has never seen it caught up, so it may lack any later message or stored offset")
 	}
 }
 

@@ -241,7 +241,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o offered) {
 	return o
 }
 
-const noLimits = "it has no limits, because "
+const noLimits = "it has unlimited retention, because "
 
 // usable converts a stream's arguments. RabbitMQ takes values that Millrace refuses, and they must not
 // keep a stream from its mirror. A size of 0 becomes 1, which has the same effect. Others are left out.

@@ -54,7 +54,7 @@ func (o *offered) assumeLongest(policies catalog.Policies) {
 		}
 	}
 	o.setLimits(longest, catalog.Rule{MaxLengthBytes: longest.MaxLengthBytes, MaxAge: longest.MaxAge})
-	o.tie = fmt.Sprintf("RabbitMQ does not say which of the policies %s is in force, so it has the longest of their limits", quoted(names))
+	o.tie = fmt.Sprintf("RabbitMQ does not say which of the policies %s is in force, so it has the longest retention among them", quoted(names))
 }
 
 func longerOf(a, b catalog.Retention) catalog.Retention {

@@ -83,9 +83,9 @@ func (s *storage) diskChanged(disk replication.DiskStatus) {
 	case disk.Level == disks.LevelLow:
 		s.log.Warn("the disk is getting low: retention runs now", stats...)
 	case stopped:
-		s.log.Info("disk alarm is over: publishers go on", stats...)
+		s.log.Info("disk alarm is over: publishers resume", stats...)
 	default:
-		s.log.Info("the disk has room again", stats...)
+		s.log.Info("the disk has free space again", stats...)
 	}
 }
 
@@ -104,9 +104,9 @@ func (s *storage) watchFreeSpace(ctx context.Context) {
 		was = tight
 		s.metadata.tell(func(c *cluster.Cluster) { c.SetTight(tight) })
 		if tight {
-			s.log.Info("the disk has too little room for copies of more replicas", "free", humanize.IBytes(disk.Free))
+			s.log.Info("the disk has too little free space for copies of more replicas", "free", humanize.IBytes(disk.Free))
 		} else {
-			s.log.Info("the disk has room for copies of more replicas", "free", humanize.IBytes(disk.Free))
+			s.log.Info("the disk has free space for copies of more replicas", "free", humanize.IBytes(disk.Free))
 		}
 	}
 }
@@ -141,7 +141,7 @@ func (s *storage) peerDisksChanged() {
 			s.log.Info("no other node's disk is low any more")
 		} else {
 			s.peerDisks.low.Store(&low)
-			s.log.Warn("disks of other nodes are low: streams led here stop their publishers if no majority has space",
+			s.log.Warn("disks of other nodes are low: streams led here stop their publishers if no quorum has space",
 				"nodes", slices.Sorted(maps.Keys(low)))
 		}
 		s.replicas.DisksChanged()

@@ -51,7 +51,7 @@ func remedy(why error, final bool) string {
 	case errors.Is(why, segstore.ErrGone), errors.Is(why, fs.ErrNotExist):
 		what = "put back what was moved, or unmount what lies over it"
 	case vfs.Full(why):
-		what = "make room, or raise the quota"
+		what = "free disk space, or raise the quota"
 	case errors.Is(why, syscall.EMFILE), errors.Is(why, syscall.ENFILE):
 		what = "raise the limit of open files (LimitNOFILE of the service)"
 	case errors.Is(why, fs.ErrPermission):

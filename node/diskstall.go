@@ -125,7 +125,7 @@ func (w *stallWatch) logChange(before, now disks.State) {
 	case came.Is(disks.Withdrawn):
 		w.log.Warn("the node withdraws until its disk works: it closes its connections, and other nodes take over")
 	case went.Is(disks.Withdrawn) && now.Is(disks.Stalled|disks.Recovering):
-		w.log.Warn("the node takes part again despite its disk, because the others have no majority without it")
+		w.log.Warn("the node takes part again despite its disk, because the others have no quorum without it")
 	case went.Is(disks.Withdrawn):
 		w.log.Info("the node takes part again")
 	}

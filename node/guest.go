@@ -106,7 +106,7 @@ func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, 
 		}
 		if g.hasFirstPassword(c.View()) && time.Since(logged) >= guestWarningEvery {
 			logged = time.Now()
-			log.Log(level, "the user guest still has its first password, and a proxy on this machine can let strangers use it: "+
+			log.Log(level, "the user guest still has its default password, and a proxy on this machine can let strangers use it: "+
 				"give it another one (millrace user passwd guest) or delete it", "user", guest)
 		}
 	}

@@ -93,7 +93,7 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 		if on {
 			log.Error("memory alarm: publishers are stopped; consumers continue", stats...)
 		} else {
-			log.Info("memory alarm is over: publishers go on", stats...)
+			log.Info("memory alarm is over: publishers resume", stats...)
 		}
 	}
 }

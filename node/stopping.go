@@ -36,7 +36,7 @@ const (
 	markTimeout = 2 * time.Second
 )
 
-var errNoMajority = errors.New("the node is not part of a majority")
+var errNoMajority = errors.New("the node is not part of a quorum")
 
 // stopPreparer prepares the cluster for this node's stop, and undoes that after a restart.
 type stopPreparer struct {

@@ -33,7 +33,7 @@ func (s stopSituation) needed(check admin.StopCheck) string {
 		}
 	}
 	if endangered > 0 {
-		return fmt.Sprintf("%d of its streams would lose their majority; millrace check quorum names them", endangered)
+		return fmt.Sprintf("%d of its streams would lose quorum; millrace check quorum names them", endangered)
 	}
 	return ""
 }

@@ -95,7 +95,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	}
 	s.store = store
 	if err := store.SharedLogLost(); err != nil {
-		s.log.Error("the newest messages of any stream may be missing here: all replicas of this node are set aside until they have caught up", "error", err)
+		s.log.Error("the newest messages of any stream may be missing here: all replicas of this node are quarantined until they have caught up", "error", err)
 	}
 	if waiting := len(store.Waiting()); waiting > 0 {
 		s.log.Warn("the newest messages of some streams could not be written to their folders: these streams wait, and lose nothing", "streams", waiting)
@@ -124,7 +124,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.checks.Go(func() { s.files.Run(ctx) })
 	s.checks.Go(func() {
 		store.RunCheckpoints(ctx, func(err error) {
-			s.log.Warn("the shared log keeps its records, and streams sync their own files once it is full", "error", err)
+			s.log.Warn("the write-ahead log keeps its records, and streams sync their own files once it is full", "error", err)
 		})
 	})
 	s.checks.Go(func() { s.watchFreeSpace(ctx) })
@@ -232,7 +232,7 @@ func (s *storage) runEnded(stream chunk.Incarnation, err error) {
 }
 
 func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
-	s.log.Warn("tracking is full: the least recently used references are evicted (tracking.stored_offsets, tracking.publishers)",
+	s.log.Warn("tracking is full: the least recently used consumer names or publisher names are evicted (tracking.stored_offsets, tracking.publishers)",
 		"stream", stream.String(), "stored_offsets", stats.Offsets, "stored_offsets_evicted", stats.OffsetsEvicted,
 		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
 }

@@ -56,7 +56,7 @@ func (d *damage) assess() {
 		return
 	}
 	d.setNonVoting(c.run.protocol.Durable())
-	c.fail(fmt.Errorf("%s is set aside, with damage above its known commit %d: %w", c.stream.Name, commit, found))
+	c.fail(fmt.Errorf("%s is quarantined, with damage above its known commit %d: %w", c.stream.Name, commit, found))
 }
 
 // endsUnit tells whether a leader should begin a retention unit (a run of segments that are

@@ -18,9 +18,9 @@ var (
 	ErrDisplaced = errors.New("replication: publisher is gone")
 	// ErrReferenceInUse: another session has the reference, and Config.Duplicates is Refuse
 	// (F4).
-	ErrReferenceInUse = errors.New("replication: reference is in use")
+	ErrReferenceInUse = errors.New("replication: name is in use")
 	// ErrReferenceLength: a reference is empty or longer than 255 bytes.
-	ErrReferenceLength = errors.New("replication: reference must have 1 to 255 bytes")
+	ErrReferenceLength = errors.New("replication: name must have 1 to 255 bytes")
 	// ErrBacklog: the stream has reached its limit of uncommitted bytes (B7).
 	ErrBacklog = errors.New("replication: too many uncommitted bytes")
 	// ErrStarved: no majority of the stream's nodes has disk space for messages.
@@ -37,14 +37,14 @@ var (
 	ErrUnavailable = errors.New("replication: replica is not available")
 	// ErrStuck: the leader has no majority, or has committed nothing for DelayMax. A batch that
 	// fails with it may still be committed.
-	ErrStuck = fmt.Errorf("%w: no majority confirms the stream's messages", ErrUnavailable)
+	ErrStuck = fmt.Errorf("%w: no quorum confirms the stream's messages", ErrUnavailable)
 	// ErrRestoring: the stream takes no publishers until its restore has finished.
 	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
 	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.
 	ErrRestoreBatch = errors.New("replication: the batch can't be restored")
 	// ErrFormat: a copied chunk has an offset gap or mixes sub-batches with other entries, and
 	// this node's directory is not upgraded to format 3 yet.
-	ErrFormat = fmt.Errorf("%w: holes and shared sub-batches wait until all nodes run release 0.3", ErrUnavailable)
+	ErrFormat = fmt.Errorf("%w: offset gaps and shared sub-batches wait until all nodes run release 0.3", ErrUnavailable)
 	// ErrMirror: the stream takes no publishers until it is promoted.
 	ErrMirror = fmt.Errorf("%w: the stream is a mirror", ErrUnavailable)
 	// ErrMirrorBatch: a MirrorBatch is malformed or does not continue the log.

@@ -198,7 +198,7 @@ func (m copier) apply(batch *MirrorBatch) error {
 	case !m.editor.accepts() || c.epoch != batch.Epoch || !m.pacing.stores.open():
 		return ErrNotLeader
 	case !c.stream.Settings.Mirror:
-		return fmt.Errorf("%w: the stream is no mirror", ErrMirrorBatch)
+		return fmt.Errorf("%w: the stream is not a mirror", ErrMirrorBatch)
 	case batch.onlyCheckpoint():
 	case c.run.log.Next() != batch.Next || !m.assembly.idle():
 		return fmt.Errorf("%w: the log does not end at %d", ErrMirrorBatch, batch.Next)

@@ -137,7 +137,7 @@ func (ps *publishers) end() { ps.begin(0) }
 
 func (ps *publishers) declare(name string) (*Publisher, error) {
 	if len(name) > tracking.ReferenceLengthMax {
-		return nil, fmt.Errorf("declare a reference of %d bytes: %w", len(name), ErrReferenceLength)
+		return nil, fmt.Errorf("declare a publisher name of %d bytes: %w", len(name), ErrReferenceLength)
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

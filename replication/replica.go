@@ -213,7 +213,7 @@ func (r *Replica) Inspect() (*segstore.Log, *protocol.Replica) {
 
 func checkReference(reference string) error {
 	if len(reference) == 0 || len(reference) > tracking.ReferenceLengthMax {
-		return fmt.Errorf("reference of %d bytes: %w", len(reference), ErrReferenceLength)
+		return fmt.Errorf("name of %d bytes: %w", len(reference), ErrReferenceLength)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) 
 	)
 }
 
-var errRefused = errors.New("the shared log takes no record")
+var errRefused = errors.New("the write-ahead log takes no record")
 
 // createUnsynced writes what a Create record of the shared log stands for.
 func (s *Store) createUnsynced(dir string, inc chunk.Incarnation, promise chunk.Epoch) error {

@@ -25,7 +25,7 @@ func (s *Store) PurgeQuarantine(streams ...chunk.Incarnation) error {
 func (s *Store) Erase(ctx context.Context) error {
 	// A power loss must not bring back the files that Remove has deleted.
 	if err := errors.Join(s.shared.Erase(ctx), s.syncNames()); err != nil {
-		return fmt.Errorf("erase the shared log: %w", err)
+		return fmt.Errorf("erase the write-ahead log: %w", err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ var (
 	ErrDamaged = segfile.ErrDamaged
 	// ErrHistory means that a Reader can't get the chunks before the log's start from tiered storage. The
 	// log itself is sound.
-	ErrHistory = errors.New("the stream's history can't be read from the bucket")
+	ErrHistory = errors.New("the stream's tiered messages can't be read from the bucket")
 	// ErrBelowCommit refuses to remove what is committed (B6).
 	ErrBelowCommit = errors.New("segstore: would remove committed chunks")
 	// ErrNoSnapshot refuses a log start that would lose stored offsets or publisher sequences,

@@ -33,7 +33,7 @@ func (l *Log) Holes(from, to chunk.Offset) (holes uint64, err error) {
 		return nil
 	})
 	if err != nil {
-		return 0, l.folder.wrap("count the holes after offset "+from.String(), err)
+		return 0, l.folder.wrap("count the offset gaps after offset "+from.String(), err)
 	}
 	return holes, nil
 }

@@ -182,7 +182,7 @@ func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 	for failing := false; ctx.Err() == nil; {
 		progress, err := s.shared.Checkpoint()
 		if err != nil && !failing {
-			failed(fmt.Errorf("checkpoint of the shared log: %w", err))
+			failed(fmt.Errorf("checkpoint of the write-ahead log: %w", err))
 		}
 		switch failing = err != nil; {
 		case failing || progress == wal.Idle:
@@ -190,7 +190,7 @@ func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 			case <-s.shared.Due():
 			case <-erase:
 				if err := s.shared.BeginErase(); err != nil {
-					failed(fmt.Errorf("erase old records of the shared log: %w", err))
+					failed(fmt.Errorf("erase old records of the write-ahead log: %w", err))
 				}
 			case <-ctx.Done():
 			}

@@ -26,7 +26,7 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 		return Recovery{Tail: l.Durable()}, nil
 	}
 	if n < l.Commit() || n+1 < l.segments.state.Start.LSN {
-		return Recovery{}, l.folder.wrap(fmt.Sprintf("cut to %d", n),
+		return Recovery{}, l.folder.wrap(fmt.Sprintf("truncate to %d", n),
 			fmt.Errorf("%w: known commit %d, log start %d", ErrBelowCommit, l.Commit(), l.segments.state.Start.LSN))
 	}
 	to, err := l.lastChunk(n)
@@ -36,13 +36,13 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 		to, err = n, nil
 	}
 	if err != nil {
-		return Recovery{}, l.folder.wrap(fmt.Sprintf("cut to %d", n), err)
+		return Recovery{}, l.folder.wrap(fmt.Sprintf("truncate to %d", n), err)
 	}
 	lines, keep := l.Epochs(), min(to, l.Durable().LSN)
-	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindTruncate, LSN: to}); err != nil {
+	if err := l.segments.announce("record the truncation", &manifest.Record{Kind: manifest.KindTruncate, LSN: to}); err != nil {
 		return Recovery{}, err
 	}
-	r, err := l.reload(fmt.Sprintf("cut to %d", n), keep)
+	r, err := l.reload(fmt.Sprintf("truncate to %d", n), keep)
 	if err == nil {
 		err = l.progress.tailDamage()
 	}
@@ -110,7 +110,7 @@ func (l *Log) DropDamaged() (Recovery, error) {
 		}
 	}
 	l.progress.lowerCommit(n)
-	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindTruncate, LSN: n}); err != nil {
+	if err := l.segments.announce("record the truncation", &manifest.Record{Kind: manifest.KindTruncate, LSN: n}); err != nil {
 		return Recovery{}, err
 	}
 	return l.reload("drop the damaged end", n)

@@ -77,7 +77,7 @@ func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
 		err = w.synced(ignoreMissing(w.store.fs.SyncDir(w.dir)))
 	}
 	if err != nil {
-		return fmt.Errorf("write the shared log back to %s: %w", w.dir, err)
+		return fmt.Errorf("write the write-ahead log back to %s: %w", w.dir, err)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func parseConditions(text string) (list []condition, err error) {
 	for text = strings.TrimSpace(text); text != ""; {
 		c, rest, ok := splitCondition(text)
 		if !ok {
-			return nil, fmt.Errorf(`%q is no condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
+			return nil, fmt.Errorf(`%q is not a condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
 		}
 		list, text = append(list, c), strings.TrimSpace(rest)
 	}

@@ -148,7 +148,7 @@ type Queue struct {
 // changedLimits reads Retention.
 func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
 	if others := slices.DeleteFunc(q.Retention.Keys(), isRetention); len(others) > 0 {
-		return catalog.RetentionChange{}, fmt.Errorf("millrace_retention holds %q, but the limits are max-age and max-length-bytes", others)
+		return catalog.RetentionChange{}, fmt.Errorf("millrace_retention holds %q, but the retention settings are max-age and max-length-bytes", others)
 	}
 	limits := map[string]string{}
 	for key := range q.Retention {

@@ -93,7 +93,7 @@ type step struct {
 }
 
 var (
-	errTwice       = errors.New("the file has it twice, and the first one counts")
+	errTwice       = errors.New("the file has it twice, and the first one applies")
 	errClusterWide = errors.New("it belongs to the whole cluster, and this import is into one virtual host")
 	errMD5         = errors.New("MD5 hashes are not supported")
 	errOwnPassword = errors.New("an import does not change the password of the user who imports")

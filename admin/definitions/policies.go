@@ -127,7 +127,7 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 	}
 	err := p.try(command, len(entries))
 	if errors.Is(err, catalog.ErrShortens) && p.options.ShortenRetention {
-		entries[0].Reason = fmt.Sprintf("messages beyond the new limits are deleted: %s", strings.TrimPrefix(err.Error(), catalog.ErrShortens.Error()+": "))
+		entries[0].Reason = fmt.Sprintf("messages beyond the new retention are deleted: %s", strings.TrimPrefix(err.Error(), catalog.ErrShortens.Error()+": "))
 		command.Shorten = true
 		err = p.try(command, len(entries))
 	}

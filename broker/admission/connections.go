@@ -32,7 +32,7 @@ type ConnectionLimits struct {
 var (
 	errNodeFull    = errors.New("the node has as many connections as stream.connections allows")
 	errAddressFull = errors.New("the address has as many connections as stream.connections_per_address allows")
-	errAddressFast = errors.New("the address has opened stream.connections_per_address connections at once and goes on faster than stream.new_connections_per_address allows")
+	errAddressFast = errors.New("the address has opened stream.connections_per_address connections at once and keeps connecting faster than stream.new_connections_per_address allows")
 )
 
 const (

@@ -195,7 +195,7 @@ func (s *session) RecheckService() {
 	for _, o := range s.forwarders.all() {
 		switch stream, service := s.client.Service(o.stream); {
 		case service.PublishersMove && time.Since(o.made) >= timeout:
-			s.dismissFor(stream.Name, "this node reaches no leader that has a majority")
+			s.dismissFor(stream.Name, "this node reaches no leader that has a quorum")
 		case service.Refuses && o.isUnanswered():
 			s.dismissFor(stream.Name, "its leader does not answer")
 		}

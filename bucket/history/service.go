@@ -129,7 +129,7 @@ func (s *Service) note(stream *catalog.Stream, from chunk.Offset, err error) {
 	s.failures[stream.Incarnation] = next
 	s.mu.Unlock()
 	if next.logged.Equal(now) {
-		s.config.Warn("a reader can't get a stream's history", "stream", stream.Name, "vhost", stream.VHost, "offset", from, "error", err)
+		s.config.Warn("a reader can't get a stream's tiered messages", "stream", stream.Name, "vhost", stream.VHost, "offset", from, "error", err)
 	}
 }
 

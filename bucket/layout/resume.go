@@ -52,7 +52,7 @@ func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	}
 	for _, c := range o.RestorePoints {
 		if c.Epoch >= s.Epoch || !l.agrees(s, c.Next, c.Digest) {
-			return fmt.Sprintf("the bucket has a cut of epoch %d up to offset %d that does not fit the leader's log", c.Epoch, c.Next)
+			return fmt.Sprintf("the bucket has a restore point of epoch %d up to offset %d that does not fit the leader's log", c.Epoch, c.Next)
 		}
 	}
 	for _, p := range o.Parts {

@@ -214,7 +214,7 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 			}
 		}
 		for _, text := range texts {
-			faults = append(faults, fmt.Sprintf("in the deleted stream %s, which no resume can mend, %s", i, text))
+			faults = append(faults, fmt.Sprintf("in the deleted stream %s, which no resume can repair, %s", i, text))
 		}
 	}
 	return faults

@@ -121,12 +121,12 @@ func (p *Plan) Doubt() string {
 		return fmt.Sprintf("bucket resume has moved a later state of it to %s/aside; that has the stored offsets of %s, and the messages before offset %d",
 			p.source.URL, TimeText(p.givenUp.Time), p.givenUp.Next)
 	case p.vanished != nil:
-		return fmt.Sprintf("its last cut has vanished from the bucket; that had the stored offsets of %s, and the messages before offset %d",
+		return fmt.Sprintf("its last restore point has vanished from the bucket; that had the stored offsets of %s, and the messages before offset %d",
 			TimeText(p.vanished.Time), p.vanished.Next)
 	case p.Halt != "":
-		return fmt.Sprintf("its saving was halted, so it may lack what came after %s (%s)", TimeText(p.Saved), p.Halt)
+		return fmt.Sprintf("its uploads were halted, so it may lack what came after %s (%s)", TimeText(p.Saved), p.Halt)
 	case p.Basis == NoRestorePoint:
-		return "the bucket has parts of it but no cut, so it lacks its stored offsets, and may lack newer messages"
+		return "the bucket has parts of it but no restore point, so it lacks its stored offsets, and may lack newer messages"
 	case len(p.skipped) > 0:
 		return fmt.Sprintf("it lacks what was accepted as lost: %.300s", strings.Trim(fmt.Sprint(p.skipped), "[]"))
 	}

@@ -341,7 +341,7 @@ func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
 		{name: "its uploads fail", folder: "claim 60 58; claim 90 58", want: "definitions 90, stream 58"},
 		{name: "objects are newer than the claim", folder: "claim 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
 		{name: "it was deleted", folder: "stream 2 other; claim 90 88", want: "stream 50 deleted"},
-		{name: "its last restore point has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last cut has vanished"},
+		{name: "its last restore point has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last restore point has vanished"},
 		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 ."},
 		{name: "the last manifest has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
 		{name: "the claim has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ClaimsPrefix, want: "definitions 40, stream 50 claims/ is empty"},

@@ -77,7 +77,7 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 		return interval / 4, err
 	}
 	if b.Halt == "" && b.URL != c.config.URL {
-		return 0, c.halt(ctx, b, nil, fmt.Sprintf("the cluster has saved to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
+		return 0, c.halt(ctx, b, nil, fmt.Sprintf("the cluster has uploaded to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
 	}
 	listed, err := listClaims(ctx, c.config.folder(b))
 	if err != nil {
@@ -123,7 +123,7 @@ func (c *claimer) record(ctx context.Context) (*catalog.Bucket, error) {
 	if err := c.config.do(ctx, start); err != nil {
 		return nil, err
 	}
-	c.config.Logger.Info("saving is turned on", "url", start.URL, "folder", start.Cluster)
+	c.config.Logger.Info("uploads are turned on", "url", start.URL, "folder", start.Cluster)
 	c.upkeep.forget()
 	return c.recordAt(ctx, catalog.BucketRef{Cluster: start.Cluster})
 }
@@ -195,7 +195,7 @@ func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.
 	temporary := !rival && b.Held.Random != 0 && c.config.Metadata.View().Agreed() >= catalog.Release05
 	err := c.config.do(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why, Temporary: temporary})
 	if err == nil {
-		c.config.Logger.Warn("saving is halted", "reason", why)
+		c.config.Logger.Warn("uploads are halted", "reason", why)
 	}
 	return err
 }
@@ -203,7 +203,7 @@ func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.
 func (c *claimer) lift(ctx context.Context, b *catalog.Bucket) error {
 	err := c.config.do(ctx, &catalog.LiftBucketHalt{Ref: b.Ref()})
 	if err == nil {
-		c.config.Logger.Info("saving goes on, because the cluster's claim is back")
+		c.config.Logger.Info("uploads resume, because the cluster's claim is back")
 	}
 	return err
 }

@@ -41,10 +41,10 @@ type found struct {
 }
 
 var (
-	errOff     = errors.New("the cluster saves to no bucket")
+	errOff     = errors.New("the cluster has no bucket")
 	errNoClaim = errors.New("uploads wait until the cluster has renewed its claim in the bucket")
 	// ErrStarting means that the first claim may still come.
-	ErrStarting = fmt.Errorf("%w yet, because it first makes sure that it is no copy", errNoClaim)
+	ErrStarting = fmt.Errorf("%w yet, because it first checks that no clone of it writes to the same bucket", errNoClaim)
 )
 
 func newLease(c *Config) *lease {
@@ -95,9 +95,9 @@ func (l *lease) fresh() (*catalog.Bucket, error) {
 	case b == nil:
 		return nil, errOff
 	case b.WhyNotSaving() != "":
-		return nil, fmt.Errorf("saving is halted: %s", b.WhyNotSaving())
+		return nil, fmt.Errorf("uploads are halted: %s", b.WhyNotSaving())
 	case b.URL != l.config.URL:
-		return nil, fmt.Errorf("the cluster saves to %s, and bucket.url of this node is %q", b.URL, l.config.URL)
+		return nil, fmt.Errorf("the cluster uploads to %s, and bucket.url of this node is %q", b.URL, l.config.URL)
 	case renewed.IsZero() && l.starting(b):
 		return nil, ErrStarting
 	case renewed.IsZero() || time.Since(renewed) >= millis(b.FreshMillis()):

@@ -291,7 +291,7 @@ func (q *queue) warnOfLoss(j *job, barred error) {
 	lost := layout.Range{First: max(stored.Next, stored.RestorePoint.Next), Next: j.progress.Expired}
 	if lost.First < lost.Next && j.warned != j.terms {
 		j.warned = j.terms
-		q.config.Logger.Warn("a limit or a trim deletes messages that the bucket lacks",
+		q.config.Logger.Warn("retention or a trim deletes messages that the bucket lacks",
 			"stream", j.stream.Name, "vhost", j.stream.VHost, "range", lost.String(), "error", cmp.Or(j.obstacle(barred), errBehind))
 	}
 }
@@ -417,7 +417,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		j.restorePointAt = e.began
 	}
 	if !errors.Is(r.err, errMoved) && !errors.Is(r.err, ErrStarting) {
-		q.failure.set(ctx, q.config.Logger, "saving streams", r.err)
+		q.failure.set(ctx, q.config.Logger, "uploading streams", r.err)
 	}
 	j.err = r.err
 	if r.err != nil && len(j.waiters) == 0 {

@@ -273,7 +273,7 @@ func (s *Service) resumeStream(ctx context.Context, r *Resume, o *layout.Objects
 		return err
 	})
 	if err == nil {
-		s.config.Logger.Warn("saving a stream is resumed", "stream", stream.Name, "vhost", stream.VHost,
+		s.config.Logger.Warn("uploading a stream is resumed", "stream", stream.Name, "vhost", stream.VHost,
 			"given_up", fmt.Sprint(change.GivesUp), "accepted_as_lost", fmt.Sprint(change.Lost), "aside", change.Aside)
 	}
 	return change, err

@@ -109,7 +109,7 @@ func (r *round) halt(ctx context.Context, why string) error {
 	if err := r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Halt: why}); err != nil {
 		return err
 	}
-	r.config.Logger.Warn("saving a stream is halted until millrace bucket resume", "stream", r.stream.Name, "vhost", r.stream.VHost, "reason", why)
+	r.config.Logger.Warn("uploading a stream is halted until millrace bucket resume", "stream", r.stream.Name, "vhost", r.stream.VHost, "reason", why)
 	return errors.New(why)
 }
 
@@ -127,7 +127,7 @@ func (r *round) begin(ctx context.Context) error {
 	case point.Epoch != r.epoch || stored.Halt != "":
 		return errMoved
 	case point.Next < stored.Next:
-		return r.halt(ctx, fmt.Sprintf("the saved stream reaches offset %d, and the leader's log ends at %d", stored.Next, point.Next))
+		return r.halt(ctx, fmt.Sprintf("the uploaded stream reaches offset %d, and the leader's log ends at %d", stored.Next, point.Next))
 	case point.First <= stored.Next:
 		return nil
 	case stored.First < stored.Next:
@@ -180,7 +180,7 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 	before, existed := c.Metadata.View().Incarnation(i)
 	point, err := log.RestorePoint(ctx)
 	if err != nil {
-		return nil, nil, nil, fmt.Errorf("take a cut: %w", err)
+		return nil, nil, nil, fmt.Errorf("take a restore point: %w", err)
 	}
 	view := c.Metadata.View()
 	s, exists := view.Incarnation(i)

@@ -270,7 +270,7 @@ func (s *Service) Report() Report {
 	switch b, interval := s.config.Metadata.View().Bucket(), s.config.Interval; {
 	case s.config.Store == nil:
 	case s.ticksOff.Load() > startTicks:
-		r.Upkeep = errors.New("saving has not begun; all nodes need release 0.4 and bucket.url")
+		r.Upkeep = errors.New("uploads have not begun; all nodes need release 0.4 and bucket.url")
 	case b != nil && s.config.leads() && !b.Started():
 		r.Upkeep = s.claimer.failure.lasting(0)
 	case b != nil && s.config.leads() && b.Halt == "":

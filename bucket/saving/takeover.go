@@ -89,7 +89,7 @@ func (s *Service) FinishTakeOver(ctx context.Context, finish *catalog.FinishTake
 	for _, key := range leftovers {
 		p, isPart := layout.ParsePart(key)
 		if stream, exists := view.Incarnation(p.Stream); !isPart || !exists || p.Next <= stream.Stored.Next {
-			return fmt.Errorf("%w: %.200q does not lie beyond an adopted history", catalog.ErrBadArgument, key)
+			return fmt.Errorf("%w: %.200q does not lie beyond the adopted messages", catalog.ErrBadArgument, key)
 		}
 	}
 	if err := moveAside(ctx, s.config.folder(view.Bucket()), leftovers...); err != nil {

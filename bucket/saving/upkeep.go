@@ -93,7 +93,7 @@ func (u *upkeep) writeManifests(ctx context.Context) {
 	for {
 		select {
 		case <-u.manifestDue:
-			u.manifestFailure.set(ctx, u.config.Logger, "saving the definitions", errors.Join(u.selectStreams(ctx), u.writeManifest(ctx)))
+			u.manifestFailure.set(ctx, u.config.Logger, "uploading the definitions", errors.Join(u.selectStreams(ctx), u.writeManifest(ctx)))
 		case done := <-u.manifestWanted:
 			done <- u.writeManifest(ctx)
 		case <-ctx.Done():

@@ -47,7 +47,7 @@ func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
 	case err != nil:
 		return nil, err
 	case b == nil || s.config.Store == nil:
-		return nil, fmt.Errorf("%w: it has no bucket.url, or saving has not begun", ErrNotHere)
+		return nil, fmt.Errorf("%w: it has no bucket.url, or uploads have not begun", ErrNotHere)
 	}
 	return view, nil
 }
@@ -90,7 +90,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 			return err
 		}
 		if o.Lacks(old.Stored.RestorePoint) {
-			faults = append(faults, "the bucket lacks the last cut; the next sweep has it written again")
+			faults = append(faults, "the bucket lacks the last restore point; the next sweep uploads it again")
 		}
 		for _, text := range faults {
 			found := Finding{VHost: stream.VHost, Stream: stream.Name, Text: text}

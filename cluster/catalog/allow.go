@@ -64,7 +64,7 @@ func (s *State) CanMove(stream *Stream, from, to protocol.NodeID, up func(protoc
 	case at < 0:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", stream.Name, from)
 	case stream.Replicas[at].Leaving:
-		return refuse(ErrUnsafe, "the replica of %q on %q is on its way out already", stream.Name, from)
+		return refuse(ErrUnsafe, "the replica of %q on %q is already being removed", stream.Name, from)
 	}
 	return s.CanAdd(stream, to, up)
 }
@@ -75,9 +75,9 @@ func (s *Stream) moving() error {
 	for _, r := range s.Replicas {
 		switch {
 		case r.Leaving:
-			return refuse(ErrUnsafe, "the replica of %q on %q is on its way out; ask again once it is gone (millrace replica list %s)", s.Name, r.Node, s.Name)
+			return refuse(ErrUnsafe, "the replica of %q on %q is being removed; ask again once it is gone (millrace replica list %s)", s.Name, r.Node, s.Name)
 		case r.NonVoting || !r.Voter:
-			return refuse(ErrUnsafe, "the replica of %q on %q is still catching up; ask again once it counts (millrace replica list %s), or remove it", s.Name, r.Node, s.Name)
+			return refuse(ErrUnsafe, "the replica of %q on %q is still catching up; ask again once it is in sync (millrace replica list %s), or remove it", s.Name, r.Node, s.Name)
 		}
 	}
 	return nil
@@ -99,7 +99,7 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 		clean++
 	}
 	if 2*clean <= voters {
-		return refuse(ErrUnsafe, "of the %d replicas of %q that count, %d answer; bring %s back first", voters, s.Name, clean, strings.Join(missing, ", "))
+		return refuse(ErrUnsafe, "of the %d replicas of %q that vote, %d answer; bring %s back first", voters, s.Name, clean, strings.Join(missing, ", "))
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func TestCanAddRemoveMove(t *testing.T) {
 	}
 	w.ok(&RetireReplicas{Replicas: []Retired{{Stream: stream.Incarnation, Node: "n4"}}})
 	err = w.state.CanAdd(w.get("s"), "n5", all)
-	if !errors.Is(err, ErrUnsafe) || !strings.Contains(err.Error(), "on its way out") {
+	if !errors.Is(err, ErrUnsafe) || !strings.Contains(err.Error(), "is being removed") {
 		t.Errorf("add while another goes: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ var (
 	// ErrStreamMissing: no stream of that name or incarnation.
 	ErrStreamMissing = errors.New("stream does not exist")
 	// ErrNotKept: the stream was never deleted, or is gone for good.
-	ErrNotKept = errors.New("no such deleted stream is kept")
+	ErrNotKept = errors.New("deleted stream not found")
 	// ErrNameTaken: a deleted stream can't return, because a newer one has its name.
 	ErrNameTaken = errors.New("the name is in use")
 
@@ -51,7 +51,7 @@ var (
 	// ErrFeedMissing: no feed of that name.
 	ErrFeedMissing = errors.New("feed does not exist")
 	// ErrNoMirror: the stream is an ordinary one.
-	ErrNoMirror = errors.New("stream is no mirror")
+	ErrNoMirror = errors.New("stream is not a mirror")
 
 	// ErrUserExists: the user is there already.
 	ErrUserExists = errors.New("user exists")

@@ -49,7 +49,7 @@ func (t *term) logChange(s *catalog.Stream, body catalog.Body, part int) {
 	}
 	if x, ok := s.Replica(from); ok && !x.Voter {
 		if rest := time.Duration(t.reconciler.Rest(from, t.now())) * time.Millisecond; rest > 0 {
-			log.Warn("a copy does not fit, so its node gets no other one for a while; after making room, millrace replica add starts one at once", "node", from, "pause", rest.Round(time.Second))
+			log.Warn("a new replica does not fit on its node, so the node gets no other one for a while; free disk space, and millrace replica add starts one at once", "node", from, "pause", rest.Round(time.Second))
 		}
 	}
 }

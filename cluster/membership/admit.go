@@ -85,7 +85,7 @@ func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot st
 	if err := m.c.Raft.View().CanReplaceDisk(node); err != nil {
 		return err
 	}
-	m.c.Log.Warn("a member comes back with another data directory: its replicas count again once they have caught up", "node", node)
+	m.c.Log.Warn("a member comes back with another data directory: its replicas vote again once they have caught up", "node", node)
 	return m.c.Raft.With(ctx, voterChange{dismiss, node}.apply)
 }
 

@@ -195,8 +195,8 @@ func (l *Local) listedWithOtherDisk() bool {
 
 // StartOver prepares a replaced data directory for joining again. Raft must not be running.
 func (l *Local) StartOver() error {
-	l.Log.Warn("this node has run with another data directory since this one was in use: it joins anew, " +
-		"and its replicas count again once they have caught up")
+	l.Log.Warn("this node has run with another data directory since this one was in use: it joins anew, and its " +
+		"replicas vote again once they have caught up")
 	if err := l.Identity.Change((*identity.Identity).StartOver); err != nil {
 		return err
 	}

@@ -177,7 +177,7 @@ func (l *Local) WaitsFor() string {
 }
 
 func waitsForNodes(missing []protocol.NodeID) string {
-	return "it waits for a majority of the cluster's nodes; missing: " + commaList(missing)
+	return "it waits for a quorum of the cluster's nodes; missing: " + commaList(missing)
 }
 
 func commaList(nodes []protocol.NodeID) string {

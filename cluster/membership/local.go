@@ -156,11 +156,11 @@ func (l *Local) WatchPeers(ctx context.Context) {
 		missing := l.members.NoMajority()
 		switch {
 		case missing != "" && before == "":
-			l.Log.Warn("this node is without a majority: streams get no leaders, and messages wait for their confirms", "why", missing)
+			l.Log.Warn("this node has lost quorum: streams get no leaders, and messages wait for their confirms", "why", missing)
 		case missing == "" && before != "" && l.members.Removed():
 			l.Log.Info("this node was removed from the cluster, and can be stopped")
 		case missing == "" && before != "":
-			l.Log.Info("this node is one of a majority again")
+			l.Log.Info("this node has regained quorum")
 		}
 		before = missing
 		l.SaveAddresses()

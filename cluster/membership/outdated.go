@@ -58,8 +58,8 @@ func (l *Local) noticeOutdated(records map[protocol.NodeID]record) {
 	own := l.peers.generation()
 	for node, r := range records {
 		if seen := r.generation; seen.Disk == own.Disk && seen.Number > max(own.Number, l.Generations.Missed()) {
-			l.Log.Warn("the data directory is an old copy: its replicas count again once they have caught up, "+
-				"and streams without another replica lack their newer messages", "witness", node, "last_seen", timeOf(seen.Number))
+			l.Log.Warn("the data directory is an old copy: its replicas vote again once they have caught up, and streams "+
+				"without another replica lack their newer messages", "witness", node, "last_seen", timeOf(seen.Number))
 			l.Generations.Miss(seen.Number)
 		}
 	}
@@ -89,7 +89,7 @@ func (l *Local) awaitMark(ctx context.Context) error {
 			l.Log.Warn("too few nodes have a current data directory: the cluster continues from the newest copies")
 			return nil
 		}
-		why := "its data directory is an old copy, so it waits for the other nodes to form a majority"
+		why := "its data directory is an old copy, so it waits for the other nodes to form a quorum"
 		if missing := silent(others, records); len(missing) > 0 {
 			why += fmt.Sprintf("; missing: %s; if they are lost for good, create the file %s to give up what only they have", commaList(missing), accept)
 		}

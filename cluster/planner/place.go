@@ -83,7 +83,7 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 		}
 	}
 	if 2*running <= want || want == 0 {
-		return Placement{}, catalog.Refuse(catalog.ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is not a majority", running, want)
+		return Placement{}, catalog.Refuse(catalog.ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is not a quorum", running, want)
 	}
 	placement := Placement{Leader: p.leader(chosen, local, w.Salt)}
 	for _, n := range chosen {

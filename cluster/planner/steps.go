@@ -280,7 +280,7 @@ func (p *election) why(d protocol.Decision) string {
 		fmt.Fprintf(&b, "a damaged replica held chunks up to %s, the best undamaged one has %s; ", d.Mark, d.Tail)
 	}
 	if d.Kind == protocol.Lost {
-		b.WriteString("all voters have reported and too few of them count (see millrace stream recover)")
+		b.WriteString("all voters have reported and too few of them have a complete log (see millrace stream recover)")
 	} else {
 		fmt.Fprintf(&b, "no report from %v", d.Missing)
 	}

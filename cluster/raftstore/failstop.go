@@ -138,7 +138,7 @@ func (l *FailStop) StoreLogs(logs []*raft.Log) error {
 }
 
 func (l *FailStop) DeleteRange(low, high uint64) error {
-	return l.guard("cut raft log", func() error { return l.LogStore.DeleteRange(low, high) })
+	return l.guard("truncate raft log", func() error { return l.LogStore.DeleteRange(low, high) })
 }
 
 func (l *FailStop) Set(key, value []byte) error {

@@ -88,7 +88,7 @@ func (l *recentLog) read() (err error) {
 	}
 	switch lost := errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || err == nil && !bytes.HasPrefix(content, []byte(recentMagic)); {
 	case lost && l.inUse():
-		return fmt.Errorf("the file is missing, cut or overwritten: %w", errStoreDamaged)
+		return fmt.Errorf("the file is missing, truncated or overwritten: %w", errStoreDamaged)
 	case lost:
 		return l.close()
 	case err != nil:

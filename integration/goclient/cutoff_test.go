@@ -122,7 +122,7 @@ func wantCutOff(t *testing.T, n *harness.Node, streams ...string) {
 		}
 	}
 	err := n.Call("POST", "/console/streams/%2F/"+streams[0]+"/messages", map[string]string{"body": "text"}, nil)
-	if err == nil || !strings.Contains(err.Error(), "no majority confirms") {
+	if err == nil || !strings.Contains(err.Error(), "no quorum confirms") {
 		t.Errorf("publishing over HTTP: %v", err)
 	}
 	if got := n.Run(t, "consume", "leading", "--offset", "first", "--count", "20").Want(0); strings.Count(got, "\n") != 20 {

@@ -111,7 +111,7 @@ func TestDefinitions_staleNodeServesNobody(t *testing.T) {
 	if logsIn(stale, "ann") {
 		t.Error("a deleted user logs in")
 	}
-	const reason = "does not hear the metadata's leader"
+	const reason = "can't reach the metadata's leader"
 	stale.Request("GET", "/readyz", nil).Want(t, 503, reason)
 	stale.Request("GET", stale.Management+"/api/users", nil, harness.As("ann", "secret")).Want(t, 503, reason)
 	stale.Run(t, "status").Want(8, reason)

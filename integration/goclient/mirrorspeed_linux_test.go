@@ -154,7 +154,7 @@ func TestMirrorSpeed_manyStreams(t *testing.T) {
 	}
 	began := time.Now()
 	site.Run("mirror create old", peer.plain...)
-	site.Expect(0, fmt.Sprintf("%d of %d level", streams, streams), "mirror status old --wait")
+	site.Expect(0, fmt.Sprintf("%d of %d caught up", streams, streams), "mirror status old --wait")
 	level := time.Since(began)
 	site.Await(fmt.Sprint("s", streams-1), mirror.Level, 1)
 	site.Expect(0, "streams promoted", "mirror promote old")

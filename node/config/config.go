@@ -203,7 +203,7 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 		bad("tracking.interval_*", "%v", err)
 	}
 	if !c.Clustered() && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
-		bad("cluster.secret_file", "nodes that join or start a cluster together need it, or node.tls.cert, to know each other")
+		bad("cluster.secret_file", "nodes that join or start a cluster together need it, or node.tls.cert, to authenticate each other")
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
 		bad("join", "%d nodes that start a cluster together find each other by it; give each the node.addr of the others", c.BootstrapExpect)

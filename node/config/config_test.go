@@ -276,9 +276,9 @@ func TestLoad_passwordIsNeverShown(t *testing.T) {
 		{"", variable + "sesame\r", "a line break"},
 		{"", variable + `"sesame"`, "quotes around it"},
 		{"bootstrap.admin_password = ['sesame']", "", "not a list"},
-		{"bootstrap.admin_password = sesame", "", "line 1 is no TOML"},
+		{"bootstrap.admin_password = sesame", "", "line 1 is not valid TOML"},
 		{"[bootstrap]\nadmin_password = \u201csesame\u201d", "", "a curly quote"},
-		{`bootstrap = {admin_password = "sesame\d"}`, "", "is no TOML"},
+		{`bootstrap = {admin_password = "sesame\d"}`, "", "is not valid TOML"},
 		{"bootstrap.admin_password_file = /a/file", "", "/a/file"},
 		{"bootstrap.admin_password_file = 'file'", variable + "sesame", "not both"},
 	} {

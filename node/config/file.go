@@ -166,5 +166,5 @@ func (f *tomlFile) syntaxError(err error) error {
 	if bytes.ContainsAny(line, lookalikes) {
 		err = fmt.Errorf("%w, perhaps for a no-break space or a curly quote", err)
 	}
-	return fmt.Errorf("%s is no TOML: %w: %s", f.place(), err, shown)
+	return fmt.Errorf("%s is not valid TOML: %w: %s", f.place(), err, shown)
 }

@@ -190,7 +190,7 @@ func (k *Keeper) Reclaim(wanted uint64) {
 		log := k.c.Log.With("stream", d.Stream.Name, "vhost", d.Stream.VHost)
 		switch err := k.discard(d.Deletion()); {
 		case err == nil:
-			log.Warn("the disk is short: this node has removed its copy of a deleted stream")
+			log.Warn("the disk is low on space: this node has removed its copy of a deleted stream")
 		case !errors.Is(err, ErrUndeleted):
 			log.Warn("the copy of a deleted stream could not be removed", "error", err)
 		}

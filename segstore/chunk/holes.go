@@ -116,12 +116,12 @@ func (list Holes) With(h Hole) Holes {
 // Check returns an ErrMalformed unless the list is one that Leave can have made.
 func (list Holes) Check() error {
 	if len(list) > HolesMax {
-		return fmt.Errorf("%w: a stream has at most %d holes", ErrMalformed, HolesMax)
+		return fmt.Errorf("%w: a stream has at most %d offset gaps", ErrMalformed, HolesMax)
 	}
 	var end Offset
 	for _, h := range list {
 		if h.From < end || h.To <= h.From || h.To > CopiedOffsetMax {
-			return fmt.Errorf("%w: the hole from offset %d up to %d is out of order or out of range", ErrMalformed, h.From, h.To)
+			return fmt.Errorf("%w: the offset gap from offset %d up to %d is out of order or out of range", ErrMalformed, h.From, h.To)
 		}
 		end = h.To
 	}

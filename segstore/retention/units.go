@@ -63,8 +63,8 @@ func (h Hold) String() string {
 		"", "its messages are not committed yet", "no complete snapshot of tracking lies behind it",
 		"the snapshot of tracking behind it is not committed yet", "the snapshot of tracking behind it is not synced yet",
 		"the next check must end this unit first", "the clocks are not trusted yet", "restored messages stay for max-age after the restore",
-		"the stream is saved to a bucket, and the metadata must record its new start first",
-		"the bucket can't be listed, so fewer of these messages may go",
+		"the stream is uploaded to a bucket, and the metadata must record its new start first",
+		"the bucket can't be listed, so fewer of these messages may be deleted",
 	}[h]
 }
 

@@ -64,7 +64,7 @@ func (a *appender) Datasync() error {
 		err := a.write(&b, &f)
 		l.mu.Lock()
 		if err != nil {
-			a.err = fmt.Errorf("the shared log: %w", err)
+			a.err = fmt.Errorf("the write-ahead log: %w", err)
 			l.signal()
 			break
 		}

@@ -16,12 +16,12 @@ import (
 
 // The reasons why a start may not have found all records.
 var (
-	ErrMissing = errors.New("a file of the shared log is missing")
-	ErrDamaged = errors.New("the shared log is damaged")
+	ErrMissing = errors.New("a file of the write-ahead log is missing")
+	ErrDamaged = errors.New("the write-ahead log is damaged")
 )
 
 // ErrUnreadable means that a file of the log gives an I/O error. Unlike damage, that may pass.
-var ErrUnreadable = errors.New("the shared log can't be read")
+var ErrUnreadable = errors.New("the write-ahead log can't be read")
 
 // WriteBack writes one stream's records to its files, and makes them durable, except as Replay
 // allows. A record's Data is valid until the next record. It may run for several streams at once.
@@ -92,7 +92,7 @@ func open(o Options, flag int) (*Log, error) {
 	}
 	l.Waiting = &Waiting{fs: l.fs, dir: l.dir, streams: map[chunk.Incarnation]*waiter{}}
 	if err := l.Waiting.load(flag); err != nil {
-		return nil, fmt.Errorf("open the waiting records of the shared log: %w", err)
+		return nil, fmt.Errorf("open the waiting records of the write-ahead log: %w", err)
 	}
 	if err := l.load(flag); err != nil {
 		l.closeFiles()

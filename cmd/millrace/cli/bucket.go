@@ -20,11 +20,11 @@ import (
 )
 
 func bucketCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("bucket", "look after the continuous backup in S3 or a folder",
+	return command.Group("bucket", "manage tiered storage and continuous backup in S3 or a folder",
 		command.Examples(
 			"millrace server --bucket-url s3://backups/prod", "turns it on",
-			"millrace bucket check", "every node tries each request",
-			"millrace bucket status", "what is saved of each stream",
+			"millrace bucket check", "test the bucket from every node",
+			"millrace bucket status", "the upload status of each stream",
 			"millrace bucket verify orders --read", "check every byte"),
 		bucketStatus(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t), messages.BucketCatCommand(t))
 }
@@ -36,7 +36,7 @@ func fetchBucket(cmd *cobra.Command, q *apiCall) (*bucket.Status, error) {
 		return nil, err
 	}
 	if status.URL == "" {
-		return nil, terminal.Fail(terminal.NotFound, "the cluster saves to no bucket").Suggest("start all nodes with --bucket-url s3://BUCKET/PREFIX")
+		return nil, terminal.Fail(terminal.NotFound, "the cluster has no bucket").Suggest("start all nodes with --bucket-url s3://BUCKET/PREFIX")
 	}
 	return &status, nil
 }
@@ -45,9 +45,10 @@ func bucketStatus(t *terminal.Terminal) *cobra.Command {
 	var q apiCall
 	cmd := &cobra.Command{
 		Use: "status", Short: "show what the bucket holds of each stream", Args: command.Arguments(0, 0),
-		Long: `Shows each stream's messages in the bucket. HISTORY counts those that have left the disks. UNSAVED is the age
-of the oldest change that the bucket lacks. The figures come from the nodes, and cost no request to the bucket.
-The exit code is 8 if saving is halted, bucket.streams matches nothing, or a stream is late, damaged or without its leader.`,
+		Long: `Shows each stream's messages in the bucket. TIERED counts those that are only in tiered storage, and no longer
+on disk. UNSAVED is the age of the oldest change that the bucket lacks. The figures come from the nodes, and
+cost no request to the bucket. The exit code is 8 if uploads are halted, bucket.streams matches nothing, or a
+stream is late, damaged or without its leader.`,
 		Example: command.Examples("millrace bucket status", "", "millrace bucket status --watch", ""),
 	}
 	q.addFlags(cmd, t)
@@ -57,7 +58,7 @@ The exit code is 8 if saving is halted, bucket.streams matches nothing, or a str
 			return err
 		}
 		out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("STATE"), output.Right("MESSAGES"), output.Right("SAVED").Named("bytes"),
-			output.Right("HISTORY").Named("history_messages"), output.Right("UNSAVED").Named("unsaved_ms"), output.Wide(output.Right("FIRST").Named("first_offset")), output.Wide(output.Right("NEXT").Named("next_offset")), output.Left("NOTE"))
+			output.Right("TIERED").Formerly("HISTORY").Named("history_messages"), output.Right("UNSAVED").Named("unsaved_ms"), output.Wide(output.Right("FIRST").Named("first_offset")), output.Wide(output.Right("NEXT").Named("next_offset")), output.Left("NOTE"))
 		troubled := 0
 		for _, s := range status.Streams {
 			unsaved := output.DurationCell(s.UnsavedMS, output.Period(time.Duration(s.UnsavedMS)*time.Millisecond))
@@ -66,14 +67,14 @@ The exit code is 8 if saving is halted, bucket.streams matches nothing, or a str
 				troubled++
 			}
 		}
-		fmt.Fprint(t.Err, terminal.Sprintf("saving to %s/%s\n", status.URL, status.Folder))
+		fmt.Fprint(t.Err, terminal.Sprintf("uploading to %s/%s\n", status.URL, status.Folder))
 		switch err := out.Print(t.Out, q.format); {
 		case err != nil:
 			return err
 		case status.Halt == catalog.UnfinishedTakeOver:
 			return terminal.Fail(terminal.Degraded, "%s", status.Halt)
 		case status.Halt != "":
-			return terminal.Fail(terminal.Degraded, "saving is halted: %s", status.Halt).Suggest("check bucket.url and its mount", "millrace bucket resume")
+			return terminal.Fail(terminal.Degraded, "uploads are halted: %s", status.Halt).Suggest("check bucket.url and its mount", "millrace bucket resume")
 		case status.Unmatched != "":
 			return terminal.Fail(terminal.Degraded, "%s", status.Unmatched)
 		case troubled > 0:
@@ -87,10 +88,10 @@ The exit code is 8 if saving is halted, bucket.streams matches nothing, or a str
 func bucketCheck(t *terminal.Terminal) *cobra.Command {
 	var q apiCall
 	cmd := &cobra.Command{
-		Use: "check", Short: "try each kind of request from every node", Args: command.Arguments(0, 0),
-		Long: `Every node writes, copies, reads, lists and deletes some small objects, and looks for the cluster's claim.
-The command also warns of lifecycle rules and of versioning, and says which of those it could not check.
-The exit code is 8 if a node fails.`,
+		Use: "check", Short: "test access to the bucket from every node", Args: command.Arguments(0, 0),
+		Long: `Every node writes, copies, reads, lists and deletes some small objects, and looks for the cluster's claim,
+the object that marks the folder as its own. The command also warns of lifecycle rules and of versioning,
+and says which of those it could not check. The exit code is 8 if a node fails.`,
 		Example: command.Examples("millrace bucket check", ""),
 	}
 	q.addFlags(cmd, t)
@@ -125,11 +126,11 @@ func bucketVerify(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	var read bool
 	cmd := &cobra.Command{
-		Use: "verify [STREAM]", Short: "find gaps and damage in the bucket", Args: command.Arguments(0, 1),
-		Long: `Lists the objects of one stream or of all, and finds those that are missing, truncated or foreign.
-With --read a node also downloads every object, and checks its bytes. No object is changed.
-Saving goes on, and the disks keep the messages that the bucket lacks until bucket resume uploads them.
-The exit code is 8 if something is missing, damaged or unreadable.`,
+		Use: "verify [STREAM]", Short: "find missing objects and corruption in the bucket", Args: command.Arguments(0, 1),
+		Long: `Lists the objects of one stream or of all, and finds those that are missing, truncated or foreign. With
+--read a node also downloads every object, and checks its bytes. No object is changed. Uploads
+continue, and the disks keep the messages that the bucket lacks until bucket resume uploads them. The
+exit code is 8 if something is missing, damaged or unreadable.`,
 		Example: command.Examples("millrace bucket verify", "", "millrace bucket verify orders --read", ""),
 	}
 	q.addFlags(cmd, t)

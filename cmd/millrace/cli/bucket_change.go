@@ -26,7 +26,7 @@ type bucketChange struct {
 func (c *bucketChange) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.apiCall.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
+	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "show what would be done, and change nothing")
 }
 
 func (c *bucketChange) confirm(warning string, status *bucket.Status) error {
@@ -48,16 +48,16 @@ func bucketResume(t *terminal.Terminal) *cobra.Command {
 	var q bucketChange
 	var read, acceptLoss bool
 	cmd := &cobra.Command{
-		Use: "resume", Short: "go on saving after a halt, or after objects were lost", Args: command.Arguments(0, 0),
+		Use: "resume", Short: "resume uploads after a halt, or after objects were lost", Args: command.Arguments(0, 0),
 		Long: `Compares the bucket with the streams. The nodes upload again what they still have and the bucket lacks.
-Objects that don't fit the streams move to aside/ in the cluster's folder, where nothing deletes them.
-The command lists this, and asks.
+Objects that don't match the streams move to aside/ in the cluster's folder, where nothing deletes them.
+The command shows this plan and asks for confirmation.
 
 Readers and restores stop at offsets that neither the bucket nor a node has, and the exit code is then 8.
 With --accept-loss they skip those offsets until the objects are back. Nothing is deleted either way.
 
 After a halt of the whole cluster, it first watches the claims for three intervals. It refuses while
-another cluster writes them, and if the folder has neither a claim nor the history.
+another cluster writes them, and if the folder has neither a claim nor the tiered messages.
 An interrupted run can be repeated.`,
 		Example: command.Examples("millrace bucket resume --dry-run", "", "millrace bucket resume", "", "millrace bucket resume --read", "also replace damaged objects"),
 	}
@@ -77,7 +77,7 @@ An interrupted run can be repeated.`,
 			}
 		}
 		if status.Halt != "" {
-			fmt.Fprint(t.Err, terminal.Sprintf("saving is halted: %s\nmaking sure that no other cluster uses the folder; that takes up to three intervals\n", status.Halt))
+			fmt.Fprint(t.Err, terminal.Sprintf("uploads are halted: %s\nmaking sure that no other cluster uses the folder; that takes up to three intervals\n", status.Halt))
 		}
 		var resumed bucket.Resumed
 		if err := q.Call(cmd.Context(), "POST", bucket.Path+"/resume", request, &resumed); err != nil {
@@ -85,7 +85,7 @@ An interrupted run can be repeated.`,
 		}
 		if request.DryRun && !q.dry {
 			if resumed.Halted || len(resumed.Changes) > 0 {
-				if err := q.confirm(changesText(resumed.Changes)+rescueText(status, resumed.Changes)+"This resumes saving. ", status); err != nil {
+				if err := q.confirm(changesText(resumed.Changes)+rescueText(status, resumed.Changes)+"This resumes uploads. ", status); err != nil {
 					return err
 				}
 			}
@@ -96,9 +96,9 @@ An interrupted run can be repeated.`,
 				return err
 			}
 		}
-		summary := "saving goes on\n"
+		summary := "uploads are resumed\n"
 		if !resumed.Halted && len(resumed.Changes) == 0 {
-			summary = "nothing is halted, and the bucket fits the streams\n"
+			summary = "nothing is halted, and the bucket matches the streams\n"
 		} else if q.dry {
 			summary = "nothing was changed\n"
 		}
@@ -175,11 +175,12 @@ func rescueText(status *bucket.Status, changes []saving.Change) (text string) {
 func bucketOff(t *terminal.Terminal) *cobra.Command {
 	var q bucketChange
 	cmd := &cobra.Command{
-		Use: "off", Short: "forget the bucket, and delete none of its objects", Args: command.Arguments(0, 0),
+		Use: "off", Short: "detach the cluster from the bucket, without deleting any object", Args: command.Arguments(0, 0),
 		Long: `Makes the cluster forget what the bucket holds. Messages that are only there can no longer be consumed.
 All objects stay, and millrace restore can still read them. Nothing deletes them later.
 
-To stop saving, remove bucket.url from all nodes first. Nodes that have one begin again in a new folder.`,
+To stop uploading, remove bucket.url from all nodes first. Nodes that have one begin again in a new
+folder.`,
 		Example: command.Examples("millrace bucket off --dry-run", "", "millrace bucket off", "asks for the folder's name first"),
 	}
 	q.addFlags(cmd, t)
@@ -195,7 +196,7 @@ To stop saving, remove bucket.url from all nodes first. Nodes that have one begi
 		what := terminal.Sprintf("%s/%s with %s of messages", status.URL, status.Folder, output.Size(bytes))
 		what += onlyThere(status)
 		if len(status.Configured) > 0 {
-			what += terminal.Sprintf("; bucket.url is set on %s, so saving begins again in a new folder", strings.Join(status.Configured, ", "))
+			what += terminal.Sprintf("; bucket.url is set on %s, so uploads begin again in a new folder", strings.Join(status.Configured, ", "))
 		}
 		result := map[string]any{"url": status.URL, "folder": status.Folder, "dry_run": q.dry}
 		if q.dry {

@@ -31,7 +31,7 @@ func (l *apiCall) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 }
 
 func (l *apiCall) addSort(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&l.sort, "sort", "", "order the rows by this column; with a minus before it, the largest go first")
+	cmd.Flags().StringVar(&l.sort, "sort", "", "sort the rows by this column; a leading minus sorts in descending order")
 }
 
 // print prints a list in the order of --sort and the format of -o.
@@ -108,7 +108,7 @@ type confirmedCall struct {
 func (c *confirmedCall) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.vhostCall.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
+	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "show what would be done, and change nothing")
 }
 
 // confirm prompts the user unless --yes is set.

@@ -30,7 +30,7 @@ const (
 const day = 24 * time.Hour
 
 func certCommand(t *terminal.Terminal) *cobra.Command {
-	cmd := command.Group("cert", "make and check node, server and client certificates",
+	cmd := command.Group("cert", "create and check TLS certificates for nodes, servers and clients",
 		command.Examples(
 			"millrace cert init-ca prod --out ca", "an authority for cluster prod: ca/ca.crt and ca/ca.key",
 			"millrace cert issue n1 --ca ca --out n1", "n1/n1.crt and n1/n1.key, for node n1 alone",
@@ -38,7 +38,7 @@ func certCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace cert client billing --ca ca --out billing", "lets user billing log in if tls.client_ca is ca/ca.crt",
 			"millrace cert check --cert n1/n1.crt --key n1/n1.key --ca ca/ca.crt", "would it work?"),
 		certInit(t), certIssue(t), certServer(t), certClient(t), certShow(t), certCheck(t))
-	cmd.Long = `Makes and checks certificates. A cluster whose nodes share one secret file
+	cmd.Long = `Creates and checks certificates. A cluster whose nodes share one secret file
 (cluster.secret_file) needs no certificates between its nodes: they speak TLS as well.
 But anyone with the secret can pose as any node. A certificate stands for one node
 only, even if it is stolen. The certificates that clients and operators see, and those
@@ -55,10 +55,10 @@ func certInit(t *terminal.Terminal) *cobra.Command {
 	var out, format string
 	var days int
 	cmd := &cobra.Command{
-		Use: "init-ca CLUSTER", Short: "make an authority for one cluster", Args: command.Arguments(1, 1),
-		Long: `Makes an authority of your own. Every node needs its certificate (ca.crt). Only cert
-issue, server and client need its key (ca.key), so keep that away from the nodes. CLUSTER
-becomes the id of the cluster that is founded with such certificates.`,
+		Use: "init-ca CLUSTER", Short: "create a certificate authority (CA) for one cluster", Args: command.Arguments(1, 1),
+		Long: `Creates your own certificate authority. Every node needs its certificate (ca.crt). Only
+cert issue, server and client need its key (ca.key), so keep that away from the nodes.
+CLUSTER becomes the id of the cluster that is founded with such certificates.`,
 		Example: command.Examples("millrace cert init-ca prod --out ca", "ca/ca.crt, ca/ca.key"),
 	}
 	cmd.Flags().StringVar(&out, "out", ".", "folder for the files")
@@ -84,7 +84,7 @@ func certIssue(t *terminal.Terminal) *cobra.Command {
 	var clusterID string
 	var hosts []string
 	cmd := &cobra.Command{
-		Use: "issue NODE", Short: "make the certificate of one node", Args: command.Arguments(1, 1),
+		Use: "issue NODE", Short: "create the certificate of one node", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace cert issue n1 --ca ca --out n1 --host n1.example.com", "for node.tls.cert and node.tls.key of n1"),
 	}
 	o.addFlags(cmd)
@@ -108,10 +108,10 @@ func certIssue(t *terminal.Terminal) *cobra.Command {
 func certServer(t *terminal.Terminal) *cobra.Command {
 	var o issueFlags
 	cmd := &cobra.Command{
-		Use: "server HOST [HOST…]", Short: "make a server certificate for the stream and HTTP ports", Args: command.Arguments(1, 100),
-		Long: `Makes the certificate that a node shows to stream clients and on the HTTP API. Name every
-HOST, by name or address, by which clients call the node. If you replace the files, a
-running node takes the new certificate without a restart.`,
+		Use: "server HOST [HOST…]", Short: "create a server certificate for the stream and HTTP ports", Args: command.Arguments(1, 100),
+		Long: `Creates the certificate that a node shows to stream clients and on the HTTP API. Name
+every HOST, by name or address, by which clients call the node. If you replace the files,
+a running node takes the new certificate without a restart.`,
 		Example: command.Examples(
 			"millrace cert server localhost 127.0.0.1 ::1 --ca ca --out tls", "to try it on this machine",
 			"millrace server --tls-cert tls/localhost.crt --tls-key tls/localhost.key", "streams over TLS on 5551"),
@@ -128,8 +128,8 @@ running node takes the new certificate without a restart.`,
 func certClient(t *terminal.Terminal) *cobra.Command {
 	var o issueFlags
 	cmd := &cobra.Command{
-		Use: "client USER", Short: "make a client certificate that a user logs in with", Args: command.Arguments(1, 1),
-		Long: `Makes a certificate that names a user. A client with it can log in as that user without
+		Use: "client USER", Short: "create a client certificate that a user logs in with", Args: command.Arguments(1, 1),
+		Long: `Creates a certificate that names a user. A client with it can log in as that user without
 a password (EXTERNAL), if the node's tls.client_ca is this authority.`,
 		Example: command.Examples("millrace cert client billing --ca ca --out billing", "billing/billing.crt and .key",
 			"millrace consume orders --ca ca/ca.crt --cert billing/billing.crt --key billing/billing.key", "log in with it"),
@@ -253,12 +253,12 @@ type certCheckResult struct {
 func certCheck(t *terminal.Terminal) *cobra.Command {
 	var cert, key, ca, clusterID, node, format string
 	cmd := &cobra.Command{
-		Use: "check", Short: "say whether a node could work with a certificate", Args: command.Arguments(0, 0),
+		Use: "check", Short: "check that a node can use a certificate", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cert check --cert n1.crt --key n1.key --ca ca.crt", "exit 1: unusable; exit 8: expires soon"),
 	}
 	cmd.Flags().StringVar(&cert, "cert", "", "file with the node's certificate (required)")
 	cmd.Flags().StringVar(&key, "key", "", "file with its key (required)")
-	cmd.Flags().StringVar(&ca, "ca", "", "file with the authorities (required)")
+	cmd.Flags().StringVar(&ca, "ca", "", "file with the CA certificates (required)")
 	cmd.Flags().StringVar(&clusterID, "cluster", "", "the cluster that it must name (default: the one that it names)")
 	cmd.Flags().StringVar(&node, "node", "", "the node that it must name (default: any)")
 	command.AddFormat(cmd, &format)

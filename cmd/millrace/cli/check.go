@@ -14,10 +14,10 @@ const (
 )
 
 func checkCommand(t *terminal.Terminal) *cobra.Command {
-	g := command.Group("check", "answer yes or no, for monitoring and scripts",
+	g := command.Group("check", "run health checks for monitoring and scripts",
 		command.Examples("millrace check quorum n2", "may n2 be stopped?", "millrace check tls", "does a certificate expire soon?"), checkReady(t), checkCluster(t), checkQuorum(t), checkStream(t), checkLag(t), checkDisk(t), checkAdvertised(t), checkTLS(t))
-	g.Long = `Answers yes or no. The exit codes are those of monitoring systems: 0 yes, 1 yes, but
-perhaps not for long, 2 no, 3 unknown.`
+	g.Long = `Each health check answers a question. The exit codes are those of monitoring systems: 0
+yes, 1 yes, but perhaps not for long, 2 no, 3 unknown.`
 	return g
 }
 

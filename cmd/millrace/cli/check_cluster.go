@@ -14,9 +14,9 @@ import (
 
 func checkCluster(t *terminal.Terminal) *cobra.Command {
 	return newCheck(t, "cluster", "are all nodes and streams healthy?",
-		`Critical: clients suffer or messages are at risk. A stream or the metadata has no
+		`Critical: clients are affected or messages are at risk. A stream or the metadata has no
 leader, a replica has stopped, a disk has failed, or the node that is asked is not
-ready. Warning: a node is down or low on disk, or a replica does not count.`,
+ready. Warning: a node is down or low on disk, or a replica is out of sync.`,
 		"millrace check cluster --format nagios", "for a monitoring system", 0, nil,
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var c admin.Cluster

@@ -32,13 +32,13 @@ They are critical if they and the lag together reach --critical.
 
 A consumer of a super stream is checked in each partition. Where it has neither an
 offset nor a subscription, all messages count as unread.`,
-		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
+		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one consumer name", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
 			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "lag in messages that is critical; 0 = never")
 			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message that gives a warning, such as 5m or 2h")
 			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "age of the first unread message that is critical")
-			cmd.Flags().StringVar(&reference, "group", "", "only this reference")
+			cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
 			cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 		},
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {

@@ -17,11 +17,11 @@ import (
 func checkQuorum(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "quorum [NODE]", Short: "can a node be stopped without losing a majority?", Args: command.Arguments(0, 1),
+		Use: "quorum [NODE]", Short: "can a node be stopped without losing quorum?", Args: command.Arguments(0, 1),
 		Long: `Checks whether NODE (by default the node at --addr) can be stopped now. It can
 if every stream would confirm messages again within seconds and the metadata
-could still change. A replica counts if it would soon confirm a message
-published now. Replicas don't count on a node that is down, drained, nearly out
+could still change. A replica is in sync if it would soon confirm a message
+published now. The check ignores replicas on a node that is down, drained, nearly out
 of disk space or does not answer. Exit 0: you can stop the node; 2: you should
 not; 3: unknown.`,
 		Example: command.Examples(
@@ -76,7 +76,7 @@ func showStop(w io.Writer, c *admin.StopCheck) error {
 		lines = append(lines, "stream "+s)
 	}
 	if c.Safe {
-		lines = append(lines, fmt.Sprintf("%s may be stopped: metadata and %s with a replica there go on", c.Node, output.Plural(c.Checked, "stream")))
+		lines = append(lines, fmt.Sprintf("%s may be stopped: metadata and %s with a replica there keep their quorum", c.Node, output.Plural(c.Checked, "stream")))
 	}
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
 	return err

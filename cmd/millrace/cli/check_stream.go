@@ -75,7 +75,7 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) (cou
 		case r.NextOffset == nil: // older nodes don't send InSync
 			f.because(checkWarning, "the replica on %s does not answer", r.Node)
 		case !r.Voter:
-			f.because(checkWarning, "the replica on %s does not count: %s", r.Node, r.State)
+			f.because(checkWarning, "the replica on %s does not vote: %s", r.Node, r.State)
 		default:
 			counting++
 		}

@@ -22,11 +22,11 @@ import (
 )
 
 func clusterCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("cluster", "look at and change the nodes that work together",
+	return command.Group("cluster", "inspect the cluster and manage its members",
 		command.Examples(
 			"millrace cluster members", "list the nodes",
 			"millrace cluster transfer n2", "have n2 lead the metadata",
-			"millrace cluster remove n3", "take a node out that never comes back"),
+			"millrace cluster remove n3", "remove a node permanently"),
 		clusterInfo(t), clusterMembers(t), clusterLeader(t), clusterTransfer(t), clusterJoin(t), clusterRemove(t), clusterRecover(t))
 }
 
@@ -141,7 +141,7 @@ func roleOf(m admin.Member) string {
 func clusterLeader(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "leader", Short: "say who leads the metadata", Args: command.Arguments(0, 0),
+		Use: "leader", Short: "show which node leads the metadata", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace cluster leader", "prints only the name; exit 8 if there is none"),
 	}
 	l.addFlags(cmd, t)
@@ -151,8 +151,8 @@ func clusterLeader(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		if c.Leader == "" || !c.Seen {
-			return terminal.Fail(terminal.Degraded, "nobody leads the metadata now").
-				Because("that takes a majority of the nodes that vote").Suggest("millrace cluster members    who is there")
+			return terminal.Fail(terminal.Degraded, "the metadata has no leader now").
+				Because("that takes a quorum of the nodes that vote").Suggest("millrace cluster members    who is there")
 		}
 		return output.PrintOne(t.Out, l.format, map[string]any{"leader": c.Leader, "term": c.Term}, func(w io.Writer) error {
 			_, err := fmt.Fprintln(w, c.Leader)
@@ -165,7 +165,7 @@ func clusterLeader(t *terminal.Terminal) *cobra.Command {
 func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "transfer [NODE]", Short: "have another node lead the metadata", Args: command.Arguments(0, 1),
+		Use: "transfer [NODE]", Short: "move the metadata's leadership to another node", Args: command.Arguments(0, 1),
 		Example: command.Examples("millrace cluster transfer n2", "to n2", "millrace cluster transfer", "to any other node"),
 	}
 	l.addFlags(cmd, t)
@@ -211,10 +211,10 @@ func clusterRemove(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var yes, wait bool
 	cmd := &cobra.Command{
-		Use: "remove NODE...", Short: "take nodes out of the cluster for good", Args: command.Arguments(1, math.MaxInt),
+		Use: "remove NODE...", Short: "remove nodes from the cluster permanently", Args: command.Arguments(1, math.MaxInt),
 		Long: `Moves a node's replicas to others and then ends its membership. The node may run or be
-lost for ever. The command refuses (exit 7) if the metadata or a stream would have no
-majority afterwards. A removed node can't come back with its old data, but it can join
+lost permanently. The command refuses (exit 7) if the metadata or a stream would have no
+quorum afterwards. A removed node can't come back with its old data, but it can join
 again with an empty data directory.
 
 To shrink a cluster, name all its surplus nodes at once. Each replica is then copied only

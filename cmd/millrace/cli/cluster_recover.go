@@ -25,16 +25,16 @@ func clusterRecover(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
 	var sure, dryRun, noGap bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "rebuild the cluster from one node after a majority is lost for good", Args: command.Arguments(0, 0),
+		Use: "recover", Short: "rebuild the cluster from one node after quorum is lost permanently", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
-so many of the nodes that vote on metadata are lost for ever that no majority can come
+so many of the nodes that vote on metadata are lost permanently that no quorum can come
 back.
 
 You lose the messages, stored offsets and changes that the lost nodes have confirmed and
-this one has not got. You also lose every stream without a replica on this node. A damaged
-replica goes on with the messages before its damaged end. The other nodes are no longer
+this one does not have. You also lose every stream without a replica on this node. A damaged
+replica continues with the messages before its damaged end. The other nodes are no longer
 members. They must never come back with their old data, but they can join again with an
-empty directory. If only some streams have lost their majority, use millrace stream recover.
+empty directory. If only some streams have lost quorum, use millrace stream recover.
 
 A stream that may have lost messages continues after an offset gap, so that no consumer skips
 a new one. The command names the consumers that may be ahead of another stream. Stop them
@@ -48,7 +48,7 @@ root or as the node's user; the files keep their owner.`,
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", dataDirOf(t), "the stopped node's folder (MILLRACE_DATA__DIR)")
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would be lost")
 	command.AddNoGap(cmd, &noGap)
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -96,13 +96,13 @@ func argumentLister(cmd *cobra.Command, word string) lister {
 		return fixed(slices.DeleteFunc(choices, func(c string) bool { return c != strings.ToLower(c) || c == "-" })...)
 	case word == "NODE", group == "replica" && (word == "FROM" || word == "TO"):
 		return nodeNames
-	case word == "REFERENCE" && group == "consumer":
+	case word == "CONSUMER" && group == "consumer":
 		return consumerNames
 	case word == "FEED" && cmd.Name() != "create":
 		return feedNames
 	}
 	return map[string]lister{
-		"REFERENCE": referenceNames, "FROM": referenceNames, "TO": referenceNames, "USER": userNames, "VHOST": vhostNames,
+		"CONSUMER": referenceNames, "FROM": referenceNames, "TO": referenceNames, "USER": userNames, "VHOST": vhostNames,
 		"ID": connectionNames, "TAG": fixed(admin.Tags...), "LIMIT": fixed(limitNames[group]...),
 	}[word]
 }

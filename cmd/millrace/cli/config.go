@@ -19,7 +19,7 @@ import (
 )
 
 func configCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("config", "check a server's configuration, and see who set what",
+	return command.Group("config", "validate a server's configuration, and show where each setting comes from",
 		command.Examples(
 			"millrace config validate /etc/millrace/millrace.toml", "would a server start with it?",
 			"millrace config show --config millrace.toml", "what is set, and by what",
@@ -31,8 +31,8 @@ func configValidate(t *terminal.Terminal) *cobra.Command {
 	return &cobra.Command{
 		Use: "validate FILE", Short: "check a server's TOML file", Args: command.Arguments(1, 1),
 		Long: `Checks a file as a server does at its start: the keys, the values, how they go together,
-and the files and folders that it names. Relative paths count from the
-folder that you are in. Exits with 2 and lists all problems if there are any.`,
+and the files and folders that it names. Relative paths start at the current directory.
+Exits with 2 and lists all problems if there are any.`,
 		Example: command.Examples("millrace config validate millrace.toml", "before a restart"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c, err := config.Load(config.Server(), args[0], packagedDefaults(args[0]), pflag.NewFlagSet("", pflag.ContinueOnError))

@@ -18,7 +18,7 @@ import (
 )
 
 func connectionCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("connection", "see who is connected, and cut a client off",
+	return command.Group("connection", "list and close client connections",
 		command.Examples(
 			"millrace connection list", "all clients, and the node that each is connected to",
 			"millrace connection close 10.0.0.7:51234", "by the client's address"),

@@ -13,7 +13,7 @@ import (
 )
 
 func consumerCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("consumer", "see how far consumers are, connected or not",
+	return command.Group("consumer", "inspect consumers, consumer groups and lag",
 		command.Examples(
 			"millrace consumer list", "who is connected and reads?",
 			"millrace consumer lag", "who is furthest behind?",
@@ -38,14 +38,14 @@ SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does
 	}
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
-	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
+	cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		selected, err := c.streamFilter(cmd.Context(), stream)
 		if err != nil {
 			return err
 		}
-		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
+		out := output.NewListing(output.Left("CONSUMER").Formerly("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
 			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {

@@ -47,10 +47,10 @@ func (q *groupQuery) ask(ctx context.Context, cmd *cobra.Command) (groups []admi
 func consumerGroups(t *terminal.Terminal) *cobra.Command {
 	var q groupQuery
 	cmd := &cobra.Command{
-		Use: "groups", Short: "list groups of single active consumers", Args: command.Arguments(0, 0),
-		Long: `Lists the groups of single active consumers. The members of a group read one stream under
-one name, from any node, and one of them is active at a time. consumer list -o wide says
-why each is active or waits.`,
+		Use: "groups", Short: "list consumer groups (single active consumer)", Args: command.Arguments(0, 0),
+		Long: `Lists consumer groups. The members of a group read one stream under one name, from any
+node, and one of them is active at a time. If it disconnects, the group fails over to
+another member. consumer list -o wide says why each is active or waits.`,
 		Example: command.Examples(
 			"millrace consumer groups", "all virtual hosts",
 			"millrace consumer groups --stream orders -o json", "with every member"),
@@ -86,7 +86,7 @@ func (l *apiCall) printGroups(groups []admin.Group) error {
 func consumerActivate(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
-		Use: "activate STREAM REFERENCE", Short: "choose the active member of a consumer group again", Args: command.Arguments(2, 2),
+		Use: "activate STREAM CONSUMER", Short: "choose the active member of a consumer group again", Args: command.Arguments(2, 2),
 		Long: `Makes the next member of a group active if the last one was told to stop and does not
 answer. The last one gets no messages meanwhile. If a member is active already, nothing
 changes.`,

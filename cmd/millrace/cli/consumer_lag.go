@@ -32,8 +32,8 @@ func consumerLag(t *terminal.Terminal) *cobra.Command {
 	var over uint64
 	var sum bool
 	cmd := &cobra.Command{
-		Use: "lag", Short: "list consumers of all streams, the furthest behind first", Args: command.Arguments(0, 0),
-		Long: `Lists every reference that has stored an offset, connected or not, and every named
+		Use: "lag", Short: "show consumer lag on all streams, the largest first", Args: command.Arguments(0, 0),
+		Long: `Lists every consumer name that has stored an offset, connected or not, and every named
 subscription that has stored none. The consumer that is furthest behind comes first. LAG is
 how many messages it can still read, and BEHIND is how old the first of them is. EXPIRED is
 how many were deleted before it had read them; a new leader counts only those after the
@@ -43,13 +43,13 @@ A consumer of a super stream is listed for each partition that has messages. Its
 unstored where it has no offset. Unless it is subscribed there, all messages count as unread.`,
 		Example: command.Examples(
 			"millrace consumer lag", "all virtual hosts",
-			"millrace consumer lag --group billing", "one reference",
+			"millrace consumer lag --group billing", "one consumer name",
 			"millrace consumer lag --stream sales --sum", "a super stream as a whole",
 			"millrace consumer lag --lag-over 100000 -o name", "for scripts"),
 	}
 	q.addFlags(cmd, t)
 	command.AnyVHost(cmd)
-	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
+	cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 	cmd.Flags().BoolVar(&sum, "sum", false, "add up the partitions of each super stream")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
@@ -154,7 +154,7 @@ func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (lis
 }
 
 func (q *apiCall) printLags(list []readerLag) error {
-	out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
+	out := output.NewListing(output.Left("CONSUMER").Formerly("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
 		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")), expiredColumn)
 	for _, l := range list {
 		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost, expiredCell(&l.Reference))

@@ -13,7 +13,7 @@ import (
 func devCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "dev", Short: "run one node on this machine, for trying and developing", Args: command.Arguments(0, 0),
-		Long: `Runs one node that needs no file, flag or network. It listens on loopback alone and
+		Long: `Runs one node that needs no file, flag or network. It listens on loopback only and
 lets guest/guest in. Its data is in ./millrace-data. In the container image it listens on
 all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.
 

@@ -22,15 +22,15 @@ import (
 
 func diagnoseCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "diagnose FILE", Short: "pack what a bug report needs into a zip file", Args: command.Arguments(1, 1),
+		Use: "diagnose FILE", Short: "collect diagnostics for troubleshooting or a bug report in a zip file", Args: command.Arguments(1, 1),
 		Long: `Packs the cluster's status, streams, policies, mirrors and events, and each node's status,
 settings, metrics and profiles. It needs the tag administrator, and asks all nodes through one.
 
 The file holds no password, hash, token, key or message. It does hold names and addresses:
 of nodes, streams, users and clients. It has no logs.
 
-If a part can't be had, for example from a node that is down, the file is written all the
-same. Its missing.txt then says what it lacks, and the exit code is 8.`,
+If a part can't be collected, for example from a node that is down, the file is written anyway.
+Its missing.txt then says what it lacks, and the exit code is 8.`,
 		Example: command.Examples("millrace diagnose report.zip", ""),
 	}
 	var l apiCall

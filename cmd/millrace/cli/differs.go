@@ -50,7 +50,7 @@ func (q *vhostCall) differs(ctx context.Context, refused error, name string, ask
 	p.Try = nil
 	if limits != "" {
 		set := "millrace stream retention " + stream + limits
-		p.Suggest(set+" --dry-run    what would go then", set+"    change it")
+		p.Suggest(set+" --dry-run    what would be deleted", set+"    change it")
 	}
 	return p.Suggest(others...)
 }

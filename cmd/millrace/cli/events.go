@@ -17,10 +17,10 @@ import (
 // eventsCommand returns "millrace events".
 func eventsCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "events [NAME]", Aliases: []string{"audit"}, Short: "list who changed what", Args: command.Arguments(0, 1),
-		Long: `Lists the changes that users have made, oldest first. NAME is that of a stream, exchange,
-policy, user or node. PORT says how the user was connected: stream, amqp, http or management.
-It is file for a password that was reset through the data directory.`,
+		Use: "events [NAME]", Aliases: []string{"audit"}, Short: "show the audit log", Args: command.Arguments(0, 1),
+		Long: `Shows the audit log: the changes that users have made, oldest first. NAME is that of a
+stream, exchange, policy, user or node. PORT says how the user was connected: stream, amqp,
+http or management. It is file for a password that was reset through the data directory.`,
 		Example: command.Examples("millrace events", "the latest changes", "millrace events orders", "who created, changed or deleted it",
 			"millrace events --by ada --since 2d", ""),
 	}
@@ -29,7 +29,7 @@ It is file for a password that was reset through the data directory.`,
 	command.AnyVHost(cmd)
 	by := cmd.Flags().String("by", "", "only the changes of this user")
 	since := cmd.Flags().String("since", "", "only the changes of this period, such as 2h or 7d, or from @TIME on")
-	limit := cmd.Flags().Uint("limit", 100, "only the newest so many; 0 lists all")
+	limit := cmd.Flags().Uint("limit", 100, "show at most this many of the newest events; 0 = all")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query := url.Values{"name": args}
 		if cmd.Flags().Changed("vhost") {
@@ -93,8 +93,8 @@ func (l *apiCall) noteMissingEvents(list *admin.EventList, from time.Time) {
 		l.note("--limit leaves out %s", output.Plural(list.Earlier, "earlier change"))
 	case !from.Before(list.Since):
 	case list.DeletionsSince.Before(list.Since):
-		l.note("the record has all changes since %s, and all deletions since %s", text(list.Since), text(list.DeletionsSince))
+		l.note("the audit log has all changes since %s, and all deletions since %s", text(list.Since), text(list.DeletionsSince))
 	default:
-		l.note("the record has all changes since %s", text(list.Since))
+		l.note("the audit log has all changes since %s", text(list.Since))
 	}
 }

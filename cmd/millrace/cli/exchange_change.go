@@ -24,7 +24,7 @@ func exchangeCreate(t *terminal.Terminal) *cobra.Command {
 	cmd.Flags().StringVar(&x.Type, "type", "direct", "direct, fanout or topic")
 	cmd.Flags().StringVar(&x.Alternate, "alternate", "", "the exchange for messages that match no binding")
 	cmd.Flags().BoolVar(&x.Internal, "internal", false, "take messages only from other exchanges")
-	cmd.Flags().BoolVar(&x.AutoDelete, "auto-delete", false, "delete the exchange when its last binding goes")
+	cmd.Flags().BoolVar(&x.AutoDelete, "auto-delete", false, "delete the exchange when its last binding is removed")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		x.VHost = q.vhost
 		x.Name = args[0]

@@ -81,8 +81,8 @@ publish, consume and bench connect to the stream port, and have --tls. For them,
 that port, and the default comes from MILLRACE_STREAM. With a URL they ask the node for the
 port, which needs the tag monitoring. They also accept --stream in place of --addr.
 
-A flag beats the environment, which beats the profile. millrace profile add saves these flags
-under a name.
+A flag overrides the environment, which overrides the profile. millrace profile add saves
+these flags under a name.
 
 ` + api.FlagUsages(),
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func importCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("import", "move over from RabbitMQ",
+	return command.Group("import", "migrate definitions from RabbitMQ",
 		command.Examples("millrace import definitions definitions.json --dry-run", "shows what would be imported"),
 		importDefinitions(t))
 }
@@ -29,8 +29,8 @@ func importCommand(t *terminal.Terminal) *cobra.Command {
 func importDefinitions(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and limits", Args: command.Arguments(1, 1),
-		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams, exchanges
+		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and quotas", Args: command.Arguments(1, 1),
+		Long: `Imports virtual hosts, users, permissions, quotas, streams, super streams, exchanges
 and policies from RabbitMQ's exported definitions. It copies no messages.
 
 The node checks the whole file first. It then imports every entry that it can, and
@@ -43,7 +43,7 @@ You can repeat an import. The exit code is 1 if an entry is skipped, also in a d
 	l.addFlags(cmd, t)
 	l.DefaultTimeout(cmd, remote.LogTimeout)
 	dryRun := cmd.Flags().Bool("dry-run", false, "print what would happen, and change nothing")
-	shorten := cmd.Flags().Bool("shorten-retention", false, "let the file lower the limits of existing streams, which deletes messages")
+	shorten := cmd.Flags().Bool("shorten-retention", false, "let the file shorten the retention of existing streams, which deletes messages")
 	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single one, in place of the one that the file names")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report, err := l.importFile(cmd.Context(), args[0], url.Values{

@@ -25,16 +25,16 @@ type limitable struct {
 }
 
 const limitsAbout = `
-A limit of 0 allows none. A lower limit closes and deletes nothing; it only refuses new
-requests. The limits are the same as RabbitMQ's. They take effect once all nodes run a
+A quota of 0 allows none. A lower quota closes and deletes nothing; it only refuses new
+requests. RabbitMQ calls these quotas limits. They take effect once all nodes run a
 version that supports them.`
 
 func limitCommand(t *terminal.Terminal, of *limitable) *cobra.Command {
 	prefix := "millrace " + strings.TrimSuffix(of.collection, "s") + " limit"
-	return command.Group("limit", "limit the resources of a "+of.what, command.Examples(
+	return command.Group("limit", "manage the quotas of a "+of.what, command.Examples(
 		prefix+" set "+of.example+" --"+of.names[0]+" 100 --"+of.names[1]+" 50", "",
 		prefix+" list", "",
-		prefix+" clear "+of.example, "all of its limits"),
+		prefix+" clear "+of.example, "all of its quotas"),
 		limitSet(t, of, prefix), limitClear(t, of, prefix), limitList(t, of, prefix))
 }
 
@@ -46,8 +46,8 @@ func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command
 	var l apiCall
 	values := make([]int64, len(of.names))
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "set limits of a " + of.what, Args: command.Arguments(1, 1),
-		Long:    of.about + " Limits that are not given stay as they are." + limitsAbout,
+		Use: "set NAME", Short: "set quotas of a " + of.what, Args: command.Arguments(1, 1),
+		Long:    of.about + " Quotas that are not given stay as they are." + limitsAbout,
 		Example: command.Examples(prefix+" set "+of.example+" --"+of.names[1]+" 50", ""),
 	}
 	l.addFlags(cmd, t)
@@ -90,9 +90,9 @@ func (of *limitable) show(limits admin.Limits) string {
 func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "clear NAME [LIMIT…]", Short: "remove limits of a " + of.what, Args: command.Arguments(1, 1+len(of.names)),
-		Long:    "Removes the named limits of a " + of.what + ", or all of them: " + strings.Join(of.names, ", ") + ".",
-		Example: command.Examples(prefix+" clear "+of.example, "all of its limits", prefix+" clear "+of.example+" "+of.names[1], "one"),
+		Use: "clear NAME [LIMIT…]", Short: "remove quotas of a " + of.what, Args: command.Arguments(1, 1+len(of.names)),
+		Long:    "Removes the named quotas of a " + of.what + ", or all of them: " + strings.Join(of.names, ", ") + ".",
+		Example: command.Examples(prefix+" clear "+of.example, "all of its quotas", prefix+" clear "+of.example+" "+of.names[1], "one"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -119,7 +119,7 @@ func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comma
 func limitList(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the limits that are set", Args: command.Arguments(0, 0),
+		Use: "list", Short: "list the quotas that are set", Args: command.Arguments(0, 0),
 		Example: command.Examples(prefix+" list", "", prefix+" list -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)

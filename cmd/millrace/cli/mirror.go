@@ -23,7 +23,7 @@ import (
 )
 
 func mirrorCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("mirror", "follow the streams of RabbitMQ or of another cluster",
+	return command.Group("mirror", "mirror RabbitMQ or another cluster, for migration and disaster recovery",
 		command.Examples(
 			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672", "from RabbitMQ",
 			"millrace mirror create dr --all --from-http https://mover@site-a:7443", "from Millrace",
@@ -45,14 +45,14 @@ func mirrorCreate(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create FEED", Short: "create a feed, and a mirror of each of its streams", Args: command.Arguments(1, 1),
 		Long: `Creates a feed. It gives each matching stream of the source a read-only mirror with the same offsets,
-timestamps, stored offsets and publisher sequences. Every 30 s it takes over new streams, super
+timestamps, stored offsets and publisher sequences. Every 30 s it picks up new streams, super
 streams and retention. The nodes connect to the source, whose user needs the tag administrator.
 On RabbitMQ that user also needs the read permission.
 
---all follows every virtual host, with users, permissions, policies, limits, exchanges and bindings. What
-the source deletes of those goes here too, if the feed has made it. Users that exist here stay as they are.
-With --replace the feed adopts all definitions here, except those of the user who runs the command.
-The exit code is 8 if something is left out, such as a stream here that the source of --all --replace lacks.`,
+--all follows every virtual host, with users, permissions, policies, quotas, exchanges and bindings. If the
+source deletes one of these, the feed deletes the copy that it made. Users that exist here stay as they are.
+With --replace the feed adopts all definitions here, except those of the user who runs the command. The exit
+code is 8 if something is left out, such as a stream here that the source of --all --replace lacks.`,
 		Example: command.Examples(
 			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
 			"millrace mirror create dr --from-http https://mover@site-a:7443 --from-password-file pw --match '^orders'", "",
@@ -66,7 +66,7 @@ The exit code is 8 if something is left out, such as a stream here that the sour
 	flags.StringSliceVar(&s.feed.FromHTTP, "from-http", nil, "URL of RabbitMQ's management API or of Millrace's HTTP API; several with commas")
 	flags.StringVar(&s.feed.FromVHost, "from-vhost", "", "the source's virtual host (default: that of --vhost)")
 	flags.StringVar(&s.passwordFile, "from-password-file", "", "file that holds the source's password (or MILLRACE_FROM_PASSWORD itself)")
-	flags.StringVar(&s.ca, "from-ca", "", "file with the authorities to trust for the source (default: those of the nodes' systems)")
+	flags.StringVar(&s.ca, "from-ca", "", "file with the CA certificates to trust for the source (default: those of the nodes' systems)")
 	flags.StringVar(&s.cert, "from-cert", "", "file with a client certificate for the source")
 	flags.StringVar(&s.key, "from-key", "", "file with its key")
 	flags.StringVar(&s.feed.Match, "match", "", "regular expression for the names of streams and super streams (default: all)")
@@ -316,7 +316,7 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		out := output.NewListing(output.Left("FEED"), output.Left("VHOST"), output.Left("SOURCE"), output.Wide(output.Left("SOURCE VHOST")), output.Wide(output.Left("USER")),
-			output.Left("MATCH"), output.Right("STREAMS"), output.Right("LEVEL"), output.Left("FAILURE"))
+			output.Left("MATCH"), output.Right("STREAMS"), output.Right("CAUGHT UP").Formerly("LEVEL"), output.Left("FAILURE"))
 		for _, f := range report.Feeds {
 			var streams, level uint64
 			for _, m := range report.Mirrors {
@@ -338,16 +338,17 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 func mirrorStatus(t *terminal.Terminal) *cobra.Command {
 	var q apiCall
 	cmd := &cobra.Command{
-		Use: "status [FEED]", Short: "show how far each mirror is", Args: command.Arguments(0, 1),
+		Use: "status [FEED]", Short: "show the state and lag of each mirror", Args: command.Arguments(0, 1),
 		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
-source. LAG is the time since the mirror was known to have everything. For a feed with --all, a second
-table lists the definitions that it can't copy, and the deletions that wait for millrace mirror resume.
-The exit code is 8 if a mirror has stopped or can't reach its source, or if deletions wait.`,
-		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are level"),
+source. A mirror in the state "level" is caught up. LAG is the time since the mirror was known to have
+everything. For a feed with --all, a second table lists the definitions that it can't copy, and the
+deletions that wait for millrace mirror resume. The exit code is 8 if a mirror has stopped or can't
+reach its source, or if deletions wait.`,
+		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are caught up"),
 	}
 	q.addFlags(cmd, t)
 	q.addSort(cmd)
-	wait := cmd.Flags().Bool("wait", false, "show the progress until every mirror is level or has stopped")
+	wait := cmd.Flags().Bool("wait", false, "show the progress until every mirror is caught up or has stopped")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report, err := fetchMirrors(cmd, &q, strings.Join(args, ""), *wait)
 		if err != nil {
@@ -393,7 +394,7 @@ func summaryOf(mirrors []mirror.Mirror) string {
 		}
 		copied, behind = copied+copiedBy(m), behind+m.Behind
 	}
-	return fmt.Sprintf("%d of %d level; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
+	return fmt.Sprintf("%d of %d caught up; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
 }
 
 func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First+m.Skipped, m.Next) }

@@ -74,7 +74,7 @@ Without --stream, --vhost and --accept-gap it also accepts the deletions that mi
 	}
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
-	cmd.Flags().BoolVar(&q.request.AcceptGap, "accept-gap", false, "do without the messages that the source has deleted")
+	cmd.Flags().BoolVar(&q.request.AcceptGap, "accept-gap", false, "skip the messages that the source has deleted")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = args[0]
 		return resumeFeed(cmd, &q)

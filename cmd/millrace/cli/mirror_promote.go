@@ -31,9 +31,9 @@ func (q *auditFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	q.mirrorFlags.addFlags(cmd, t)
 	flags := cmd.Flags()
 	flags.BoolVar(&q.request.DryRun, "dry-run", false, "print the report, and promote nothing")
-	flags.BoolVar(&q.request.LiftMaxAge, "lift-max-age", false, "take max-age from the streams in which it would delete messages at once")
+	flags.BoolVar(&q.request.LiftMaxAge, "lift-max-age", false, "remove max-age from the streams in which it would delete messages at once")
 	flags.BoolVar(&q.request.ShortenRetention, "shorten-retention", false, "accept that streams keep less than their sources, even unread messages")
-	flags.StringSliceVar(&q.accept, "accept", nil, "go on in spite of findings of these kinds, with commas: left-out, offsets, routes, rights, publisher, writable")
+	flags.StringSliceVar(&q.accept, "accept", nil, "proceed despite findings of these kinds, separated by commas: left-out, offsets, routes, rights, publisher, writable")
 }
 
 // ask sends the request. A node of release 0.3 answers with the streams alone.
@@ -160,7 +160,7 @@ func acceptances(findings []mirror.Finding) []string {
 		if f.Accept != "" && f.Accept != "--force" {
 			lines = append(lines, fmt.Sprintf("%s    accepts the findings of the kind %s", f.Accept, f.Kind))
 		} else if f.Accept != "" {
-			lines = append(lines, "millrace mirror promote --force    does without what is not copied")
+			lines = append(lines, "millrace mirror promote --force    gives up what is not copied yet")
 		}
 	}
 	slices.Sort(lines[1:])
@@ -170,13 +170,13 @@ func acceptances(findings []mirror.Finding) []string {
 func mirrorPromote(t *terminal.Terminal) *cobra.Command {
 	var q auditFlags
 	cmd := &cobra.Command{
-		Use: "promote [FEED]", Short: "audit mirrors, and make them ordinary streams", Args: command.Arguments(0, 1),
-		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The command compares
-both sides, and reports what applications would notice: in streams, messages, stored offsets, limits,
-routes, rights, and publishers that are still there. If messages would be lost or applications locked
-out, it promotes nothing, exits with 7, and names the flag that accepts that.
-NEXT is the end of the copy, and CONTINUES AT the offset of the first own message.
-A feed ends with its last mirror.
+		Use: "promote [FEED]", Short: "fail over to mirrors: check them, and make them writable streams", Args: command.Arguments(0, 1),
+		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The promotion check
+compares both sides, and reports what applications would notice: in streams, messages, stored offsets,
+retention, routes, permissions, and publishers that are still there. If messages would be lost or
+applications locked out, it promotes nothing, exits with 7, and names the flag that accepts that. NEXT
+is the end of the copy, and CONTINUES AT the offset of the first message published here. A feed ends
+with its last mirror.
 
 --force never refuses. If the source is gone, it reports from the last comparison. New messages follow
 an offset gap, so that running consumers miss none. Undoing a demotion leaves no gap. Stored offsets go
@@ -220,9 +220,9 @@ func (q *auditFlags) verb() string {
 func mirrorSwitch(t *terminal.Terminal) *cobra.Command {
 	var q auditFlags
 	cmd := &cobra.Command{
-		Use: "switch FEED", Short: "take over from a running Millrace cluster without loss", Args: command.Arguments(1, 1),
-		Long: `Demotes the feed's streams on the source, waits until messages and stored offsets are level, and promotes
-the mirrors. The two clusters never both take messages for a stream. The audit of mirror promote runs
+		Use: "switch FEED", Short: "planned failover from a running Millrace cluster, without loss", Args: command.Arguments(1, 1),
+		Long: `Demotes the feed's streams on the source, waits until messages and stored offsets are caught up, and
+promotes the mirrors. The two clusters never both take messages for a stream. The promotion check runs
 before and after the demotion. If it refuses, the source takes messages again, and the exit code is 7.
 
 If the command is interrupted, run it again. Until the first mirror is promoted, --undo opens the source

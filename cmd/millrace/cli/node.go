@@ -17,7 +17,7 @@ import (
 )
 
 func nodeCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("node", "look at one node, and take it out of service for a while",
+	return command.Group("node", "inspect a node, or drain it for maintenance",
 		command.Examples(
 			"millrace node info", "the node at --addr",
 			"millrace node drain n2 --wait", "move its leaders away before it is stopped",
@@ -61,7 +61,7 @@ func nodeDrain(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var wait bool
 	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: command.Arguments(1, 1),
+		Use: "drain NODE", Short: "move leaders off a node, and place nothing new on it", Args: command.Arguments(1, 1),
 		Long: `Use this before you stop or upgrade a node. The streams that it leads get leaders on other
 nodes, one after the other and without a gap. The node also stops leading the metadata.
 Its replicas stay. If all replicas of a stream are on drained nodes, clients can't find its

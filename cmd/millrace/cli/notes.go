@@ -82,7 +82,7 @@ func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
 		return !s.SurvivesRemoval && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
 	})
 	if len(lost) > 0 {
-		l.note("without %s, %s may go for good%s; undelete first what you need", strings.Join(leaving, ", "), output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
+		l.note("without %s, %s may be purged%s; undelete first what you need", strings.Join(leaving, ", "), output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
 	}
 }
 
@@ -137,7 +137,7 @@ func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error 
 	}
 	for _, l := range list {
 		if c.dry && l.Kind == admin.KindWriter && l.Sessions > 0 {
-			return terminal.Fail(terminal.Conflict, "a publisher of %s uses the reference %q", l.Stream, l.Reference.Reference).Suggest("close the publisher first")
+			return terminal.Fail(terminal.Conflict, "a publisher of %s uses the name %q", l.Stream, l.Reference.Reference).Suggest("close the publisher first")
 		}
 	}
 	return nil

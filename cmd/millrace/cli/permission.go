@@ -13,7 +13,7 @@ import (
 )
 
 func permissionCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("permission", "say what users may do in virtual hosts",
+	return command.Group("permission", "manage users' permissions in virtual hosts",
 		command.Examples(
 			"millrace permission set billing --read '^orders$'", "read the stream orders",
 			"millrace permission set shop --write '^orders' --configure '^orders'", "make, fill and delete streams with that prefix",
@@ -43,7 +43,7 @@ func permissionSet(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var p admin.Patterns
 	cmd := &cobra.Command{
-		Use: "set USER [VHOST]", Short: "say what a user may do in a virtual host", Args: command.Arguments(1, 2),
+		Use: "set USER [VHOST]", Short: "set a user's permissions in a virtual host", Args: command.Arguments(1, 2),
 		Long: `Says what a user may do with the streams and super streams of a virtual host (/ unless
 you name one). Each permission is a regular expression that is searched anywhere in a
 name: '^orders$' allows that stream alone, '.*' all. If you leave a pattern out, it allows
@@ -95,7 +95,7 @@ func addPermissionFilter(cmd *cobra.Command) func() string {
 func permissionList(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "list", Short: "list who may do what", Args: command.Arguments(0, 0),
+		Use: "list", Short: "list permissions", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
 	}
 	l.addFlags(cmd, t)
@@ -112,7 +112,7 @@ func permissionList(t *terminal.Terminal) *cobra.Command {
 func permissionClear(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "clear USER [VHOST]", Short: "take a user's access to a virtual host away", Args: command.Arguments(1, 2),
+		Use: "clear USER [VHOST]", Short: "revoke a user's access to a virtual host", Args: command.Arguments(1, 2),
 		Long:    "Takes a user's access to a virtual host (/ unless named) away. Its connections there are closed.",
 		Example: command.Examples("millrace permission clear billing", ""),
 	}

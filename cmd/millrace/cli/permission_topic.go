@@ -65,7 +65,7 @@ only the empty key. The limit applies to open connections at once. Existing bind
 func topicPermissionList(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the limits on keys", Args: command.Arguments(0, 0),
+		Use: "list", Short: "list topic permissions", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace permission topic list --of acme", "of one user"),
 	}
 	l.addFlags(cmd, t)

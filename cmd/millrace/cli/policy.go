@@ -25,7 +25,7 @@ import (
 const effectRowsMax = 20
 
 func policyCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("policy", "set the retention of streams by a pattern of their names",
+	return command.Group("policy", "set retention for all streams whose names match a pattern",
 		command.Examples(
 			"millrace policy set logs '^logs-' --max-age 7d", "for streams that exist and streams to come",
 			"millrace policy set cap '.*' --max-bytes 100GB --operator", "no stream keeps more",
@@ -43,7 +43,7 @@ type policyFlags struct {
 
 func (q *policyFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	q.vhostCall.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy, which caps policies and set limits, and replaces declared ones")
+	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy: it caps the retention from policies and stream retention --set, and replaces declared retention")
 	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
 	cmd.Flags().BoolVar(&q.yes, "yes", false, "do not ask for confirmation")
 }
@@ -52,19 +52,21 @@ func policySet(t *terminal.Terminal) *cobra.Command {
 	var q policyFlags
 	cmd := &cobra.Command{
 		Use: "set NAME PATTERN", Short: "create or replace a policy", Args: command.Arguments(2, 2),
-		Long: `Gives limits to every stream whose name contains a match of the regular expression PATTERN.
-Only the matching policy with the highest priority counts. It replaces the stream's declared
-limits. "millrace stream retention --set" beats a policy, and an operator policy caps both.
+		Long: `Sets the retention of every stream whose name contains a match of the regular expression
+PATTERN. Only the matching policy with the highest priority applies. It replaces the
+stream's declared retention. "millrace stream retention --set" overrides a policy, and an
+operator policy caps both.
 
-If a stream gets a lower limit, the command shows what would be deleted, and asks.`,
+If a stream gets shorter retention, the command shows what would be deleted, and asks for
+confirmation.`,
 		Example: command.Examples(
 			"millrace policy set logs '^logs-' --max-age 7d --dry-run", "shows what would be deleted",
 			"millrace policy set audit '^logs-audit$' --max-age 1y --priority 10", "an exception"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().String("max-bytes", "", "user bytes to keep, such as 20GB")
-	cmd.Flags().String("max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
-	cmd.Flags().Int64Var(&q.request.Priority, "priority", 0, "among matching policies, the highest counts")
+	cmd.Flags().String("max-bytes", "", "retention by size, such as 20GB of messages")
+	cmd.Flags().String("max-age", "", "retention by age, such as 7d, 2w or 12h")
+	cmd.Flags().Int64Var(&q.request.Priority, "priority", 0, "among matching policies, the highest priority wins")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if q.request.Definition, err = policyDefinition(cmd); err != nil {
 			return err
@@ -103,7 +105,7 @@ func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
 			q.request.ApplyTo = "all"
 		}
 		if old.ApplyTo == "exchanges" {
-			fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get the limits\n", q.request.ApplyTo)
+			fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get its retention\n", q.request.ApplyTo)
 		}
 	}
 	return nil
@@ -130,8 +132,8 @@ func policyDelete(t *terminal.Terminal) *cobra.Command {
 	var q policyFlags
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a policy", Args: command.Arguments(1, 1),
-		Long: `Deletes a policy. Its streams get the next matching policy, or their declared limits.
-If those are lower, the command shows what would be deleted, and asks.`,
+		Long: `Deletes a policy. Its streams get the next matching policy, or their declared retention.
+If that is shorter, the command shows what would be deleted, and asks for confirmation.`,
 		Example: command.Examples("millrace policy delete logs", "", "millrace policy delete cap --operator", ""),
 	}
 	q.addFlags(cmd, t)
@@ -193,7 +195,7 @@ func lossText(streams []admin.StreamEffect) string {
 	if shortened == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("lower limits for %s delete %s (%s) at once", output.Plural(shortened, "stream"), output.Plural(goes.Messages, "message"), output.Size(goes.UserBytes))
+	text := fmt.Sprintf("shorter retention for %s deletes %s (%s) at once", output.Plural(shortened, "stream"), output.Plural(goes.Messages, "message"), output.Size(goes.UserBytes))
 	if later > 0 {
 		text += ", and " + output.Count(later) + " more later"
 	}
@@ -239,7 +241,7 @@ func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what st
 		if more := len(effect.Streams) - rows; more > 0 {
 			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
 		}
-		_, err := fmt.Fprintf(w, "%s: new limits for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "none keeps less"))
+		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "none keeps less"))
 		return err
 	})
 }

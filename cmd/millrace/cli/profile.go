@@ -32,7 +32,7 @@ func profileCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace status --profile prod", "for one command",
 			"millrace profile use prod", "for all commands"),
 		profileAdd(t), profileUse(t), profileList(t), profileRemove(t))
-	cmd.Long = `A flag beats the environment, which beats the profile. Profiles are kept in
+	cmd.Long = `A flag overrides the environment, which overrides the profile. Profiles are kept in
 millrace/profiles.toml below XDG_CONFIG_HOME or ~/.config, or in the file that
 MILLRACE_PROFILES names.`
 	return cmd
@@ -53,7 +53,7 @@ func profileAdd(t *terminal.Terminal) *cobra.Command {
 	flags.StringVar(&p.User, "user", "", "user to log in as")
 	flags.StringVar(&p.PasswordFile, "password-file", "", "file that holds the password")
 	flags.BoolVar(&p.TLS, "tls", false, "use TLS on the stream port; --ca and --cert imply it")
-	flags.StringVar(&p.CA, "ca", "", "file with the authorities to trust")
+	flags.StringVar(&p.CA, "ca", "", "file with the CA certificates to trust")
 	flags.StringVar(&p.Cert, "cert", "", "file with a client certificate")
 	flags.StringVar(&p.Key, "key", "", "file with its key")
 	replace := flags.Bool("replace", false, "replace the profile if it exists")

@@ -13,7 +13,7 @@ import (
 )
 
 func publisherCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("publisher", "see who publishes",
+	return command.Group("publisher", "list publishers",
 		command.Examples(
 			"millrace publisher list", "every publisher that is declared, on any node",
 			"millrace publisher list --stream orders", "those of one stream"),
@@ -36,7 +36,7 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 		if err != nil {
 			return err
 		}
-		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
+		out := output.NewListing(output.Left("PUBLISHER").Formerly("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
 			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")))
 		return printClients(cmd, &c, "publishers", out, func(p admin.Publisher) []any {
 			if c.excludes(cmd, p.VHost) || !selected(p.VHost, p.Stream) {

@@ -13,14 +13,14 @@ import (
 )
 
 func replicaCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("replica", "look after the copies of a stream",
+	return command.Group("replica", "manage replicas: replication factor, placement, rebalancing and repair",
 		command.Examples(
 			"millrace replica list orders", "their nodes and progress",
-			"millrace replica count orders 5", "keep five from now on",
+			"millrace replica count orders 5", "set the replication factor to 5",
 			"millrace replica add orders n4 --wait", "add a replica and wait until it has caught up",
 			"millrace replica move orders n1 n4", "n4 takes n1's place",
 			"millrace replica transfer orders n2", "have n2 lead the stream",
-			"millrace replica balance --all --dry-run", "what would even out the nodes",
+			"millrace replica balance --all --dry-run", "preview a rebalancing",
 			"millrace replica repair orders", "fetch damaged segments from another replica"),
 		replicaList(t), replicaCount(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaUnpin(t), replicaBalance(t), repairCommand(t, "replica"))
 }
@@ -29,9 +29,9 @@ func replicaList(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
-		Long: `Shows where a stream's replicas are, and how far each one is. A VOTER can be
-part of the majority that confirms messages and elects leaders. The others are being filled
-or removed. A "-" stands for an unknown figure. A super stream is listed by partition.`,
+		Long: `Shows where a stream's replicas are, and how far each one is. A VOTER can be part of the
+quorum that confirms messages and elects leaders. The others are catching up or being
+removed. A "-" stands for an unknown figure. A super stream is listed by partition.`,
 		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "only the node names"),
 	}
 	q.addFlags(cmd, t)

@@ -17,34 +17,34 @@ func replicaBalance(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var leaders, all, dry, wait, stop bool
 	cmd := &cobra.Command{
-		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),
-		Long: `Moves leaders until all nodes lead about the same number of streams, and of each super
-stream's partitions. With --all it moves replicas too: it spreads each stream over the racks,
-and evens out the nodes' disks and numbers of replicas. The cluster goes on with that until
-the nodes are even, also after the command has ended. Nodes that are down or drained get
-nothing.
+		Use: "balance", Short: "rebalance leaders, or leaders and replicas, across the nodes", Args: command.Arguments(0, 0),
+		Long: `Rebalancing moves leaders until all nodes lead about the same number of streams, and of each
+super stream's partitions. With --all it moves replicas too: it spreads each stream over the
+racks, and balances the nodes' disk usage and replica counts. The cluster keeps rebalancing
+until the nodes are balanced, even after the command has ended. Nodes that are down or
+drained get nothing.
 
-Leaders and replicas also spread by themselves (settings leaders.balance and
-replicas.balance). Unlike that, this command may move pinned and client-local leaders too. A
+The cluster also rebalances automatically (settings leaders.balance and replicas.balance).
+Unlike automatic rebalancing, this command may move pinned and client-local leaders too. A
 leader that it moves loses its pin. With --all, the replicas that operators have placed may
 move from then on.`,
 		Example: command.Examples(
 			"millrace replica balance --dry-run", "what it would do",
-			"millrace replica balance --all --wait", "replicas too, until the nodes are even"),
+			"millrace replica balance --all --wait", "replicas too, until the nodes are balanced"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&leaders, "leaders", false, "only leaders (the default)")
 	cmd.Flags().BoolVar(&all, "all", false, "leaders and replicas")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what it would do")
-	cmd.Flags().BoolVar(&wait, "wait", false, "with --all: wait until the nodes are even")
-	cmd.Flags().BoolVar(&stop, "stop", false, "start no further move of an earlier --all")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what it would do")
+	cmd.Flags().BoolVar(&wait, "wait", false, "with --all: wait until the nodes are balanced")
+	cmd.Flags().BoolVar(&stop, "stop", false, "stop a rebalancing that --all started; moves in progress finish")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		what := "leaders"
 		switch {
 		case leaders && all:
 			return terminal.Usage("--leaders and --all exclude each other").Suggest("--all   leaders and replicas")
 		case stop && (leaders || all || dry || wait):
-			return terminal.Usage("--stop goes with no other flag of this command")
+			return terminal.Usage("--stop can't be combined with another flag of this command")
 		case wait && (dry || !all):
 			return terminal.Usage("--wait needs --all, and no --dry-run")
 		case all:
@@ -57,7 +57,7 @@ move from then on.`,
 			return err
 		}
 		if stop {
-			return l.done(b, "the balance is stopped; the moves under way go on\n")
+			return l.done(b, "rebalancing is stopped; the moves in progress will finish\n")
 		}
 		if err := output.PrintOne(t.Out, l.format, b, func(w io.Writer) error { return showBalance(w, b) }); err != nil {
 			return err
@@ -72,7 +72,7 @@ move from then on.`,
 		noted := ""
 		_, err := poll(cmd.Context(), t, l.cluster, func(c admin.Cluster) (bool, string) {
 			if why := balanceWaitsFor(c); c.Balancing && why != "" && why != noted {
-				l.note("the balance can't end while %s; millrace replica balance --stop gives it up", why)
+				l.note("rebalancing can't finish while %s; millrace replica balance --stop cancels it", why)
 				noted = why
 			}
 			progress := output.Plural(c.Moving, "stream") + " moving"
@@ -123,12 +123,12 @@ func showBalance(w io.Writer, b admin.Balance) error {
 		}
 	}
 	if b.Continues && !b.DryRun && len(b.Replicas) > 0 {
-		_, err := fmt.Fprintln(w, "the cluster goes on until the nodes are even; millrace status counts the streams that move")
+		_, err := fmt.Fprintln(w, "rebalancing continues until the nodes are balanced; millrace status counts the streams that move")
 		return err
 	}
 	if len(b.Leaders)+len(b.Replicas)+b.Later > 0 {
 		return nil
 	}
-	_, err := fmt.Fprintln(w, "nothing to do: the nodes are even")
+	_, err := fmt.Fprintln(w, "nothing to do: the nodes are balanced")
 	return err
 }

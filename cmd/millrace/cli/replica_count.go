@@ -23,14 +23,15 @@ func replicaCount(t *terminal.Terminal) *cobra.Command {
 	var request admin.Recount
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "count [STREAM] NUMBER", Short: "set how many replicas streams should have", Args: command.Arguments(1, 2),
-		Long: `Sets the wanted number of replicas of a stream, of a super stream's partitions, or with --all
+		Use: "count [STREAM] NUMBER", Short: "set the replication factor of streams", Args: command.Arguments(1, 2),
+		Long: `Sets the replication factor of a stream, of a super stream's partitions, or with --all
 of every stream. NUMBER may be "declared": the number that each stream was created with, or
 else 3. A smaller cluster keeps one replica on each node.
 
 The cluster then adds and removes replicas by itself, a few at a time. millrace stream list
 shows the progress. The command asks first if replicas would be deleted. It refuses (exit 7)
-if a stream has too few good copies for a lower number. Bad copies go first.`,
+if a stream has too few healthy replicas for a lower number. Unhealthy replicas are removed
+first.`,
 		Example: command.Examples(
 			"millrace replica count orders 5", "",
 			"millrace replica count --all declared --dry-run", "what streams from before 0.3 would get",
@@ -38,7 +39,7 @@ if a stream has too few good copies for a lower number. Bad copies go first.`,
 	}
 	q.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&request.All, "all", false, "every stream, in all virtual hosts unless --vhost is given")
-	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only say what it would do")
+	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show what it would do")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := parseRecount(&request, args); err != nil {
@@ -105,9 +106,9 @@ func (q *vhostCall) confirmRecount(ctx context.Context, t *terminal.Terminal, re
 }
 
 func showRecounted(w io.Writer, done admin.Recounted) error {
-	verb, changed := "wants", 0
+	verb, changed := "has", 0
 	if done.DryRun {
-		verb = "would want"
+		verb = "would have"
 	}
 	for _, s := range done.Streams {
 		if s.From == s.To {
@@ -121,13 +122,13 @@ func showRecounted(w io.Writer, done admin.Recounted) error {
 		if s.To > done.Nodes {
 			limit = "; the cluster has only " + output.Plural(done.Nodes, "node")
 		}
-		if _, err := terminal.Fprintf(w, "%s %s %s, not %d%s\n", name, verb, output.Plural(s.To, "replica"), s.From, limit); err != nil {
+		if _, err := terminal.Fprintf(w, "%s %s replication factor %d, instead of %d%s\n", name, verb, s.To, s.From, limit); err != nil {
 			return err
 		}
 	}
 	if changed > 0 {
 		return nil
 	}
-	_, err := fmt.Fprintln(w, "nothing to do: no stream's number changes")
+	_, err := fmt.Fprintln(w, "nothing to do: no stream's replication factor changes")
 	return err
 }

@@ -89,10 +89,10 @@ func replicaAdd(t *terminal.Terminal) *cobra.Command {
 	var c placementFlags
 	cmd := &cobra.Command{
 		Use: "add STREAM NODE", Short: "give a stream a replica on one more node", Args: command.Arguments(2, 2),
-		Long: `The leader fills the new replica while the stream goes on. The replica counts for confirms
-and elections once it has caught up. The command refuses (exit 7) while another replica of
-the stream catches up or is removed, or if the node is down or drained. The stream's wanted
-number of replicas rises with it, unless the replica was missing.`,
+		Long: `The leader fills the new replica while the stream stays available. The replica votes in
+confirms and elections once it has caught up. The command refuses (exit 7) while another
+replica of the stream catches up or is removed, or if the node is down or drained. The
+stream's replication factor rises with it, unless the replica was missing.`,
 		Example: command.Examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "wait until it has caught up"),
 	}
 	c.addFlags(cmd, t)
@@ -108,12 +108,12 @@ func replicaRemove(t *terminal.Terminal) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "remove STREAM NODE", Short: "remove a stream's replica from a node", Args: command.Arguments(2, 2),
-		Long: `The node may run or be lost for ever. If the replica leads, another one takes over first.
+		Long: `The node may run or be lost permanently. If the replica leads, another one takes over first.
 The command refuses (exit 7) unless most of the other replicas answer, are in sync, and have
-no known damage. If only one stays, the cluster first reads all its bytes.
-The node deletes the replica's files, at once or when it comes back. The stream's wanted
-number of replicas falls with it; millrace replica move keeps the number.
-Removing the new replica of a move before it counts cancels the move: the old replica stays.`,
+no known damage. If only one stays, the cluster first reads all its bytes. The node deletes
+the replica's files, at once or when it comes back. The stream's replication factor falls
+with it; millrace replica move keeps it. Removing the new replica of a move before it has
+caught up cancels the move: the old replica stays.`,
 		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
 	}
 	c.addFlags(cmd, t)
@@ -133,9 +133,9 @@ func replicaMove(t *terminal.Terminal) *cobra.Command {
 	var c placementFlags
 	cmd := &cobra.Command{
 		Use: "move STREAM FROM TO", Short: "move a replica to another node", Args: command.Arguments(3, 3),
-		Long: `Adds a replica on TO, and removes the one on FROM once the new one counts. So the stream
-never has fewer replicas than before. FROM may be lost for ever. The command refuses (exit 7)
-if too few good copies would stay.`,
+		Long: `Adds a replica on TO, and removes the one on FROM once the new one has caught up. So the
+stream never has fewer replicas than before. FROM may be lost permanently. The command
+refuses (exit 7) if too few healthy replicas would remain.`,
 		Example: command.Examples("millrace replica move orders n1 n4 --wait", "wait until the replica on n1 is removed"),
 	}
 	c.addFlags(cmd, t)
@@ -157,7 +157,7 @@ func replicaTransfer(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "transfer STREAM NODE", Short: "move a stream's leader to another node", Args: command.Arguments(2, 2),
 		Long: `The leader commits all its messages before NODE takes over, so nothing is lost. NODE must
-have a replica that counts. The leader is then pinned: automatic balancing leaves it on
+have a voting replica. The leader is then pinned: automatic rebalancing leaves it on
 NODE, and brings it back after a restart or a drain. millrace replica unpin ends that.`,
 		Example: command.Examples("millrace replica transfer orders n2", ""),
 	}
@@ -175,7 +175,7 @@ NODE, and brings it back after a restart or a drain. millrace replica unpin ends
 func replicaUnpin(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
-		Use: "unpin STREAM", Short: "let automatic balancing move a transferred leader again", Args: command.Arguments(1, 1),
+		Use: "unpin STREAM", Short: "let automatic rebalancing move a transferred leader again", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace replica unpin orders", ""),
 	}
 	q.addFlags(cmd, t)

@@ -17,11 +17,11 @@ import (
 func repairCommand(t *terminal.Terminal, of string) *cobra.Command {
 	var q replicaCall
 	cmd := &cobra.Command{
-		Use: "repair STREAM", Short: "fetch a stream's damaged segments from another replica", Args: command.Arguments(1, 1),
+		Use: "repair STREAM", Short: "repair corruption by fetching damaged segments from another replica", Args: command.Arguments(1, 1),
 		Long: `Fetches the damaged segments of a stream's replicas from other replicas. A node takes a
 copy only if it matches the checksums of its own segment, and keeps the damaged file in
-quarantine/. The stream goes on meanwhile. Exits with 8 if something is still damaged or a
-node does not answer, and with 7 if there is no other replica.`,
+quarantine/. The stream stays available meanwhile. Exits with 8 if something is still
+damaged or a node does not answer, and with 7 if there is no other replica.`,
 		Example: command.Examples(
 			"millrace "+of+" repair orders", "all replicas",
 			"millrace "+of+" repair orders --node n2", "only the replica on n2",
@@ -41,7 +41,7 @@ node does not answer, and with 7 if there is no other replica.`,
 			return terminal.Fail(terminal.Degraded, "still damaged: %s", output.Plural(n, "place"))
 		}
 		if n := len(done.Unknown); n > 0 {
-			return terminal.Fail(terminal.Degraded, "not known to be whole: %s", output.Plural(n, "replica"))
+			return terminal.Fail(terminal.Degraded, "not known to be intact: %s", output.Plural(n, "replica"))
 		}
 		return nil
 	}

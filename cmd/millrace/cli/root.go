@@ -48,7 +48,7 @@ conflicts, 5 not allowed, 6 unreachable or too slow, 7 refused because it would
 lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		Example: command.Examples(
 			"millrace dev", "one node on this machine, data in ./millrace-data",
-			"millrace stream create orders", "make a stream",
+			"millrace stream create orders", "create a stream",
 			"seq 1000 | millrace publish orders", "a message for each line",
 			"millrace consume orders --offset first", "read it again"),
 		SilenceErrors: true,

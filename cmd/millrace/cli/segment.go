@@ -26,7 +26,7 @@ import (
 )
 
 func segmentCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("segment", "look into a stream's files, of a running node or of a stopped one",
+	return command.Group("segment", "inspect a stream's segment files, on a running or stopped node",
 		command.Examples(
 			"millrace segment list orders", "ask the running node",
 			"millrace segment verify orders", "read every byte and check it",
@@ -54,7 +54,7 @@ func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault st
 // folders returns the folders of the named stream, or of all streams if name is empty.
 func (s *source) folders(name string) ([]admin.StreamFolder, error) {
 	if missing, err := offline.Unreplayed(vfs.OS{}, s.dataDir); err == nil && len(missing) > 0 {
-		fmt.Fprintf(s.warnings, "After a power loss, the newest chunks of %s are only in the node's shared log. They look missing or damaged until the node has started again.\n",
+		fmt.Fprintf(s.warnings, "After a power loss, the newest chunks of %s are only in the node's write-ahead log. They look missing or damaged until the node has started again.\n",
 			output.Plural(len(missing), "stream"))
 	}
 	if name == "" {
@@ -218,7 +218,7 @@ func segmentVerify(t *terminal.Terminal) *cobra.Command {
 	var s source
 	var all bool
 	cmd := &cobra.Command{
-		Use: "verify STREAM | FILE | --all", Short: "read every byte of a stream's files and check it", Args: command.Arguments(0, 1),
+		Use: "verify STREAM | FILE | --all", Short: "check every byte of a stream's files for corruption", Args: command.Arguments(0, 1),
 		Long: `Reads every byte of a stream's files and changes nothing. It checks both CRCs of each
 chunk, the order of offsets, digests and epochs, and the footers. Exits with 8 if anything
 is wrong, or if a node does not answer.`,

@@ -31,8 +31,8 @@ func serverCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "server", Short: "run a node", Args: command.Arguments(0, 0),
 		Long: `Runs a node. Every flag is also a key of the TOML file and a variable: --stream-addr is
-stream.addr and MILLRACE_STREAM__ADDR. A flag wins over the environment, and that over the
-file. An unknown key stops the start.`,
+stream.addr and MILLRACE_STREAM__ADDR. A flag overrides the environment, which overrides
+the file. An unknown key stops the start.`,
 		Example: command.Examples(
 			"millrace server --config /etc/millrace/millrace.toml", "as a service does",
 			"millrace server --data-dir /var/lib/millrace --advertised-host broker.example.com", "without a file"),

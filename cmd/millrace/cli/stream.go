@@ -40,7 +40,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
 		Example: command.Examples(
-			"millrace stream create orders", "no limit",
+			"millrace stream create orders", "keep messages forever",
 			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
 	}
 	q.addFlags(cmd, t)
@@ -74,10 +74,10 @@ func streamList(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
-		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
-that is unknown because nodes are down. REPLICAS shows how many a stream has, and how many
-it wants if that differs. SIZE counts the bytes of messages, and TRACKING those of stored
-offsets and sequences.`,
+		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure that
+is unknown because nodes are down. REPLICAS shows how many a stream has, and its
+replication factor if that differs. SIZE counts the bytes of messages, and TRACKING those
+of stored offsets and sequences.`,
 		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
@@ -89,7 +89,7 @@ offsets and sequences.`,
 			output.Wide(output.Right("OF SIZE").Formerly("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF LIMIT").Formerly("OF BOUND").Named("of_bound_ratio")),
 			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
 			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
-			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
+			output.Wide(output.Right("REPLICATION FACTOR").Formerly("WANTED").Named("wanted_replicas")))
 		return printList(cmd, &q.apiCall, path, out, func(s admin.Stream) []any {
 			if s.StatsOf == "" {
 				return append(unknownStats(&s), replicasCell(&s), wantedCell(&s))
@@ -221,7 +221,7 @@ func historyText(h admin.History) string {
 	if h.NextOffset == 0 {
 		return ""
 	}
-	return fmt.Sprintf("History      %s only in the bucket   user %s   the disk begins at offset %s\n",
+	return fmt.Sprintf("Tiered       %s only in the bucket   user %s   the disk begins at offset %s\n",
 		output.Plural(h.Messages, "message"), output.Size(h.UserBytes), output.Count(h.NextOffset))
 }
 
@@ -237,7 +237,7 @@ func trackingText(s *admin.Stream, wide bool) string {
 		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + pending + "   " + output.Plural(s.Sequences, "named publisher")
 	}
 	return fmt.Sprintf(`Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
-References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
+Names        %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
 Window       %s: stored offsets may fall back this far if all nodes lose power
 Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed`,
 		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),

@@ -12,7 +12,7 @@ import (
 func streamDemote(t *terminal.Terminal) *cobra.Command {
 	var q mirrorFlags
 	cmd := &cobra.Command{
-		Use: "demote NAME...", Short: "make streams read-only, for a switch to another cluster", Args: command.Arguments(1, math.MaxInt),
+		Use: "demote NAME...", Short: "make streams read-only, for a failover to another cluster", Args: command.Arguments(1, math.MaxInt),
 		Long: `Makes streams, or the partitions of super streams, mirrors without a feed. Their publishers are
 closed and refused. Promote their mirrors on the other cluster next. A feed from there then
 continues these streams, and copies nothing twice. millrace mirror promote --force undoes it.`,

@@ -23,14 +23,15 @@ func streamRecover(t *terminal.Terminal) *cobra.Command {
 	var request admin.Recover
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "recover [STREAM...]", Short: "continue streams that have lost their majority", Args: cobra.ArbitraryArgs,
-		Long: `Continues streams that have no majority of good replicas, each from the best copy that answers.
+		Use: "recover [STREAM...]", Short: "recover streams that have lost quorum", Args: cobra.ArbitraryArgs,
+		Long: `Recovers streams that have lost quorum, each from the best copy that answers.
 It leaves all other streams alone. A super stream stands for its partitions.
 
 Use it only if the missing replicas are lost for good, and make sure that their nodes are
 stopped. You lose the messages and stored offsets that only they have, and the damaged end of
 the copy. New messages follow an offset gap, so that no consumer skips one. The command says
-where each stream goes on and which consumers of other streams may be ahead, and asks.
+where each stream continues and which consumers of other streams may be ahead, and asks for
+confirmation.
 
 The stream then has one replica until the cluster has copied it. A node that returns later
 moves its old replica to the folder quarantine in its data directory.`,
@@ -42,7 +43,7 @@ moves its old replica to the folder quarantine in its data directory.`,
 	q.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, time.Minute)
 	cmd.Flags().BoolVar(&request.All, "all", false, "every stream that needs it, in all virtual hosts unless --vhost is given")
-	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only say what may be lost")
+	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show what may be lost")
 	command.AddNoGap(cmd, &request.NoHole)
 	cmd.Flags().BoolVar(&request.NoHole, "no-hole", false, "the same as --no-gap")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
@@ -133,7 +134,7 @@ func continuing(r streamRecovery) (count int) {
 
 func showRecovered(w io.Writer, r streamRecovery) error {
 	if len(r.Streams) == 0 {
-		_, err := fmt.Fprintln(w, "nothing to do: no stream lacks a majority")
+		_, err := fmt.Fprintln(w, "nothing to do: no stream has lost quorum")
 		return err
 	}
 	for i := range r.Streams {

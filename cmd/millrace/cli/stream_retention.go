@@ -27,42 +27,42 @@ func streamRetention(t *terminal.Terminal) *cobra.Command {
 	var set []string
 	var run, dry, yes bool
 	cmd := &cobra.Command{
-		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
-		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
-first. A new unit begins whenever a segment is full, and after a quarter of each limit.
-In a super stream, the limits apply to each partition.
+		Use: "retention NAME", Short: "show, change, preview or apply a stream's retention", Args: command.Arguments(1, 1),
+		Long: `Shows which messages retention deletes next. It deletes whole units (groups of segments),
+oldest first. A new unit begins whenever a segment is full, and after a quarter of max-bytes
+or max-age. In a super stream, retention applies to each partition.
 
-max-bytes never takes the newest unit with messages, so the stream may be larger than that.
+max-bytes never deletes the newest unit with messages, so the stream may be larger than that.
 A unit of more than half the limit stays until the newer ones alone reach the limit.
-max-age takes every unit whose last message is too old, including the newest: a stream that
+max-age deletes every unit whose last message is too old, including the newest: a stream that
 nobody writes to becomes empty. A message may stay a quarter of max-age longer, until its
 whole unit is too old.
 
-A limit that you set here beats a policy, and an operator policy caps it. The value "default"
-gives the limit back to the policy, or else to the declared argument.
+Retention that you set here overrides a policy, and an operator policy caps it. The value
+"default" reverts to the policy, or else to the declared argument.
 
-If new limits delete messages, the command asks first on a terminal. Without a terminal it
-goes on, and prints what they delete.
+If the new retention deletes messages, the command asks first on a terminal. Without a
+terminal it proceeds, and prints what is deleted.
 
-Nodes apply the limits when a segment ends, when you change them, every 10 s, and when the
+Nodes apply retention when a segment ends, when you change it, every 10 s, and when the
 disk gets low.
 
-No single node's clock decides how old messages are. The time is what most nodes' clocks
-say, and nodes measure ages by clocks that nobody can set. So no message goes early because
-a clock is wrong or was changed. Only after all nodes were down do the clocks count as they
-are. If just two nodes run then and their clocks disagree, nothing goes by age.`,
+No single node's clock decides how old messages are. The time is what most nodes' clocks say,
+and nodes measure ages by monotonic clocks. So no message is deleted early because a clock is
+wrong or was changed. Only after all nodes were down are the wall clocks trusted as they are.
+If just two nodes run then and their clocks disagree, nothing is deleted by age.`,
 		Example: command.Examples(
-			"millrace stream retention orders", "limits, units, and what goes next",
-			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
+			"millrace stream retention orders", "the settings, and what is deleted next",
+			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change retention, effective at once",
 			"millrace stream retention orders --set max-age=none", "remove a limit",
 			"millrace stream retention orders --set max-age=default", "follow the policy again",
 			"millrace stream retention orders --set max-bytes=1GB --dry-run", "show what would be deleted",
-			"millrace stream retention orders --run", "apply the limits now"),
+			"millrace stream retention orders --run", "apply retention now"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it, default takes the setting back (repeatable)")
-	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
+	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none removes the limit, default reverts to the policy or the declared value (repeatable)")
+	cmd.Flags().BoolVar(&run, "run", false, "apply retention now")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new retention")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		limits, err := parseLimits(set)
@@ -72,7 +72,7 @@ are. If just two nodes run then and their clocks disagree, nothing goes by age.`
 		case run && dry:
 			return terminal.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   shows what a run would delete")
 		case run && len(set) > 0:
-			return terminal.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
+			return terminal.Usage("--set needs no --run").Because("retention applies as soon as it is set").Suggest("--set … --dry-run   to see first what would be deleted")
 		}
 		c := retentionCall{vhostCall: &q, limits: limits, mode: retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry}}
 		c.asks = c.mode.set && !yes && t.InTTY
@@ -124,13 +124,13 @@ func (c *retentionCall) confirm(ctx context.Context, name string, streams ...adm
 		effect := outcome(&r, retentionMode{dry: true})
 		switch {
 		case err != nil && terminal.Explain(err).Code == terminal.Unreachable: // the change itself needs no leader
-			effect = "its leader can't tell what they delete"
+			effect = "its leader can't tell what would be deleted"
 		case err != nil:
 			return err
 		case r.Goes.Messages == 0 && reservation(&r) == "":
 			continue
 		}
-		warnings = append(warnings, terminal.Sprintf("New limits for %s: ", s.Name)+effect+".")
+		warnings = append(warnings, terminal.Sprintf("New retention for %s: ", s.Name)+effect+".")
 	}
 	if len(warnings) == 0 {
 		return nil
@@ -154,7 +154,7 @@ func parseLimits(set []string) (map[string]string, error) {
 		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size" || name == "initial-offset":
 			return nil, terminal.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		default:
-			return nil, terminal.Usage("%q is not a limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, terminal.Usage("%q is not a retention setting", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		}
 		if _, twice := limits[key]; twice {
 			return nil, terminal.Usage("%s is set twice", name)
@@ -212,7 +212,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 	default:
 		return units.Print(w, format)
 	}
-	if _, err := terminal.Fprintf(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
+	if _, err := terminal.Fprintf(w, "Retention   %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
 		return err
 	}
 	if text := sourcesText(r.Sources); text != "" {
@@ -223,7 +223,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 		return err
 	}
 	if !mode.run && !mode.dry {
-		terminal.Fprintf(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
+		terminal.Fprintf(w, "Next check  %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
 	if !r.Leads {
 		terminal.Fprintf(w, "Leader      another node; this replica deletes what the leader deletes\n")
@@ -289,13 +289,13 @@ func fate(u *admin.Unit, mode retentionMode) string {
 	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
 	switch {
 	case u.HeldBy != "" && u.Goes:
-		return "goes soon: " + why + "; " + u.HeldBy
+		return "will be deleted soon: " + why + "; " + u.HeldBy
 	case u.Goes && mode.run:
-		return "gone: " + why
+		return "deleted: " + why
 	case u.Goes && mode.dry:
-		return "would go: " + why
+		return "would delete: " + why
 	case u.Goes:
-		return "goes: " + why
+		return "to be deleted: " + why
 	case u.HeldBy != "":
 		return why + ", held: " + u.HeldBy
 	case u.Verdict == "newest":
@@ -312,14 +312,14 @@ func goingText(g admin.Going) string {
 
 // outcome sums up what the limits delete.
 func outcome(r *admin.Retention, mode retentionMode) string {
-	text := "goes: " + goingText(r.Goes)
+	text := "to be deleted: " + goingText(r.Goes)
 	switch {
 	case mode.run:
 		return runOutcome(r)
 	case r.Goes.Units == 0:
 		text = "nothing to delete now"
 	case mode.dry:
-		text = "would go: " + goingText(r.Goes)
+		text = "would delete: " + goingText(r.Goes)
 	}
 	if more := reservation(r); more != "" {
 		text += "; " + more
@@ -333,11 +333,11 @@ func reservation(r *admin.Retention) string {
 	beyond := func(u admin.Unit) bool { return !u.Goes && u.Verdict != "stays" }
 	switch {
 	case !r.Leads:
-		return "more may go, because this replica does not lead"
+		return "more may be deleted, because this replica does not lead"
 	case r.GoesLater == nil && slices.ContainsFunc(r.Units, beyond):
-		return "more may go, because the leader's older release does not count the newest messages"
+		return "more may be deleted, because the leader's older release does not count the newest messages"
 	case r.GoesLater != nil && r.GoesLater.Messages > 0:
-		return "goes later: " + goingText(*r.GoesLater)
+		return "will be deleted later: " + goingText(*r.GoesLater)
 	}
 	return ""
 }
@@ -348,7 +348,7 @@ func runOutcome(r *admin.Retention) string {
 	case r.Goes.Units == 0:
 		return "nothing was deleted; the first offset is " + first
 	case slices.ContainsFunc(r.Units, func(u admin.Unit) bool { return u.Goes && u.HeldBy != "" }):
-		return fmt.Sprintf("gone, or going soon: %s; the first offset is %s", goingText(r.Goes), first)
+		return fmt.Sprintf("deleted now or soon: %s; the first offset is %s", goingText(r.Goes), first)
 	}
-	return fmt.Sprintf("gone: %s; the first offset is %s", goingText(r.Goes), first)
+	return fmt.Sprintf("deleted: %s; the first offset is %s", goingText(r.Goes), first)
 }

@@ -22,11 +22,11 @@ func TestStreamRetention_asksBeforeItDeletes(t *testing.T) {
 		set           bool
 	}{
 		{"nothing goes", 200, `{"leads": true, "goes_later": {}}`, "", "", true},
-		{"declined", 200, loses, "no\n", "would go: 1,000 messages", false},
-		{"confirmed", 200, loses, "orders\n", "would go: 1,000 messages", true},
-		{"messages go later", 200, `{"leads": true, "goes_later": {"units": 1, "messages": 7}}`, "", "goes later: 7 messages", false},
-		{"a leader of release 0.3", 200, `{"leads": true, "units": [{"verdict": "newest"}]}`, "", "more may go", false},
-		{"a deposed leader", 200, `{"goes_later": {}}`, "", "more may go", false},
+		{"declined", 200, loses, "no\n", "would delete: 1,000 messages", false},
+		{"confirmed", 200, loses, "orders\n", "would delete: 1,000 messages", true},
+		{"messages go later", 200, `{"leads": true, "goes_later": {"units": 1, "messages": 7}}`, "", "will be deleted later: 7 messages", false},
+		{"a leader of release 0.3", 200, `{"leads": true, "units": [{"verdict": "newest"}]}`, "", "more may be deleted", false},
+		{"a deposed leader", 200, `{"goes_later": {}}`, "", "more may be deleted", false},
 		{"no leader", 503, `{"code": "not_led", "error": "no leader"}`, "orders\n", "can't tell", true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

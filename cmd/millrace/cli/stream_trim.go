@@ -19,11 +19,12 @@ func streamTrim(t *terminal.Terminal) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use: "trim NAME --before OFFSET|@TIME | --all", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),
-		Long: `Deletes messages before an offset or a time, on all replicas. The message at that place and
-all later ones stay. Messages go in whole units, as in retention, and the newest unit stays.
-So some older messages may remain: millrace stream retention NAME lists the units.
---all ends the newest unit, and so deletes every message. It needs a leader of release 0.4.
-A super stream is trimmed in all partitions, by a time or by --all.
+		Long: `Deletes messages before an offset or a time, on all replicas. The message at that position
+and all later ones stay. Messages are deleted in whole units (groups of segments), as in
+retention, and the newest unit stays. So some older messages may remain: millrace stream
+retention NAME lists the units. --all ends the newest unit, and so deletes every message. It
+needs a leader of release 0.4. A super stream is trimmed in all partitions, by a time or by
+--all.
 
 Offsets do not change. Stored offsets stay, but those of deleted messages expire
 after tracking.grace. A replica that is down follows when it returns.`,
@@ -69,7 +70,7 @@ after tracking.grace. A replica that is down follows when it returns.`,
 	return cmd
 }
 
-const arrivalsGoToo = " Messages that arrive before you answer go too."
+const arrivalsGoToo = " Messages that arrive before you answer are deleted too."
 
 func parseBefore(text string, all bool) (admin.TrimRequest, error) {
 	if all && text != "" {

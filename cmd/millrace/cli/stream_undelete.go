@@ -47,7 +47,7 @@ func (k deletedKind) addOptions(cmd *cobra.Command, t *terminal.Terminal) *delet
 
 func (o *deletedOptions) addChangeFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.request.ID, "id", "", "which one, if the name was deleted more than once; see millrace stream deleted")
-	cmd.Flags().BoolVar(&o.request.DryRun, "dry-run", false, "say what would happen, and change nothing")
+	cmd.Flags().BoolVar(&o.request.DryRun, "dry-run", false, "show what would happen, and change nothing")
 }
 
 func (o *deletedOptions) send(cmd *cobra.Command, action string, q admin.DeletedRequest) (streams []admin.DeletedStream, err error) {
@@ -106,7 +106,7 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	}
 	o := k.addOptions(cmd, t)
 	o.addChangeFlags(cmd)
-	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it lower limits than it had, and let its max-age delete all its messages")
+	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it shorter retention than it had, and let its max-age delete all its messages")
 	cmd.Flags().BoolVar(&o.request.LiftMaxAge, "lift-max-age", false, "bring it back without its max-age, so that messages stay that are too old by now")
 	line := "millrace " + k.group + " undelete orders"
 	examples := []string{line, "", line + " --dry-run", "check that it can come back"}
@@ -191,7 +191,7 @@ func (o *deletedOptions) suggestTrim(ctx context.Context, name string, err error
 		return err
 	}
 	return terminal.Fail(terminal.NotFound, "%q is not deleted, and purge only removes deleted streams", name).
-		Suggest("millrace stream trim " + command.InVHost(name, q.vhost) + " --all    delete all its messages")
+		Suggest("millrace stream trim " + command.InVHost(name, q.vhost) + " --all    to empty it")
 }
 
 func (k deletedKind) contents(streams []admin.DeletedStream) string {
@@ -222,7 +222,7 @@ func (k deletedKind) Outlook(ctx context.Context, node *remote.API) (string, err
 func noteBucket(ctx context.Context, node *remote.API) {
 	var list admin.DeletedList
 	if node.Call(ctx, "GET", admin.DeletedPath+"?name=", nil, &list) == nil && list.BucketKeepMS > 0 {
-		fmt.Fprintf(node.Terminal.Err, "note: the bucket keeps saved messages for at least %s after their deletion (bucket.keep_deleted)\n", keptPeriod(list.BucketKeepMS))
+		fmt.Fprintf(node.Terminal.Err, "note: the bucket keeps uploaded messages for at least %s after their deletion (bucket.keep_deleted)\n", keptPeriod(list.BucketKeepMS))
 	}
 }
 

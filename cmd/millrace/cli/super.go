@@ -43,7 +43,7 @@ func (q *vhostCall) superPath(name string) string {
 func superCreate(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a super stream with all its partitions", Args: command.Arguments(1, 1),
-		Long: "Creates all partitions, or none if one of their names is taken. Limits such as --max-bytes\napply to each partition.",
+		Long: "Creates all partitions, or none if one of their names is taken. Retention flags such as --max-bytes\napply to each partition.",
 		Example: command.Examples(
 			"millrace super create orders --partitions 3 --max-age 7d", "orders-0, orders-1 and orders-2",
 			"millrace super create orders --binding-keys eu,us", "orders-eu and orders-us"),

@@ -27,7 +27,7 @@ func (c *retentionCall) onSuper(ctx context.Context, super *admin.SuperStream) e
 		return err
 	}
 	results := make([]partitionRetention, len(partitions))
-	table := output.NewListing(output.Left("PARTITION"), output.Left("LIMITS"), output.Left("OUTCOME"), output.Wide(output.Left("SOURCES")))
+	table := output.NewListing(output.Left("PARTITION"), output.Left("RETENTION").Formerly("LIMITS"), output.Left("OUTCOME"), output.Wide(output.Left("SOURCES")))
 	for i, p := range partitions {
 		r, err := c.send(ctx, p.Name, c.mode)
 		if changes := c.mode.set || c.mode.run; err != nil && changes && i > 0 {

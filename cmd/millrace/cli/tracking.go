@@ -24,7 +24,7 @@ import (
 )
 
 func trackingCommand(t *terminal.Terminal) *cobra.Command {
-	g := command.Group("tracking", "see and change what streams remember of consumers and publishers",
+	g := command.Group("tracking", "manage stored consumer offsets and publisher sequences",
 		command.Examples(
 			"millrace tracking list orders", "how far each consumer is",
 			"millrace tracking set orders billing first", "have it read everything again",
@@ -59,7 +59,7 @@ func trackingList(t *terminal.Terminal) *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use: "list STREAM", Short: "list consumers and publishers", Args: command.Arguments(1, 1),
-		Long: `Lists what a stream remembers of consumers and publishers.
+		Long: `Lists a stream's stored consumer offsets and publisher sequences.
 
 LAG is how many messages a consumer can still read, and BEHIND is how old the first of them is.
 EXPIRED is how many were deleted before it had read them.
@@ -100,7 +100,7 @@ func (q *apiCall) printReferences(list []admin.Reference) error {
 }
 
 func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
-	out := output.NewListing(output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
+	out := output.NewListing(output.Left("NAME").Formerly("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
 		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")), expiredColumn)
 	if withStream {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
@@ -176,7 +176,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "get STREAM REFERENCE", Short: "show one consumer or publisher", Args: command.Arguments(2, 2),
+		Use: "get STREAM CONSUMER", Short: "show a consumer's stored offset, or with --kind writer a publisher's sequence", Args: command.Arguments(2, 2),
 		Example: command.Examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
 	}
 	q.addFlags(cmd, t)
@@ -206,17 +206,17 @@ func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a consumer", Args: command.Arguments(3, 3),
-		Long: `Stores an offset under a reference, and answers once a majority has it on disk.
+		Use: "set STREAM CONSUMER OFFSET|first|last|next|@TIME", Short: "reset a consumer's stored offset", Args: command.Arguments(3, 3),
+		Long: `Stores an offset under a consumer name, and answers once a quorum has it on disk.
 
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
 offset before it is stored. There is none before offset 0, so the command then stores a mark
 for the start. A stream client finds no offset there, and must start at first, unless it
-subscribes under its name at next. If the reference has an offset already, you must
+subscribes under its name at next. If the consumer has an offset already, you must
 type its name, or give --yes.`,
 		Example: command.Examples(
-			"millrace tracking set orders billing 12000", "goes on at 12001",
+			"millrace tracking set orders billing 12000", "resumes at 12001",
 			"millrace tracking set orders billing first", "reads everything again",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z --yes", "in scripts"),
 	}
@@ -264,7 +264,7 @@ func (c *confirmedCall) noteEnds(ctx context.Context, stream, path string, to ad
 	to.DryRun = true
 	err := c.Call(ctx, "PUT", path, to, &m)
 	if err == nil && m.Value == 0 && !m.Removed && to.At != "next" { // an older node does not remove it
-		fmt.Fprintln(c.Terminal.Err, "note: the consumer goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the consumer at first")
+		fmt.Fprintln(c.Terminal.Err, "note: the consumer resumes at offset 1; to read offset 0 too, use millrace tracking delete and start the consumer at first")
 	}
 	return err
 }
@@ -362,7 +362,7 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "copy STREAM FROM TO", Short: "have one consumer begin where another is", Args: command.Arguments(3, 3),
+		Use: "copy STREAM FROM TO", Short: "copy one consumer's stored offset to another", Args: command.Arguments(3, 3),
 		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
 	}
 	c.addFlags(cmd, t)
@@ -391,8 +391,8 @@ func trackingDelete(t *terminal.Terminal) *cobra.Command {
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "delete STREAM REFERENCE", Short: "forget a consumer, or a publisher that is not connected", Args: command.Arguments(2, 2),
-		Long: `Deletes the offset stored under a reference. Its consumer then chooses where to
+		Use: "delete STREAM CONSUMER", Short: "delete a consumer's stored offset, or a disconnected publisher's sequence", Args: command.Arguments(2, 2),
+		Long: `Deletes the offset stored under a consumer name. Its consumer then chooses where to
 start. With --kind writer it deletes a publisher's last publishing id, so the
 stream no longer recognises messages that the publisher resends. The publisher
 must not be connected.`,
@@ -453,7 +453,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var olderThan string
 	cmd := &cobra.Command{
-		Use: "expire STREAM --older-than PERIOD", Short: "forget consumers that have not been seen for long", Args: command.Arguments(1, 1),
+		Use: "expire STREAM --older-than PERIOD", Short: "delete the stored offsets of inactive consumers", Args: command.Arguments(1, 1),
 		Example: command.Examples(
 			"millrace tracking expire orders --older-than 30d --dry-run", "see who they are",
 			"millrace tracking expire orders --older-than 30d", "asks for the stream's name first"),
@@ -489,7 +489,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		if c.format == "table" || c.format == "wide" {
-			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "reference"))
+			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "consumer"))
 		}
 		return c.printReferences(list)
 	}
@@ -512,7 +512,7 @@ func copyBody(from, to string, dry bool) admin.CopyOffset {
 type inBase64 bool
 
 func (b *inBase64) addFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json shows references that are not UTF-8")
+	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the name is given in base64, as -o json shows names that are not UTF-8")
 }
 
 // decode decodes the references in place if the flag is set.

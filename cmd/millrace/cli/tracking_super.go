@@ -34,7 +34,7 @@ func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStrea
 		}
 	}
 	if len(name) > 0 && len(list) == 0 {
-		return nil, terminal.Fail(terminal.NotFound, "nothing is stored under the reference %q in any partition of %q", name[0], super.Name)
+		return nil, terminal.Fail(terminal.NotFound, "nothing is stored under the name %q in any partition of %q", name[0], super.Name)
 	}
 	return list, nil
 }
@@ -219,7 +219,7 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 		}
 	}
 	if c.format == "table" || c.format == "wide" {
-		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "reference"))
+		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "consumer"))
 	}
 	return c.printReferenceRows(list, true)
 }

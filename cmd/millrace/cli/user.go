@@ -18,7 +18,7 @@ import (
 )
 
 func userCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("user", "add, list and delete users, and say how they log in",
+	return command.Group("user", "manage users, their passwords and their tags",
 		command.Examples(
 			"millrace user add billing", "asks for the password",
 			"millrace user add ops --tags monitoring < ops.txt", "in scripts",
@@ -42,8 +42,8 @@ func (n *newSecret) addFlags(cmd *cobra.Command) {
 	n.addFileFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&n.hashFile, "hash-file", "", "file that holds RabbitMQ's hash of the password, in base64")
-	f.StringVar(&n.algorithm, "hash-algorithm", "rabbit_password_hashing_sha256", "how that was made: this, rabbit_password_hashing_sha512 or rabbit_password_hashing_pbkdf2_sha256")
-	f.BoolVar(&n.none, "no-password", false, "let the user in by a certificate alone")
+	f.StringVar(&n.algorithm, "hash-algorithm", "rabbit_password_hashing_sha256", "the hash's algorithm: the default, rabbit_password_hashing_sha512 or rabbit_password_hashing_pbkdf2_sha256")
+	f.BoolVar(&n.none, "no-password", false, "allow login only with a client certificate")
 }
 
 func (n *newSecret) read(t *terminal.Terminal) (admin.Secret, error) {
@@ -106,9 +106,9 @@ func userAdd(t *terminal.Terminal) *cobra.Command {
 	var secret newSecret
 	var tags []string
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "make a user", Args: command.Arguments(1, 1),
-		Long: `Makes a user. It can log in, but do nothing until you give it a permission. Tags say what
-it may do on the HTTP API.
+		Use: "add NAME", Short: "create a user", Args: command.Arguments(1, 1),
+		Long: `Creates a user. It can log in, but do nothing until you give it a permission. Tags say
+what it may do on the HTTP API.
 
 ` + tagMeanings,
 		Example: command.Examples("millrace user add billing", "", "millrace user add ops --tags monitoring --new-password-file ops.txt", "in scripts",
@@ -154,7 +154,7 @@ func userPasswd(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	var secret newSecret
 	cmd := &cobra.Command{
-		Use: "passwd NAME", Short: "give a user another password", Args: command.Arguments(1, 1),
+		Use: "passwd NAME", Short: "change a user's password", Args: command.Arguments(1, 1),
 		Long: `Gives a user another password. Nobody can log in with the old one any more, but open
 connections stay. If no administrator can log in, use millrace user reset.`,
 		Example: command.Examples("millrace user passwd billing", "asks for it"),
@@ -178,7 +178,7 @@ connections stay. If no administrator can log in, use millrace user reset.`,
 func userTags(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "tags NAME [TAG…]", Short: "say what a user may do on the HTTP API", Args: command.Arguments(1, 100),
+		Use: "tags NAME [TAG…]", Short: "set a user's tags, which control access to the HTTP API", Args: command.Arguments(1, 100),
 		Long:    "Gives a user these tags and no others. The last administrator stays one.\n\n" + tagMeanings,
 		Example: command.Examples("millrace user tags ops monitoring", "may see everything", "millrace user tags ops", "may not use the HTTP API"),
 	}
@@ -222,9 +222,9 @@ func userLimitCommand(t *terminal.Terminal) *cobra.Command {
 	return limitCommand(t, &limitable{
 		what: "user", collection: "users", example: "billing", names: catalog.UserLimits,
 		meaning: map[string]string{
-			catalog.MaxConnections: "connections that it may have, to all nodes",
-			catalog.MaxChannels:    "publishers, subscriptions and AMQP channels that it may have, taken together",
+			catalog.MaxConnections: "maximum number of its connections, across all nodes",
+			catalog.MaxChannels:    "maximum number of its publishers, subscriptions and AMQP channels together",
 		},
-		about: "Bounds the connections of a user, and its publishers, subscriptions and AMQP channels.",
+		about: "Sets quotas on the connections of a user, and its publishers, subscriptions and AMQP channels.",
 	})
 }

@@ -21,7 +21,7 @@ func userImport(t *terminal.Terminal) *cobra.Command {
 Existing users and virtual hosts stay as they are, and permissions are set, so you can
 repeat an import. The exit code is 1 if one of them is skipped.
 
-millrace import definitions also imports streams, limits and policies.`,
+millrace import definitions also imports streams, quotas and policies.`,
 		Example: command.Examples("rabbitmqctl export_definitions definitions.json", "on a RabbitMQ node",
 			"millrace user import definitions.json", ""),
 	}

@@ -26,7 +26,7 @@ type versionInfo struct {
 func versionCommand(t *terminal.Terminal) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use: "version", Short: "say which version this is", Args: command.Arguments(0, 0),
+		Use: "version", Short: "print the version", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace version", "", "millrace version -o json", "for scripts"),
 		RunE: func(*cobra.Command, []string) error {
 			return printVersion(t, format)

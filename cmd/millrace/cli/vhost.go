@@ -18,7 +18,7 @@ import (
 )
 
 func vhostCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("vhost", "add, list and delete virtual hosts: name spaces for streams",
+	return command.Group("vhost", "add, list and delete virtual hosts: namespaces for streams",
 		command.Examples("millrace vhost add test", "", "millrace vhost list", "", "millrace vhost delete test", "asks for the name first"),
 		vhostAdd(t), vhostList(t), vhostDelete(t), vhostProtect(t, true), vhostProtect(t, false), vhostLimitCommand(t))
 }
@@ -26,8 +26,8 @@ func vhostCommand(t *terminal.Terminal) *cobra.Command {
 func vhostAdd(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "make a virtual host", Args: command.Arguments(1, 1),
-		Long:    "Makes a virtual host. You may do everything in it; other users need a permission.",
+		Use: "add NAME", Short: "create a virtual host", Args: command.Arguments(1, 1),
+		Long:    "Creates a virtual host. You may do everything in it; other users need a permission.",
 		Example: command.Examples("millrace vhost add test", "", "millrace permission set billing test --read '.*'", "let a user in"),
 	}
 	l.addFlags(cmd, t)
@@ -109,7 +109,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 				noteBucket(cmd.Context(), &l.API)
 				l.AwaitErasure(cmd)
 			} else if list[at].Streams > catalog.DeletedMax {
-				l.note("the cluster keeps at most %d deleted streams, so the others go for good", catalog.DeletedMax)
+				l.note("the cluster keeps at most %d deleted streams, so the others are purged", catalog.DeletedMax)
 			}
 			if deletion.DryRun {
 				return l.done(map[string]string{"would_delete": name}, "would delete virtual host %s with %s\n", name, streams)
@@ -130,9 +130,9 @@ func vhostLimitCommand(t *terminal.Terminal) *cobra.Command {
 	return limitCommand(t, &limitable{
 		what: "virtual host", collection: "vhosts", example: "shop", names: catalog.VHostLimits,
 		meaning: map[string]string{
-			catalog.MaxConnections: "clients that may be connected to it, on all nodes",
-			catalog.MaxQueues:      "streams that it may have, with the partitions of super streams",
+			catalog.MaxConnections: "maximum number of connections to it, across all nodes",
+			catalog.MaxQueues:      "maximum number of its streams, including partitions of super streams",
 		},
-		about: "Bounds the connections and streams of a virtual host.",
+		about: "Sets quotas on the connections and streams of a virtual host.",
 	})
 }

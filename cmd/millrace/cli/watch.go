@@ -27,7 +27,7 @@ func addWatch(t *terminal.Terminal, cmd *cobra.Command) {
 	if !slices.Contains(watchable, cmd.Name()) || cmd.Flags().Lookup("addr") == nil {
 		return
 	}
-	every := cmd.Flags().DurationP("watch", "w", 0, "show it again and again, until Ctrl-C; --watch=10s sets the pause")
+	every := cmd.Flags().DurationP("watch", "w", 0, "refresh the output until Ctrl-C; --watch=10s sets the interval")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 	once := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -243,7 +243,7 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	o.run("stream create lone --replicas 1 --leader-locator client-local")
 	o.run("stream create orders")
 	o.run("stream delete lone --yes")
-	o.expect(terminal.BadUsage, "1 deleted stream may go for good (lone)", "cluster remove", o.Name)
+	o.expect(terminal.BadUsage, "1 deleted stream may be purged (lone)", "cluster remove", o.Name)
 	folder := t.TempDir()
 	o.run("backup", folder)
 	down := c.Others(o.Node)[0]

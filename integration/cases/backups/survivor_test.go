@@ -54,7 +54,7 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 
 	o.Kill()
 	o.Node = others[0]
-	same(t, "digests of the last node", o.incomplete("the metadata has no majority", "backup --timeout 3s", folder).digests(), whole)
+	same(t, "digests of the last node", o.incomplete("the metadata has no quorum", "backup --timeout 3s", folder).digests(), whole)
 
 	fresh := operator{t, harness.Start(t)}
 	fresh.expect(terminal.Unsafe, `has "one" in "/", which the newest could not save`, "restore", folder)

@@ -90,8 +90,8 @@ func TestRestore_afterAHalt(t *testing.T) {
 	cat(t, config, "orders").Want(1, "notes.txt", last.Key(), "has 50 bytes")
 	s.restore(config, own, dry).Want(1, "notes.txt", last.Key(), "has 50 bytes")
 	harness.Must(t, folder.Delete(t.Context(), last.Key()))
-	cat(t, config, "orders").Want(8, "its last cut has vanished", "before offset 10")
-	s.restore(config, own, dry).Want(8, "its last cut has vanished", "except as the notes say")
+	cat(t, config, "orders").Want(8, "its last restore point has vanished", "before offset 10")
+	s.restore(config, own, dry).Want(8, "its last restore point has vanished", "except as the notes say")
 }
 
 // The only replica of a stream loses its folder. The stream continues after the bucket's parts, with its stored offsets.
@@ -128,7 +128,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	// Only the last restore point has the messages after the parts.
 	remedy := rig.AwaitProblem(t, s.Node, "bucket_halted")
 	s.awaitManifestHalt()
-	wantLines(t, cat(t, config, "orders").Want(8, "its saving was halted"), s.Next["orders"])
+	wantLines(t, cat(t, config, "orders").Want(8, "its uploads were halted"), s.Next["orders"])
 	resumed := s.Node.Run(t, "bucket", "resume", "--yes")
 	resumed.Want(0, "gives up the saved "+layout.Range{First: chunk.Offset(parted), Next: chunk.Offset(s.Next["orders"])}.String())
 	remedy.Ends()

@@ -258,7 +258,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	s.awaitSaved("purged")
 	s.awaitManifest(3, `"wrong"`)
 
-	s.restore(config, "", "--only quiet --as quiet-old"+until).Want(7, "would get lower limits")
+	s.restore(config, "", "--only quiet --as quiet-old"+until).Want(7, "would get shorter retention")
 	s.run(0, "policy delete wrong")
 	s.restore(config, "", "--only quiet --as quiet-old"+until).Want(0, incarnations["quiet"].String())
 	s.want("quiet-old", 0, 300, 11)
@@ -402,7 +402,7 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 	addr := target.proxy("room", func(w http.ResponseWriter) {
 		_ = json.NewEncoder(w).Encode(spaces)
 	})
-	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not save it to its own bucket")
+	target.restore(config, "", "--timeout 10s --addr "+addr).Want(6, "does not upload it to its own bucket")
 	if sent := target.Describe("orders").NextOffset * messageBytes; sent < 32<<20 || sent > 36<<20 {
 		t.Errorf("the restore has sent %d bytes that are not saved", sent)
 	}

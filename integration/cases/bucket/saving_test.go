@@ -226,7 +226,7 @@ func copiesChangeNothing(t *testing.T, store testStore) {
 	if after := s.keys(""); !slices.Equal(after, before) {
 		t.Errorf("the objects have changed from\n%q\nto\n%q", before, after)
 	}
-	remedy.Run("bucket resume --yes", "saving goes on")
+	remedy.Run("bucket resume --yes", "uploads are resumed")
 	remedy.Ends()
 	s.wantSaved("orders", orders)
 }
@@ -244,7 +244,7 @@ func TestSaving_onAndOff(t *testing.T) {
 	s := startSaver(t, server.Config, "--bucket-url", "")
 	s.Create("orders", "max-length-bytes", "200000")
 	s.Units("orders", 6)
-	s.run(3, "bucket status", "saves to no bucket")
+	s.run(3, "bucket status", "has no bucket")
 	s.run(8, "bucket check", "no bucket.url")
 	if n := requests.Load(); n > 0 {
 		t.Errorf("a node without bucket.url has made %d requests", n)

@@ -151,7 +151,7 @@ func TestTakeOver_bucketsOfAllReleases(t *testing.T) {
 		runTar(t, folders, "-xzf", releasedArchive(release), "--no-same-owner")
 		s := startSaver(t, store, smallDisk...)
 		s.run(0, "policy set short ^orders --max-age 10m")
-		s.restore(store, "", takeOver).Want(7, "lower limits")
+		s.restore(store, "", takeOver).Want(7, "shorter retention")
 		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, "took over 1 stream")
 		s.run(0, "tracking list orders", "billing")
 		s.storeOffset("orders", releasedOffset) // the recorded one may be newer than the last claim, and is then rewound

@@ -92,7 +92,7 @@ func growAndShrink(t *testing.T, founders, nodes, streams int, racks ...string) 
 	awaitEven(t, n1, founders, 3*streams)
 	for _, n := range added {
 		rig.AwaitProblem(t, n, "node_removed")
-		if out := n.Run(t, "status"); strings.Contains(out.Out+out.Err, "majority") {
+		if out := n.Run(t, "status"); strings.Contains(out.Out+out.Err, "quorum") {
 			t.Errorf("%s misses a majority: %s%s", n.Name, out.Out, out.Err)
 		}
 		if log := n.Log()[logged[n]:]; strings.Contains(log, "a node does not answer") {

@@ -189,7 +189,7 @@ func TestDamage_sharedLogRestores(t *testing.T) {
 	program, err := harness.Binary()
 	harness.Must(t, err)
 	said, _ := exec.Command(program, "segment", "verify", "--all", "--data-dir", n.DataDir).CombinedOutput()
-	if !strings.Contains(string(said), "the newest chunks of 2 streams are only in the node's shared log") {
+	if !strings.Contains(string(said), "the newest chunks of 2 streams are only in the node's write-ahead log") {
 		t.Errorf("segment verify does not name the shared log:\n%s", said)
 	}
 	n.Restart()
@@ -206,7 +206,7 @@ func TestDamage_sharedLogMissing(t *testing.T) {
 	n.Kill()
 	harness.Must(t, os.Remove(filepath.Join(n.DataDir, "journal/WAL.0")))
 	n.Restart()
-	if log := n.LogSinceStart(); !strings.Contains(log, "a file of the shared log is missing") {
+	if log := n.LogSinceStart(); !strings.Contains(log, "a file of the write-ahead log is missing") {
 		t.Errorf("the log does not name the loss:\n%s", log)
 	}
 	r.publish(1, 100)

@@ -107,7 +107,7 @@ func TestLowDisk_alarm(t *testing.T) {
 	wantMetric(d.NumberedNode, "millrace_disk_alarm", 0)
 	wantMetric(d.NumberedNode, "millrace_blocked_connections", 0)
 	log := d.Node.Log()
-	for _, line := range []string{"disk alarm: publishers are stopped", "disk alarm is over: publishers go on", "disk.free_min"} {
+	for _, line := range []string{"disk alarm: publishers are stopped", "disk alarm is over: publishers resume", "disk.free_min"} {
 		if strings.Count(log, line) == 0 {
 			t.Errorf("the log does not say %q", line)
 		}

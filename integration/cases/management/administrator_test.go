@@ -57,7 +57,7 @@ func TestLogins_guestThroughAPlainProxy(t *testing.T) {
 
 func TestLogins_adviceOnGuest(t *testing.T) {
 	t.Parallel()
-	const advice = "guest still has its first password"
+	const advice = "guest still has its default password"
 	m := manager{t, harness.StartCluster(t, 1).Nodes[0], "guest"}
 	rig.Eventually(t, "the log gives the advice", func() bool { return strings.Contains(m.node.Log(), advice) })
 	if said := m.command(0, "status"); !strings.Contains(said, advice) {

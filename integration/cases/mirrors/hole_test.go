@@ -169,7 +169,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	folder := t.TempDir()
 	b.Run("stream export idle", filepath.Join(folder, "idle"))
 	b.Run("stream export busy", filepath.Join(folder, "busy"))
-	mixed.Expect(4, "ends before a hole", "stream import", filepath.Join(folder, "idle"), "idle.copy")
+	mixed.Expect(4, "ends before an offset gap", "stream import", filepath.Join(folder, "idle"), "idle.copy")
 	old.Run("stream import", filepath.Join(folder, "busy"), "busy.copy")
 
 	old.Run("mirror create dr --stream busy", from(b))

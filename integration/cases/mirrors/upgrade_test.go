@@ -35,7 +35,7 @@ func TestFeeds_ofRelease03GoOnAfterTheUpgrade(t *testing.T) {
 	for name, next := range map[string]uint64{"r": 3, "later": 1, "m": 2} {
 		b.Await(name, mirror.Level, next)
 	}
-	b.Expect(0, "3 of 3 level", "mirror status")
+	b.Expect(0, "3 of 3 caught up", "mirror status")
 	b.Run("mirror promote old")
 	b.Run("mirror promote dr")
 	same(t, "the incarnation", describe(b, "r").Incarnation, incarnation)

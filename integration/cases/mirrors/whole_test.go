@@ -115,7 +115,7 @@ func TestAll_followsAMillraceCluster(t *testing.T) {
 		remove(a, fmt.Sprint("users/u", i))
 	}
 	readNow(b, "dr")
-	b.Expect(8, "6 definitions would go at once", "mirror status dr --wait")
+	b.Expect(8, "6 definitions would be deleted at once", "mirror status dr --wait")
 	same(t, "the users that wait", strings.Count(defined(b), `"name":"u`), 6)
 	b.Expect(0, "deletion of user u5", "mirror resume dr")
 	b.Run("mirror status dr")

@@ -49,7 +49,7 @@ func TestAdvice_streamDiffers(t *testing.T) {
 		if code, out := w.Run("", strings.Fields(advice)[1:]...); code != 0 {
 			t.Errorf("%s: %d %s", advice, code, out)
 		}
-		if code, out := create(c.asked); code != 4 || !strings.Contains(out, "nothing is left to do") {
+		if code, out := create(c.asked); code != 4 || !strings.Contains(out, "there is nothing to do") {
 			t.Errorf("create %s after %s: %d %s", c.asked, advice, code, out)
 		}
 		if _, out := w.Run("", "consume", stream, "--vhost", "shop", "--offset", "first"); out != "kept\n" {

@@ -250,7 +250,7 @@ func TestOperators_safeToStop(t *testing.T) {
 	check(n2, 0, "may be stopped")
 	n2.Kill()
 	n3.Kill()
-	check(n2, 2, "nobody leads the metadata")
+	check(n2, 2, "the metadata has no leader")
 	if s := n2.Run(t, "check", "quorum", "n1"); s.Code != 3 {
 		t.Errorf("a node that does not answer: exit %d: %s%s", s.Code, s.Out, s.Err)
 	}

@@ -67,11 +67,11 @@ func TestOutputs_bucket(t *testing.T) {
 	prints(t, n, "millrace bucket status", `STREAM .* UNSAVED.*\ns +/ +saved +0 `)
 	prints(t, n, "millrace bucket check", `dev +file://\S+ +\d+ ms +ok`)
 	prints(t, n, "millrace bucket verify s --read", `checked the keys of 1 stream, and read 1 object `)
-	prints(t, n, "millrace bucket resume --dry-run", "nothing is halted, and the bucket fits the streams")
+	prints(t, n, "millrace bucket resume --dry-run", "nothing is halted, and the bucket matches the streams")
 	n.Publish(t, "s", []byte("saved"))
 	rig.Eventually(t, "the message is saved", func() bool { return n.Run(t, "bucket", "cat", url, "s").Out != "" })
 	prints(t, n, "millrace bucket cat "+url+" s", `^saved\nnote: "s" is complete up to \S+\n$`)
-	prints(t, n, "millrace bucket off --yes", "forgot file://.* saving begins again in a new folder")
+	prints(t, n, "millrace bucket off --yes", "forgot file://.* uploads begin again in a new folder")
 }
 
 func TestOutputs_start(t *testing.T) {

@@ -237,7 +237,7 @@ func TestLogins_guest(t *testing.T) {
 		conn.Abort()
 		t.Error("guest from another machine may use streams")
 	}
-	const warning = "guest still has its first password"
+	const warning = "guest still has its default password"
 	rig.Eventually(t, "the log warns of guest's password", func() bool { return strings.Contains(n.Log(), warning) })
 	local := harness.Start(t)
 	for _, header := range [][]string{

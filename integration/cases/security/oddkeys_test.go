@@ -120,7 +120,7 @@ func TestStatus_namesTheNodeWithAnotherAuthority(t *testing.T) {
 	files.Put(t, "n1", "ca.crt", fresh.CertPEM)
 	files.Put(t, "n2", "ca.crt", fresh.CertPEM)
 	wantAdvice(t, c.Nodes[0], "extra_authority", "n3")
-	c.Nodes[0].Run(t, "status").Want(0, "n3: it accepts more authorities")
+	c.Nodes[0].Run(t, "status").Want(0, "n3: it accepts more certificate authorities")
 	files.Put(t, "n3", "ca.crt", fresh.CertPEM)
 	wantAdvice(t, c.Nodes[0], "extra_authority")
 }

@@ -89,7 +89,7 @@ func TestUndelete_afterCopiesWereGivenUp(t *testing.T) {
 	short.Kill()
 	short.AddArgs("--disk-free-min", "1MB")
 	c.Restart(leader, short)
-	rig.RefusesUndelete(t, leader, "doomed", "no such deleted stream is kept")
+	rig.RefusesUndelete(t, leader, "doomed", "deleted stream not found")
 	leader.Run(t, "stream", "undelete", "s").Want(0)
 	for _, n := range c.Nodes {
 		rig.WantFilled(t, n, "s", 500)
@@ -141,7 +141,7 @@ func TestUndelete_windowIgnoresClocks(t *testing.T) {
 	rig.FillAndDelete(t, n, "second", 50)
 	n.SetClock(2 * year)
 	rig.Eventually(t, "the short window has ended", func() bool { return foldersIn(t, n, "streams") == 1 })
-	rig.RefusesUndelete(t, n, "second", "time is over")
+	rig.RefusesUndelete(t, n, "second", "after undelete.window")
 	n.Run(t, "stream", "undelete", "day").Want(0)
 	rig.WantFilled(t, n, "day", 50)
 }
@@ -159,7 +159,7 @@ func TestUndelete_outlastsManyEmptyStreams(t *testing.T) {
 	rig.Eventually(t, "no more than the limit are kept", func() bool {
 		return len(rig.GetJSON[admin.DeletedList](t, n, admin.DeletedPath).Streams) == catalog.DeletedMax
 	})
-	rig.WantCommand(t, n, "stream undelete a-0", 3, "or more than 2000 are kept")
+	rig.WantCommand(t, n, "stream undelete a-0", 3, "when more than 2000 are kept")
 	rig.WantCommand(t, n, "stream undelete orders", 0, "")
 	rig.WantFilled(t, n, "orders", 50)
 }

@@ -52,12 +52,12 @@ func TestUpgrade_balancesOnlyOnOrder(t *testing.T) {
 	}
 
 	n1.Run(t, "node", "drain", "n4").Want(0)
-	if out := n1.Run(t, "replica", "balance", "--all"); out.Code != 0 || !strings.Contains(out.Err, "can't end while n4 is drained") {
+	if out := n1.Run(t, "replica", "balance", "--all"); out.Code != 0 || !strings.Contains(out.Err, "can't finish while n4 is drained") {
 		t.Errorf("a balance beside a drained node: %+v", out)
 	}
 	n1.Run(t, "replica", "balance", "--stop").Want(0, "stopped")
 	n1.Run(t, "node", "undrain", "n4").Want(0)
-	advice.Run("replica balance --all --wait", "goes on until the nodes are even")
+	advice.Run("replica balance --all --wait", "continues until the nodes are balanced")
 	if got := held(); slices.Max(got)-slices.Min(got) > 1 {
 		t.Errorf("after the balance the nodes hold %v replicas", got)
 	}

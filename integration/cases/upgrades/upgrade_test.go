@@ -86,7 +86,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	if worst > 5*upgradeGapMax {
 		t.Errorf("publishers had nothing confirmed for %v", worst)
 	}
-	rig.WantCommand(t, first, policy, 0, "new limits for 1 stream;")
+	rig.WantCommand(t, first, policy, 0, "new retention for 1 stream;")
 	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
 	rig.WantCommand(t, first, "events week", 0, "set policy “week”")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")

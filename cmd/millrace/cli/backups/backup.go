@@ -23,9 +23,9 @@ import (
 // BackupCommand returns "millrace backup".
 func BackupCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "backup FOLDER", Short: "save all streams and definitions of a running cluster", Args: withPath(1, 0),
+		Use: "backup FOLDER", Short: "back up all streams and definitions of a running cluster", Args: withPath(1, 0),
 		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, exchanges,
-virtual hosts, users, permissions, policies and limits. It needs an administrator, but no permissions.
+virtual hosts, users, permissions, policies and quotas. It needs an administrator, but no permissions.
 Each run adds a full backup to the local FOLDER and keeps the earlier ones.
 Repeat an interrupted backup to continue it.
 A stream that stays without a leader is saved from its best copy, or left out if it has none. The command

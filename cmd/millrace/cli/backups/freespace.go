@@ -113,7 +113,7 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	requestBytes := 0
 	for _, j := range jobs {
 		if j.need.starts && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Starts }) {
-			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the place of a consumer that begins at offset 0").
+			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the position of a consumer that begins at offset 0").
 				Suggest("upgrade all nodes to release 0.4, and run the same command again"))
 		}
 		if err := tooManyReferences(j.need.offsets-most.StoredOffsets, j.need.sequences-most.Sequences); err != nil {
@@ -160,7 +160,7 @@ func (s *session) checkSpace(jobs []*importJob, spaces []backup.FreeSpace) error
 	load := spread(needs, spaces)
 	for _, r := range spaces {
 		if r.Known && load[r.Node] > r.Bytes && !s.skipSpaceCheck {
-			return terminal.Fail(terminal.Unsafe, "the messages don't fit: they need %s on %s, which has room for %s", output.Size(load[r.Node]), r.Node, output.Size(r.Bytes)).
+			return terminal.Fail(terminal.Unsafe, "the messages don't fit: they need %s on %s, which has space for %s", output.Size(load[r.Node]), r.Node, output.Size(r.Bytes)).
 				Because("on a low disk, a node gives up its deleted streams and soon stops all publishers").
 				Suggest("add space or restore less; millrace stream deleted lists what a purge would free", skipSpaceCheck)
 		}
@@ -172,7 +172,7 @@ func tooManyReferences(offsets, sequences int) error {
 	if offsets <= 0 && sequences <= 0 {
 		return nil
 	}
-	return terminal.Fail(terminal.Unsafe, "the cluster has no room for %d of the stored offsets and %d of the publisher sequences", max(offsets, 0), max(sequences, 0)).
+	return terminal.Fail(terminal.Unsafe, "the cluster has no capacity for %d of the stored offsets and %d of the publisher sequences", max(offsets, 0), max(sequences, 0)).
 		Suggest("raise the settings tracking.stored_offsets and tracking.publishers, and run the same command again")
 }
 

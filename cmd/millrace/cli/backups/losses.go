@@ -30,5 +30,5 @@ func (l *losses) leaderLacks() string {
 	if l.lost == 0 {
 		return ""
 	}
-	return "a history that lacks what was accepted as lost: " + l.lostText()
+	return "tiered messages without those that were accepted as lost: " + l.lostText()
 }

@@ -30,7 +30,7 @@ func newRetentionGuard(shorten bool) *retentionGuard {
 
 func addRetentionGuard(cmd *cobra.Command) *retentionGuard {
 	g := newRetentionGuard(false)
-	cmd.Flags().BoolVar(&g.shorten, "shorten-retention", false, "let policies give streams lower limits than they had, which deletes messages")
+	cmd.Flags().BoolVar(&g.shorten, "shorten-retention", false, "let policies give streams shorter retention than they had, which deletes messages")
 	return g
 }
 
@@ -146,6 +146,6 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 	if len(loweredLimits) == 0 || g.shorten {
 		return nil
 	}
-	return terminal.Fail(terminal.Unsafe, "%s would get lower limits, which could delete messages", output.Plural(len(loweredLimits), "stream")).
-		Suggest("millrace policy set --help    a policy of higher priority can keep the limits", "--shorten-retention    accepts the lower limits")
+	return terminal.Fail(terminal.Unsafe, "%s would get shorter retention, which could delete messages", output.Plural(len(loweredLimits), "stream")).
+		Suggest("millrace policy set --help    a policy of higher priority can keep the retention", "--shorten-retention    accepts the shorter retention")
 }

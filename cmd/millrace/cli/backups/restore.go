@@ -25,10 +25,10 @@ import (
 // RestoreCommand returns "millrace restore".
 func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FOLDER|URL", Short: "bring back the streams and definitions of a backup or a bucket", Args: withPathOrURL,
+		Use: "restore FOLDER|URL", Short: "restore streams and definitions from a backup or a bucket", Args: withPathOrURL,
 		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
-Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.
+Existing users, permissions, policies and quotas are kept. Repeat an interrupted restore to continue it.
 If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
 the command lists the backups to choose from and exits with 7.
 
@@ -36,10 +36,10 @@ New messages follow an offset gap, so that consumers that have read lost message
 Stored offsets are no newer than any stream's messages, or the command names their consumers.
 Stop running consumers first, unless they use Millrace's Go client.
 
-URL is the bucket.url of the cluster that has saved its streams: s3://BUCKET/PREFIX or file:///PATH.
+URL is the bucket.url of the cluster that has uploaded its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
 A plain restore only reads the bucket. Its last line says up to which time the bucket is known to be
-complete. It exits with 8 if a stream is incomplete, or was not saved.
+complete. It exits with 8 if a stream is incomplete, or was not uploaded.
 
 With --take-over, a cluster without streams continues the lost cluster's folder, and serves the old
 messages from there. That takes minutes at any size. Its nodes need URL as their bucket.url. The command
@@ -135,7 +135,7 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 	}
 	err = r.load(path)
 	if r.report.Stale {
-		r.note("this backup was made while the metadata had no majority, so it may lack the newest streams and definitions")
+		r.note("this backup was made while the metadata had no quorum, so it may lack the newest streams and definitions")
 	}
 	for _, lacking := range r.report.Skipped {
 		r.noteLacking(lacking, "is not in this backup")

@@ -85,7 +85,7 @@ func (b *bucketStream) scan(ctx context.Context, visit func(*archive.Chunk) erro
 func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
 	line := fmt.Sprintf("millrace restore %s --incarnation %s --as NAME", terminal.ShellWord(b.source.String()), b.Stream)
 	if d.Earlier != nil {
-		return []string{fmt.Sprintf("%s --until @%d --before-offset %d    restores the previous cut", line, d.Earlier.Time, d.Earlier.Next)}
+		return []string{fmt.Sprintf("%s --until @%d --before-offset %d    restores the previous restore point", line, d.Earlier.Time, d.Earlier.Next)}
 	}
 	if d.Range.First > b.First() {
 		lines = append(lines, fmt.Sprintf("%s --before-offset %d    restores the earlier messages", line, d.Range.First))
@@ -365,9 +365,9 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 		oldest = max(oldest, j.bucket.Saved)
 	}
 	if len(late) == 1 {
-		what = append(what, fmt.Sprintf("the stored offsets and limits of %q", late[0].name))
+		what = append(what, fmt.Sprintf("the stored offsets and retention of %q", late[0].name))
 	} else if len(late) > 1 {
-		what = append(what, fmt.Sprintf("the stored offsets and limits of %s, such as %q", output.Plural(len(late), "stream"), late[0].name))
+		what = append(what, fmt.Sprintf("the stored offsets and retention of %s, such as %q", output.Plural(len(late), "stream"), late[0].name))
 	}
 	if len(what) == 0 {
 		return nil
@@ -377,7 +377,7 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 		return nil
 	}
 	return terminal.Fail(terminal.Unsafe, "the bucket does not have %s of that time", strings.Join(what, " and ")).
-		Because("it keeps earlier states for bucket.keep_deleted, and has none from before saving began").
+		Because("it keeps earlier states for bucket.keep_deleted, and has none from before uploads began").
 		Suggest("--until @"+restoring.TimeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
 }
 
@@ -401,7 +401,7 @@ func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
 		if len(deleted) > 1 {
 			which = fmt.Sprintf("%d streams, such as %s", len(deleted), which)
 		}
-		r.note("the bucket may lack the last changes of %s only if saving failed at the deletion; a node's log then warned", which)
+		r.note("the bucket may lack the last changes of %s only if uploads failed at the deletion; a node's log then warned", which)
 	}
 	if complete == archive.Forever {
 		return nil
@@ -412,6 +412,6 @@ func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
 	}
 	at := restoring.TimeText(complete)
 	return terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
-		Because("it may lack later changes of "+what+": the cluster had stopped or halted by then, or has not saved them yet").
-		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has", "if the cluster still saves, try again after a bucket.interval")
+		Because("it may lack later changes of "+what+": the cluster had stopped or halted by then, or has not uploaded them yet").
+		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has", "if the cluster still uploads, try again after a bucket.interval")
 }

@@ -133,7 +133,8 @@ func (t *takeOver) ask(ctx context.Context, q bucket.TakeOver) (state bucket.Tak
 func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen time.Time) error {
 	if !t.confirmed {
 		warning := fmt.Sprintf("This cluster will write to %s, and delete there what its retention no longer covers.\n"+
-			"Stop the old cluster for good first. If it runs again, it saves nothing, but goes on confirming messages.\nThe folder is %s.", t.source, t.source.Cluster)
+			"Stop the old cluster for good first. If it runs again, it uploads nothing, but goes on confirming messages.\n"+
+			"The folder is %s.", t.source, t.source.Cluster)
 		if err := terminal.Confirm(t.Terminal, warning, t.source.Cluster); err != nil {
 			return err
 		}
@@ -243,7 +244,7 @@ func (t *takeOver) adopt(ctx context.Context) (result, error) {
 		finish.Leftovers = append(finish.Leftovers, job.bucket.adoption.Leftovers...)
 	}
 	if len(r.report.Refused) > 0 { // the next manifest would lack them, and a repeated run could not add them
-		t.note("the cluster saves nothing until it has all definitions")
+		t.note("the cluster uploads nothing until it has all definitions")
 		return &r.report, nil
 	}
 	if err := t.retry(ctx, "POST", bucket.FinishTakeOverPath, finish, nil); err != nil {

@@ -22,7 +22,7 @@ type selection struct {
 }
 
 func (c *selection) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&c.vhost, "only-vhost", "", "restore only this virtual host, with its policies, limits, permissions and their users")
+	flags.StringVar(&c.vhost, "only-vhost", "", "restore only this virtual host, with its policies, quotas, permissions and their users")
 	flags.StringArrayVar(&c.names, "only", nil, "restore only this stream, or this super stream or exchange with its streams, from / or --only-vhost; can be repeated")
 	flags.StringVar(&c.intoVHost, "into-vhost", "", "restore the selection into this virtual host")
 	flags.StringVar(&c.as, "as", "", "new name for the one stream that --only selects")

@@ -36,7 +36,7 @@ func (s *session) orStale(ctx context.Context, call func() error) error {
 	if call() != nil {
 		return err
 	}
-	s.note("the metadata has no majority, so this is what %s knows of it", s.Addr)
+	s.note("the metadata has no quorum, so this is what %s knows of it", s.Addr)
 	return nil
 }
 

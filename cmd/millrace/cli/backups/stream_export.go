@@ -149,7 +149,7 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 		prefix = nil
 	}
 	return nil, terminal.Fail(terminal.Failed, "retention deletes messages faster than they can be copied").
-		Suggest("raise the stream's limits for a while with millrace stream retention")
+		Suggest("raise the stream's retention for a while with millrace stream retention")
 }
 
 // exportAfter keeps the prefix, which an interrupted export has written, if it can. It always

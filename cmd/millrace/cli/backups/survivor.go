@@ -25,7 +25,7 @@ func (v *survivor) path(call string, stream *backup.Stream) string {
 
 // mayLack says what may be missing from a copy that ends before an offset. It follows the words "read from".
 func (v *survivor) mayLack(next chunk.Offset) string {
-	text := fmt.Sprintf("the copy on %s, without a majority%s: confirmed messages from offset %d on may be missing, and the last ones may be unconfirmed",
+	text := fmt.Sprintf("the copy on %s, without a quorum%s: confirmed messages from offset %d on may be missing, and the last ones may be unconfirmed",
 		v.Best.Node, silence(v.Away), next)
 	if v.lost > 0 {
 		text += "; " + v.lostText() + " could not be read"

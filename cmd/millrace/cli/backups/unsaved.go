@@ -101,8 +101,8 @@ func (j *importJob) awaitSaved(ctx context.Context, s *session, sent *steps) err
 			continue
 		}
 		if time.Since(advanced) > s.Timeout {
-			return terminal.Fail(terminal.Unreachable, "the cluster does not save it to its own bucket").
-				Because("the disks keep only the local limit, so the restore waits for the uploads").Suggest("millrace bucket status")
+			return terminal.Fail(terminal.Unreachable, "the cluster does not upload it to its own bucket").
+				Because("local retention caps what the disks keep, so the restore waits for the uploads").Suggest("millrace bucket status")
 		}
 		select {
 		case <-time.After(retryPause / 4):

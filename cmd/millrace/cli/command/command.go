@@ -25,8 +25,8 @@ func Help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 var elsewhere = map[string]string{
 	"millrace node list":       "millrace cluster members",
 	"millrace node remove":     "millrace cluster remove NODE",
-	"millrace consumer reset":  "millrace tracking set STREAM REFERENCE OFFSET|first|last|next|@TIME",
-	"millrace consumer delete": "millrace tracking delete STREAM REFERENCE",
+	"millrace consumer reset":  "millrace tracking set STREAM CONSUMER OFFSET|first|last|next|@TIME",
+	"millrace consumer delete": "millrace tracking delete STREAM CONSUMER",
 	"millrace super retention": "millrace stream retention NAME",
 	"millrace super trim":      "millrace stream trim NAME --before @TIME | --all",
 	"millrace super export":    "millrace stream export NAME FOLDER",

@@ -22,8 +22,8 @@ const Final = "This can't be undone."
 // AddFlags declares --yes, --dry-run and --now.
 func (d *Deletion) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&d.Yes, "yes", false, "do not ask for confirmation")
-	flags.BoolVar(&d.DryRun, "dry-run", false, "say what would be deleted, and change nothing")
-	flags.BoolVar(&d.Now, "now", false, "delete for good: free the space now, and allow no undelete")
+	flags.BoolVar(&d.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
+	flags.BoolVar(&d.Now, "now", false, "delete permanently: free the space now, and allow no undelete")
 }
 
 // Query returns what --now adds to the path of the call.

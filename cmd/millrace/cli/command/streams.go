@@ -17,11 +17,11 @@ import (
 // AddStreamArguments declares the flags that configure a new stream. The returned function
 // converts them to the protocol's arguments.
 func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) {
-	flags.String("max-bytes", "", "user bytes to keep, such as 20GB; oldest segments go first")
-	flags.String("max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
-	segmentBytes := flags.String("segment-bytes", "", "user bytes in one file, such as 500MB")
-	locator := flags.String("leader-locator", "", "client-local or balanced")
-	replicas := flags.Int("replicas", 0, "copies; 0 = the cluster's choice")
+	flags.String("max-bytes", "", "retention by size, such as 20GB of messages; the oldest segments are deleted first")
+	flags.String("max-age", "", "retention by age, such as 7d, 2w or 12h")
+	segmentBytes := flags.String("segment-bytes", "", "bytes of messages in one segment file, such as 500MB")
+	locator := flags.String("leader-locator", "", "where the leader is placed: client-local or balanced")
+	replicas := flags.Int("replicas", 0, "replication factor; 0 = the cluster's default")
 	filterBytes := flags.Int("filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
 	initialOffset := flags.Uint64("initial-offset", 0, "offset of the first message")
 	return func() (arguments map[string]string, err error) {

@@ -24,12 +24,12 @@ import (
 
 // BenchCommand returns "millrace bench".
 func BenchCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("bench", "measure a broker of the stream protocol, ours or another",
+	return command.Group("bench", "benchmark Millrace or another broker of the stream protocol",
 		command.Examples(
 			"millrace bench produce", "as fast as it goes, frames of 100, at most 10,000 unconfirmed",
 			"millrace bench consume --messages 5000000", "fill a stream, then read it",
 			"millrace bench e2e --rate 1000 --time 30s", "end-to-end latency at a fixed rate",
-			"millrace bench tracking", "1,000 references that store offsets beside a publisher",
+			"millrace bench tracking", "1,000 consumers that store offsets beside a publisher",
 			"millrace bench produce --addr other:5552 -o json", "another broker, for scripts",
 			"millrace bench disk --dir .", "the disk's own speed"),
 		benchLoad(t, "produce", "publish and wait for confirms", bench.Load{Producers: 1, Frame: 100}),

@@ -45,7 +45,7 @@ stream's bytes on disk are for. The files may be in Millrace's format or in that
 RabbitMQ streams. The stream is called NAME (bench-… by default). The command deletes it
 at the end, unless you give --keep or the stream existed before.`,
 		Example: command.Examples(
-			"millrace bench tracking", "1,000 references, 50,000 stores/s, a publisher at full speed",
+			"millrace bench tracking", "1,000 consumers, 50,000 stores/s, a publisher at full speed",
 			"millrace bench tracking --server-pid $(pgrep -x millrace)", "with the broker's CPU time for each message",
 			"millrace bench tracking --producers 0 --fill 10000 --max-length-bytes 5000000 --segment-bytes 500000 --references 20 --store-rate 2000 --time 60s",
 			"a quiet stream: are its messages still there at the end?",
@@ -55,7 +55,7 @@ at the end, unless you give --keep or the stream existed before.`,
 	o.access.AddFlags(cmd.Flags(), t, "configure, write and read")
 	command.AddFormat(cmd, &o.format)
 	f, l := cmd.Flags(), &o.load
-	f.IntVar(&l.References, "references", 1000, "references that store; 0 = none, for comparison")
+	f.IntVar(&l.References, "references", 1000, "consumer names that store offsets; 0 = none, for comparison")
 	f.IntVar(&l.Connections, "connections", 8, "connections that they are spread over")
 	f.IntVar(&l.StoreRate, "store-rate", 50_000, "stores a second in all; 0 = as fast as possible")
 	f.IntVar(&l.QueryEvery, "query-every", 1000, "stores of a connection for each query")
@@ -67,7 +67,7 @@ at the end, unless you give --keep or the stream existed before.`,
 	f.IntVar(&l.Publish.Size, "size", 100, "bytes of a message")
 	f.IntVar(&l.Publish.Frame, "frame", 100, "messages in a publish frame")
 	f.IntVar(&l.Publish.Window, "window", 10_000, "messages of a producer that may be unconfirmed")
-	f.Int64Var(&l.MaxLengthBytes, "max-length-bytes", 0, "the stream's limit; 0 = none")
+	f.Int64Var(&l.MaxLengthBytes, "max-length-bytes", 0, "the stream's retention by size; 0 = none")
 	f.Int64Var(&l.SegmentBytes, "segment-bytes", 0, "the stream's segment size; 0 = the broker's default")
 	f.StringVar(&o.dataDir, "data-dir", "", "the broker's folder on this machine, to account for the stream's bytes")
 	f.BoolVar(&o.keep, "keep", false, "do not delete the stream")
@@ -135,7 +135,7 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 		return err
 	}
 	if result.Refused+result.Wrong+result.Forgotten > 0 {
-		return terminal.Fail(terminal.Degraded, "%d messages were refused, %d queries did not answer the connection's own last store, %d references have lost theirs",
+		return terminal.Fail(terminal.Degraded, "%d messages were refused, %d queries did not answer the connection's own last store, %d consumers have lost theirs",
 			result.Refused, result.Wrong, result.Forgotten)
 	}
 	return nil

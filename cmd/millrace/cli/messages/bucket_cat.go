@@ -38,14 +38,14 @@ func BucketCatCommand(t *terminal.Terminal) *cobra.Command {
 	c := new(cat)
 	cmd := &cobra.Command{
 		Use: "cat URL [STREAM]", Short: "read messages from a bucket, without a node", Args: command.Arguments(1, 2),
-		Long: `Prints the saved messages of a stream as consume does. URL is the nodes' bucket.url. The command
+		Long: `Prints the uploaded messages of a stream as consume does. URL is the nodes' bucket.url. The command
 only reads the bucket, and needs no node. STREAM may be a super stream, whose partitions come one
 after the other. --incarnation names a stream in place of STREAM, even a deleted one.
 
 The command stops at a gap or a damaged object, names its offsets, and exits with 1. It exits with 8 if
 the bucket has only a part of the stream, or is not known to be complete up to --until.`,
 		Example: command.Examples(
-			"millrace bucket cat s3://backups/prod orders", "all that is saved",
+			"millrace bucket cat s3://backups/prod orders", "all that is uploaded",
 			"millrace bucket cat s3://backups/prod orders --since 7d -o json", "the last week, with properties",
 			"millrace bucket cat file:///mnt/backups orders --until @2026-03-01T12:00:00Z --last 10", "the newest ten of that time"),
 	}
@@ -236,7 +236,7 @@ func (c *cat) print(ctx context.Context, state *restoring.State, name string) (e
 	case state.Unclaimed != nil:
 		return terminal.Fail(terminal.Degraded, "%w", state.Unclaimed)
 	case plan.Deleted:
-		c.out.note("the bucket may lack the last messages of %q only if saving failed at the deletion; a node's log then warned", name)
+		c.out.note("the bucket may lack the last messages of %q only if uploads failed at the deletion; a node's log then warned", name)
 	case c.bounds.Until == archive.Forever:
 		c.out.note("%q is complete up to %s", name, restoring.TimeText(plan.Complete))
 	default:
@@ -271,7 +271,7 @@ func (c *cat) damaged(name string, err error) error {
 	}
 	p := terminal.Fail(terminal.Failed, "stream %q: %w", name, d)
 	if d.Earlier != nil {
-		return p.Suggest(fmt.Sprintf("--until @%d    reads up to the previous cut", d.Earlier.Time))
+		return p.Suggest(fmt.Sprintf("--until @%d    reads up to the previous restore point", d.Earlier.Time))
 	}
 	return p.Suggest(goOnAt(d.Range.Next))
 }

@@ -48,10 +48,11 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 	var o consumeOptions
 	cmd := &cobra.Command{
 		Use: "consume STREAM", Short: "read messages", Args: command.Arguments(1, 1),
-		Long: `Reads messages from an offset to the stream's present end, or for ever with -f. With
---name it begins after the offset that is stored under that name, and stores how far it
-got, also past messages that it hides. --offset, --last and --since then only count
-if no offset is stored, and a start such as next is stored at once.
+		Long: `Reads messages from an offset to the stream's present end, or forever with -f. With --name
+it begins after the offset that is stored under that name, and stores how far it got, also
+past messages that it hides. --offset, --last and --since then only apply if no offset is
+stored, and a start such as next is stored at once. Across runs, delivery is
+at-least-once: after a crash, the messages since the last stored offset come again.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
@@ -68,11 +69,12 @@ body_base64.
 A terminal shows each message on one line, with an escape such as \n or \u001b for every
 control character. A file or a pipe gets the bytes as they are.
 
-If its node stops, the command goes on at another one, right after the last message that
-it showed: none is missing and none comes twice. It exits with 6 if no node answers for
---timeout, or can't read the messages for twice as long. It exits with 3 if the stream was
-deleted, even if there is a new stream of the same name. After a restore, a recovery or a
-forced promotion, --name with -f returns to the stored offset; without -f it exits with 1.`,
+If its node stops, the command fails over to another one, right after the last message
+that it showed: none is missing and none comes twice. It exits with 6 if no node answers
+for --timeout, or can't read the messages for twice as long. It exits with 3 if the stream
+was deleted, even if there is a new stream of the same name. After a restore, a recovery
+or a forced promotion, --name with -f returns to the stored offset; without -f it exits
+with 1.`,
 		Example: command.Examples(
 			"millrace consume orders --offset first", "all that is there",
 			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",
@@ -81,15 +83,15 @@ forced promotion, --name with -f returns to the stored offset; without -f it exi
 			"millrace consume orders --field 'total>100'", "by a field of a JSON body",
 			`millrace consume orders --where "region = 'eu'"`, "let the node filter by a property",
 			"millrace consume orders --offset 1000 --count 10", "ten messages",
-			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
-			"millrace consume orders --name billing -f", "go on where billing stopped"),
+			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time, and keep following",
+			"millrace consume orders --name billing -f", "resume where billing stopped"),
 	}
 	o.access.AddFlags(cmd.Flags(), t, "read")
 	o.access.UseReconnectTimeout(cmd)
 	o.addPrintFlags(cmd.Flags())
 	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
 	cmd.Flags().StringVar(&o.until, "until", "", "stop before this offset or @TIME, or before the time this long ago, such as 10m")
-	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
+	cmd.Flags().StringVar(&o.name, "name", "", "consumer name under which the offset is stored")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
 	cmd.Flags().StringArrayVar(&o.filters, "filter", nil, "only chunks that may hold this filter value")
 	cmd.Flags().StringVar(&o.where, "where", "", "only messages whose properties match this SQL expression")
@@ -109,12 +111,12 @@ forced promotion, --name with -f returns to the stored offset; without -f it exi
 
 // addPrintFlags declares the flags that consume shares with bucket cat.
 func (o *consumeOptions) addPrintFlags(flags *pflag.FlagSet) {
-	flags.Uint64Var(&o.last, "last", 0, "start so many messages before the end")
+	flags.Uint64Var(&o.last, "last", 0, "start this many messages before the end")
 	flags.StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
 	flags.StringVar(&o.match, "match", "", "show only messages whose body contains this text")
 	flags.StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
 	flags.StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
-	flags.Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
+	flags.Uint64Var(&o.count, "count", 0, "stop after this many messages; 0 = no limit")
 	flags.BoolVar(&o.raw, "raw", false, "show messages as they are, not the AMQP 1.0 body")
 	flags.StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
 }

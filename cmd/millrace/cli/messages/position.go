@@ -193,7 +193,7 @@ func (r *reader) beforeEnd(ctx context.Context, conn *client.Conn, stats map[str
 	all := span{min(uint64(stats[wire.StatFirstChunkID]), next), next}
 	from, err := startOfLast(ctx, conn, r.name, all, r.o.last, time.After(r.o.access.Timeout/4))
 	if errors.Is(err, errLate) {
-		r.out.note("--last counts the offsets of %s, which may have holes; a longer --timeout lets it count messages", r.name)
+		r.out.note("--last counts the offsets of %s, which may have offset gaps; a longer --timeout lets it count messages", r.name)
 		return byOffsets, nil
 	}
 	return wire.FromOffset(from), err

@@ -42,11 +42,12 @@ type publishOptions struct {
 func PublishCommand(t *terminal.Terminal) *cobra.Command {
 	var o publishOptions
 	cmd := &cobra.Command{
-		Use: "publish STREAM [FILE | -]", Short: "publish lines: a message for each",
+		Use: "publish STREAM [FILE | -]", Short: "publish each line of the input as a message",
 		Args: command.Arguments(1, 2),
 		Long: `Publishes each line of a file, or of standard input, as a message. It waits until all are
-confirmed, which means that they are on the disks of a majority. Each line becomes the data
-section of an AMQP 1.0 message, as with the public clients. A line must fit into a frame.
+confirmed, which means that they are on the disks of a quorum of replicas. Each line becomes
+the data section of an AMQP 1.0 message, as with the public clients. A line must fit into a
+frame.
 
 The input may be UTF-8 or UTF-16, with LF or CRLF at the ends of lines. The messages are UTF-8,
 without byte-order marks. A line in another encoding is sent as it is, with a note. --raw
@@ -60,11 +61,12 @@ its own properties and any body. With --raw on both sides, the copy is exact to 
 With --routing-key, STREAM is a super stream, and all lines go to that key's partition.
 --routing-field and --routing-separator take a key from each line instead.
 
-If its node stops or the stream's leader moves, the command goes on at another node and
-sends the unconfirmed lines again. With --name each line is stored once. Without it, some of
-these lines may be stored twice, and the output says how many. If nothing is confirmed for
---timeout, because too many nodes are down, the command exits with 6. It then says which
-lines are confirmed; the others may be stored as well.`,
+If its node stops or the stream's leader moves, the command fails over to another node and
+sends the unconfirmed lines again. With --name, publishing is idempotent: each line is stored
+once. Without it, publishing is at-least-once: some of these lines may be stored twice, and the
+output says how many. If nothing is confirmed for --timeout, because too many nodes are down,
+the command exits with 6. It then says which lines are confirmed; the others may be stored as
+well.`,
 		Example: command.Examples(
 			"seq 1 100000 | millrace publish orders", "a message for each line",
 			"millrace publish orders events.log", "lines of a file",
@@ -78,7 +80,7 @@ lines are confirmed; the others may be stored as well.`,
 	o.access.AddFlags(cmd.Flags(), t, "write")
 	o.access.UseReconnectTimeout(cmd)
 	command.AddFormat(cmd, &o.format)
-	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference, which lets the broker drop duplicates")
+	cmd.Flags().StringVar(&o.name, "name", "", "publisher name, for idempotent publishing: the broker drops duplicates")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
 	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines byte for byte, not as AMQP 1.0 data sections")
@@ -268,7 +270,7 @@ func (p *publishRun) waitingFor() (counter uint64, what string) {
 			return counter, fmt.Sprintf("a node that takes messages for %s: %v", out.stream, err)
 		}
 		if n := out.Unconfirmed(); n > 0 {
-			what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), out.stream)
+			what = fmt.Sprintf("%s to be confirmed: a quorum of the replicas of %s must have them on disk", output.Plural(n, "message"), out.stream)
 		}
 	}
 	return counter, what

@@ -274,7 +274,7 @@ func refusal(res *http.Response) error {
 	case admin.StreamDiffers:
 		p.Err = ErrStreamDiffers
 	case admin.Shortens:
-		return p.Suggest("millrace policy list", "--shorten-retention    accepts the lower limits in an undelete")
+		return p.Suggest("millrace policy list", "--shorten-retention    accepts the shorter retention in an undelete")
 	}
 	if f.Try != "" {
 		p.Suggest(f.Try)

@@ -29,7 +29,7 @@ func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	b.getenv = t.Getenv
 	flags.StringVar(&b.config.Endpoint, "bucket-endpoint", "", "the store's address as https://HOST or http://HOST, with an optional port; default AWS_ENDPOINT_URL, else Amazon's")
 	flags.StringVar(&b.config.Region, "bucket-region", "", "the bucket's region; default AWS_REGION, else the store is asked")
-	flags.StringVar(&b.config.CA, "bucket-ca", "", "file with the authorities that the store's TLS certificate comes from")
+	flags.StringVar(&b.config.CA, "bucket-ca", "", "CA certificates file for verifying the object store's TLS certificate")
 	flags.StringVar(&b.config.Credentials, "bucket-credentials", "", "env, role, or a file in the form of ~/.aws/credentials; default env")
 	flags.Func("incarnation", "take only the stream with this `ID` from a bucket, even if it was deleted", func(text string) error {
 		if err := b.Stream.UnmarshalText([]byte(text)); err != nil || b.Stream == 0 {
@@ -73,7 +73,7 @@ func (b *Bucket) Find(ctx context.Context, url string, timeout time.Duration) ([
 func SeveralClusters(url string, sources []*restoring.Source) error {
 	p := terminal.Usage("%s holds the folders of several clusters; add one to the URL", url)
 	for _, s := range sources {
-		p.Suggest(terminal.ShellWord(s.URL) + "    began to save about " + output.TimeCell(int64(s.Began)).Text)
+		p.Suggest(terminal.ShellWord(s.URL) + "    began to upload about " + output.TimeCell(int64(s.Began)).Text)
 	}
 	return p
 }

@@ -20,7 +20,7 @@ type tlsFlags struct {
 }
 
 func (s *tlsFlags) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
-	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the authorities to trust (MILLRACE_CA; default: the system's)")
+	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the CA certificates to trust (MILLRACE_CA; default: the system's)")
 	flags.StringVar(&s.cert, "cert", t.Getenv("MILLRACE_CERT"), "over TLS: file with a client certificate (MILLRACE_CERT)")
 	flags.StringVar(&s.key, "key", t.Getenv("MILLRACE_KEY"), "over TLS: file with its key (MILLRACE_KEY)")
 	flags.BoolVar(&s.insecure, "insecure", false, "over TLS: accept any certificate; a man in the middle can then read everything")
