@@ -32,6 +32,10 @@ var (
 // timeoutReason explains a request that timed out instead of being refused.
 const timeoutReason = "the node or its machine hangs, or too few nodes of its cluster are up: see its log"
 
+// unavailableReason explains a node that accepts a client and then drops it. The protocol does not carry the cause.
+const unavailableReason = "the node answers, but can't serve the stream: it may have lost quorum, a segment may be corrupt, " +
+	"or tiered messages may be missing from the bucket"
+
 // diagnose explains why addr did not answer. addr is a URL, HOST:PORT, or a list of them. secure
 // says whether the command used TLS.
 func (k portKind) diagnose(addr string, secure bool, err error) *terminal.Problem {

@@ -162,6 +162,8 @@ func (a *StreamPort) Problem(err error, stream string) error {
 		return terminal.Fail(terminal.Conflict, "%w", err)
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
 		return terminal.Fail(terminal.Failed, "%w", err)
+	case errors.Is(err, client.ErrNoBroker) && errors.Is(err, client.ErrStreamUnavailable):
+		return terminal.Fail(terminal.Unreachable, "%w", err).Because(unavailableReason).Suggest("millrace status    see the cause and what to do")
 	case errors.Is(err, client.ErrNoBroker):
 		return terminal.Fail(terminal.Unreachable, "%w", err).Because(timeoutReason).Suggest("--addr HOST,HOST        name more nodes", "--timeout 5m            wait longer")
 	case errors.Is(err, context.Canceled):
