@@ -14,8 +14,8 @@ race: ## run the unit tests of every package with goroutines under the race dete
 	scripts/race.sh
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
-docs: ## generate the pages on settings, commands, metrics, the HTTP API and packages, and the differences from RabbitMQ
-	go test ./node/config ./cmd/millrace/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
+docs: ## generate the pages on settings, commands, metrics, alerts, problems, the HTTP API and packages, and the differences from RabbitMQ
+	go test ./node/config ./cmd/millrace/cli ./cmd/millrace/cli/monitoring ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
 long: ## run the tests that take too long for every change, the oldest result first (STEP=pattern, HOURS=2); LIST=1 lists the results
 	scripts/long.sh '$(STEP)'
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing
@@ -32,7 +32,7 @@ examples: ## test the order service in examples/ through kills, pauses and outag
 	go -C examples test -count 1 -v ./...
 pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)
 	go -C integration/goclient test ./torture/pipeline -parallel 4 -count 1 -timeout 15m -v -run '$(value RUN)'
-torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, BINARY, OLD, BROKEN, CHECK and OUT
+torture: ## break a real cluster and check its history; docs/internals/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, BINARY, OLD, BROKEN, CHECK and OUT
 	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)

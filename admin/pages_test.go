@@ -15,18 +15,17 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// TestPages keeps docs/metrics.md and docs/api.md equal to what a node serves; make
-// docs writes them.
+// TestPages keeps three pages of the reference equal to what a node serves; make docs writes them.
 func TestPages(t *testing.T) {
-	for name, want := range map[string]string{"metrics.md": metricsPage(t), "api.md": apiPage(t)} {
-		page := "../docs/" + name
+	for name, want := range map[string]string{"metrics.md": metricsPage(t), "api.md": apiPage(t), "problems.md": problemsPage()} {
+		page := "../docs/reference/" + name
 		if *rewrite {
 			if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if got, err := os.ReadFile(page); err != nil || string(got) != want {
-			t.Errorf("docs/%s is out of date, %v: run `make docs`", name, err)
+			t.Errorf("docs/reference/%s is out of date, %v: run `make docs`", name, err)
 		}
 	}
 }
@@ -85,8 +84,8 @@ func apiPage(t *testing.T) string {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	b.WriteString("# HTTP API\n\n`make docs` writes this page from [openapi.yaml](../admin/openapi.yaml), which has the fields and the rules for names. A node serves\n" +
-		"it on port 7080 under `/api/v1/openapi.yaml`. A call logs in with a password or an [OAuth 2 token](oauth.md), and\n" +
+	b.WriteString("# HTTP API\n\n`make docs` writes this page from [openapi.yaml](../../admin/openapi.yaml), which has the fields and the rules for names. A node serves\n" +
+		"it on port 7080 under `/api/v1/openapi.yaml`. A call logs in with a password or an [OAuth 2 token](access.md#oauth-2), and\n" +
 		"[tags](access.md#tags) say who may call what. The calls behind backups and the console are private, and are not listed.\n\n| call | tag | what it does |\n|---|---|---|\n")
 	for _, path := range slices.Sorted(maps.Keys(description.Paths)) {
 		for _, method := range []string{"get", "post", "put", "patch", "delete"} {
@@ -105,4 +104,44 @@ func apiPage(t *testing.T) string {
 		}
 	}
 	return b.String()
+}
+
+const problemsIntro = "# Problem codes and exit codes\n\n" +
+	"`make docs` writes this page. [Troubleshooting](../troubleshooting.md) starts from the symptoms instead.\n\n" +
+	"## Problem codes\n\n" +
+	"`millrace status` describes each current problem and its remedy. The code is the `kind` in its JSON output and in the metric\n" +
+	"`millrace_problems`. A warning or a critical problem makes `status` exit with 8. Advice affects no exit code, metric or alert.\n\n" +
+	"| code | severity | fails `/readyz` | remedy |\n" +
+	"|---|---|---|---|\n"
+
+const exitCodes = `
+## Exit codes
+
+| code | meaning |
+|---|---|
+| 0 | success |
+| 1 | failure |
+| 2 | wrong usage |
+| 3 | not found |
+| 4 | already exists, or conflicts |
+| 5 | permission denied |
+| 6 | unreachable, or timed out |
+| 7 | refused, because data would be lost |
+| 8 | the cluster is degraded, or the result is usable but incomplete |
+| 78 | invalid server settings, under systemd |
+| 130 | interrupted |
+
+` + "`millrace check` follows the convention of monitoring plugins instead: 0 ok, 1 warning, 2 critical and 3 unknown.\n"
+
+func problemsPage() string {
+	rows := slices.Concat(problemRows(nodeConditions), problemRows(clusterConditions))
+	slices.Sort(rows)
+	return problemsIntro + strings.Join(rows, "") + exitCodes
+}
+
+func problemRows[T any](conditions []condition[T]) (rows []string) {
+	for _, c := range conditions {
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |\n", c.kind, c.level, when(c.unready, "yes"), pageCell.Replace(c.remedy)))
+	}
+	return rows
 }

@@ -28,7 +28,7 @@ func TestRoutes_haveADecisionAboutTheirRecord(t *testing.T) {
 // The integration tests take the calls and their tags from the docs, so this test makes
 // them cover every route.
 func TestRoutes_matchTheDocs(t *testing.T) {
-	page, err := os.ReadFile("../../docs/management.md")
+	page, err := os.ReadFile("../../docs/reference/management.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,6 +32,6 @@ func TestDocs_readmePublishesFromPython(t *testing.T) {
 
 func TestDocs_pikaPublishesAndConsumes(t *testing.T) {
 	skipUnlessChosen(t, "pika")
-	command := pythonOf(t, "docs/amqp.md", "@localhost", "@"+startWithAMQP(t).AMQP)
+	command := pythonOf(t, "docs/clients.md", "@localhost", "@"+startWithAMQP(t).AMQP)
 	language{name: "pika", build: pipInstall, command: command}.install(t).start(t, "the example").expect("0 b'hello'")
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // This file draws messages and filter expressions from the same few values, so that they often meet.
-// It avoids the differences that docs/expressions.md lists: huge numbers are only compared, and no
+// It avoids the differences that docs/reference/expressions.md lists: huge numbers are only compared, and no
 // text has a line break.
 
 func drawText(r *rand.Rand) string {

@@ -15,11 +15,11 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/packages.md from the table of layers")
+var rewrite = flag.Bool("rewrite", false, "write docs/internals/packages.md from the table of layers")
 
-// TestPage keeps docs/packages.md equal to the table of layers and the package comments.
+// TestPage keeps docs/internals/packages.md equal to the table of layers and the package comments.
 func TestPage(t *testing.T) {
-	path := filepath.Join(root, "docs", "packages.md")
+	path := filepath.Join(root, "docs", "internals", "packages.md")
 	want := packagesPage(t)
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -36,7 +36,7 @@ func TestDocs_nameWhatIsThere(t *testing.T) {
 	t.Parallel()
 	code := regexp.MustCompile("`([a-z_./]+\\.(?:go|md|yaml|sh))`")
 	for _, page := range pages(t) {
-		if dir := filepath.Dir(page); dir != "." && dir != "docs" {
+		if dir := filepath.Dir(page); dir != "." && !below(dir, "docs") {
 			continue // a page beside the code names files relative to its own folder
 		}
 		for _, match := range code.FindAllStringSubmatch(pageText(t, page), -1) {
@@ -50,7 +50,7 @@ func TestDocs_nameWhatIsThere(t *testing.T) {
 func packagesPage(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("# Packages\n\n`make docs` writes this page from the package comments and `integration/layers/table_test.go`.\n" +
-		"[How Millrace is built](architecture.md) explains the layers.\n\n")
+		"[Architecture](architecture.md) explains the layers.\n\n")
 	b.WriteString("## What each package does\n\n| package | pure | what it does |\n|---|---|---|\n")
 	for _, dir := range goFolders(t) {
 		if below(dir, "integration") {

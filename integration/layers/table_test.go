@@ -13,7 +13,7 @@ type layer struct {
 	libraries []string
 }
 
-// layers are ordered: a row may import pure packages and the rows above it. docs/packages.md is
+// layers are ordered: a row may import pure packages and the rows above it. docs/internals/packages.md is
 // written from this table.
 var layers = []layer{
 	{path: "internal/usertext", reason: "settings and commands share it, so it knows neither"},

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// The page on moving from RabbitMQ maps its keys only to settings that exist.
+// The reference maps RabbitMQ's keys only to settings that exist.
 func TestMigratePage_namesSettings(t *testing.T) {
-	page, err := os.ReadFile("../../docs/migrate.md")
+	page, err := os.ReadFile("../../docs/reference/rabbitmq-settings.md")
 	_, table, found := strings.Cut(string(page), "| `rabbitmq.conf` | Millrace |")
 	if !found {
 		t.Fatalf("the page has no table of settings: %v", err)

@@ -1,7 +1,7 @@
 // Package sqlfilter selects messages by RabbitMQ's SQL filter expressions.
 //
 // Parse compiles an expression, and Expression.Match tests one encoded AMQP 1.0 message. The package
-// knows neither chunks nor subscriptions. docs/expressions.md has the language for users.
+// knows neither chunks nor subscriptions. docs/reference/expressions.md has the language for users.
 //
 //	or        = and { "OR" and }
 //	and       = not { "AND" not }

@@ -19,9 +19,9 @@ var rewrite = flag.Bool("rewrite", false, "write the page of commands anew")
 // sharedFlags are explained once. Most commands connect to a node and have them.
 var sharedFlags = []string{"profile", "addr", "user", "password-file", "vhost", "timeout", "output", "sort", "watch", "tls", "ca", "cert", "key", "insecure"}
 
-// TestPage keeps docs/commands.md equal to the commands; make docs writes it.
+// TestPage keeps docs/reference/commands.md equal to the commands; make docs writes it.
 func TestPage(t *testing.T) {
-	const page = "../../../docs/commands.md"
+	const page = "../../../docs/reference/commands.md"
 	want := commandsPage()
 	if *rewrite {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
@@ -30,7 +30,7 @@ func TestPage(t *testing.T) {
 	}
 	got, err := os.ReadFile(page)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/commands.md is out of date, %v: run `make docs`", err)
+		t.Errorf("docs/reference/commands.md is out of date, %v: run `make docs`", err)
 	}
 }
 

@@ -1,2 +1,2 @@
-// Package limits tests the limits in docs/limits.md, and clusters with many streams or a full load.
+// Package limits tests the limits in docs/reference/limits.md, and clusters with many streams or a full load.
 package limits

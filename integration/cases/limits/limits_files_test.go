@@ -52,7 +52,7 @@ var limitsOfFiles = map[string]func(*limit){
 			return append([]byte(strings.Repeat("\n", int(size)-len(certificate))), certificate...)
 		}, 0, "cert", "show")
 	},
-	"secret of a cluster, least": func(l *limit) {
+	"minimum size of the cluster secret": func(l *limit) {
 		l.settings(l.value, l.value-1, func(n int64) string {
 			secret := filepath.Join(l.TempDir(), "secret")
 			if err := os.WriteFile(secret, []byte(long("s", n)), 0o600); err != nil {

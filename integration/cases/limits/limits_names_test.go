@@ -33,7 +33,7 @@ var limitsOfNames = map[string]func(*limit){
 		conn := rig.Dial(l.T, l.common)
 		l.refused(wire.CodePreconditionFailed, func() error { return conn.Create(l.Context(), long("o", l.value+1), nil) })
 	},
-	"reference of a publisher or consumer": func(l *limit) {
+	"name of a publisher or consumer": func(l *limit) {
 		conn := rig.Dial(l.T, l.common)
 		l.below(conn.Create(l.Context(), "references", nil))
 		declare := func(length int64) error {

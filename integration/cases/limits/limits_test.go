@@ -20,7 +20,7 @@ import (
 // To add a limit, write its row in limitsPage. Then add its case to limitCases, or name its test in
 // casesPage.
 const (
-	limitsPage = "../../../docs/limits.md"
+	limitsPage = "../../../docs/reference/limits.md"
 	casesPage  = "../../CASES.md"
 )
 

@@ -22,7 +22,7 @@ import (
 // needs. They come from the docs, which a test of admin/management compares with the routes.
 func managementCalls(t *testing.T) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/management.md")
+	page, err := os.ReadFile("../../../docs/reference/management.md")
 	tags := map[string]string{}
 	for _, row := range regexp.MustCompile("(?m)^\\| ([A-Z, ]+) \\| (`.*`) \\| (\\w+) \\|").FindAllStringSubmatch(string(page), -1) {
 		for method := range strings.SplitSeq(row[1], ", ") {

@@ -173,7 +173,7 @@ func openRecorded(t *testing.T, path string, nodes int) {
 
 func journalPath(n *harness.Node) string { return filepath.Join(n.DataDir, "journal", "JOURNAL") }
 
-// formatOf reads the version of a data directory as docs/upgrade.md describes it.
+// formatOf reads the version of a data directory as docs/reference/upgrades.md describes it.
 func formatOf(t *testing.T, n *harness.Node) uint8 {
 	t.Helper()
 	b, err := os.ReadFile(journalPath(n))

@@ -8,7 +8,7 @@ const (
 )
 
 // intended lists the differences that are deliberate, or that a release has promised. Every other
-// difference is a fault to mend. `make docs` writes the table into docs/clients.md.
+// difference is a fault to mend. `make docs` writes the table into docs/reference/differences.md.
 var intended = []row{
 	{
 		topic: "other queues", rabbitmq: "has classic and quorum queues", millrace: "refuses them with 406, or 400 over HTTP",
@@ -35,13 +35,13 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "offsets", rabbitmq: "gives a stored offset an offset of its own, which leaves a [hole](backup.md#holes-in-the-offsets)", millrace: "numbers only messages; a mirror or an import keeps the holes",
+		topic: "offsets", rabbitmq: "gives a stored offset an offset of its own, which leaves an offset gap", millrace: "numbers only messages; a mirror or an import keeps the gaps",
 		reason:  "A lag then counts messages.",
 		matches: []match{{step: "(amqp|stream) consume", field: "offsets", when: afterStoredOffset}},
 	},
 	{
-		topic: "what a super stream is", rabbitmq: "takes any exchange for one, and deletes all its streams with it", millrace: "takes only a [plain direct exchange](exchanges.md#super-streams); for another it answers code 2, or 17 to a create",
-		reason: "The streams behind other exchanges are no partitions.",
+		topic: "what a super stream is", rabbitmq: "treats any exchange as one, and deletes all its streams with it", millrace: "takes only a [plain direct exchange](compatibility.md#exchanges); for another it answers code 2, or 17 to a create",
+		reason: "The streams behind other exchanges are not partitions.",
 		matches: []match{
 			{step: "stream (partitions|route)", field: "code", rabbitmq: "ok", millrace: "2 ", when: ofOtherExchange},
 			{step: "stream delete-super-stream", field: "code", rabbitmq: "ok", millrace: "2 ", when: ofOtherExchange, parts: true},
@@ -73,8 +73,8 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "a bad limit, such as a `max-age` of `7d` or a negative size", rabbitmq: "takes it on the stream port and for a super stream", millrace: "refuses it everywhere",
-		reason: "The stream would not have the limit that was meant.",
+		topic: "invalid retention, such as a `max-age` of `7d` or a negative size", rabbitmq: "takes it on the stream port and for a super stream", millrace: "refuses it everywhere",
+		reason: "The stream would not have the intended retention.",
 		matches: []match{
 			{step: "stream declare-(super-)?stream " + badLimit, field: "code", rabbitmq: "ok", millrace: "1[57] ", parts: true},
 			{step: "http declare-super-stream " + badLimit, field: "code", rabbitmq: "204", millrace: "400 .*max-(age|length-bytes)", parts: true},
@@ -89,7 +89,7 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "`if-empty`", rabbitmq: "deletes a stream with messages all the same", millrace: "refuses with 406, or 400 over HTTP",
+		topic: "`if-empty`", rabbitmq: "deletes a stream even if it has messages", millrace: "refuses with 406, or 400 over HTTP",
 		reason:  "The caller asked to lose nothing.",
 		matches: []match{{step: `(amqp|http) delete-stream .*"if-empty":true`, field: "code", rabbitmq: "ok|204", millrace: "40[06] .* empty", parts: true}},
 	},
@@ -99,7 +99,7 @@ var intended = []row{
 		matches: []match{{step: `amqp consume .*"from":"yesterday"`, field: "code", rabbitmq: "541", millrace: "406 .*x-stream-offset must be"}},
 	},
 	{
-		topic: "an `expiration` that is no number", rabbitmq: "refuses the message", millrace: "stores it",
+		topic: "an `expiration` that is not a number", rabbitmq: "refuses the message", millrace: "stores it",
 		reason:  "No message expires by it, and release 0.3 took any text.",
 		matches: []match{{step: "(amqp|http) publish", field: "code", rabbitmq: "40[06] .*invalid expiration", millrace: "ok|200", parts: true}},
 	},

@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// A row is an intended difference, with its line in docs/clients.md.
+// A row is an intended difference, with its line in docs/reference/differences.md.
 type row struct {
 	topic, rabbitmq, millrace, reason string
 	matches                           []match

@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the intended differences into docs/clients.md")
+var rewrite = flag.Bool("rewrite", false, "write the intended differences into docs/reference/differences.md")
 
-// TestPage keeps the table in docs/clients.md equal to the intended differences.
+// TestPage keeps the table in docs/reference/differences.md equal to the intended differences.
 func TestPage(t *testing.T) {
 	t.Parallel()
-	const path, head = "../../../docs/clients.md", "| topic | RabbitMQ | Millrace | why |\n"
+	const path, head = "../../../docs/reference/differences.md", "| topic | RabbitMQ | Millrace | why |\n"
 	table := head + "|---|---|---|---|\n"
 	for _, r := range intended {
 		table += fmt.Sprintf("| %s | %s | %s | %s |\n", r.topic, r.rabbitmq, r.millrace, r.reason)

@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 }
 
 // Clients publish, consume and store offsets on real nodes while faults happen. The checkers then
-// judge the history and the disks. docs/reliability.md describes the faults and the checks.
+// judge the history and the disks. docs/internals/reliability.md describes the faults and the checks.
 func TestTorture(t *testing.T) {
 	if spec := os.Getenv(jobVariable); spec != "" {
 		runInside(t, spec)

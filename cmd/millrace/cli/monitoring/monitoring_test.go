@@ -158,18 +158,12 @@ func TestRules_byPromtool(t *testing.T) {
 	}
 }
 
-func TestRules_useRealMetricsAndAreExplained(t *testing.T) {
-	all, page, rules := servedMetrics(t), read(t, "../../../../docs/monitoring.md"), defaultRules(t)
-	for _, r := range rules {
+func TestRules_useRealMetrics(t *testing.T) {
+	all := servedMetrics(t)
+	for _, r := range defaultRules(t) {
 		if err := all.check(r.Expr, r.Annotations["summary"]); err != nil {
 			t.Errorf("%s: %v", r.Alert, err)
 		}
-		if row := fmt.Sprintf("| `%s` | %s, %s |", r.Alert, r.Labels["severity"], r.For); !strings.Contains(page, row) {
-			t.Errorf("docs/monitoring.md lacks the row %s", row)
-		}
-	}
-	if n := strings.Count(page, "\n| `Millrace"); n != len(rules) {
-		t.Errorf("docs/monitoring.md explains %d alerts, but there are %d", n, len(rules))
 	}
 }
 

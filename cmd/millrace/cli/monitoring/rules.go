@@ -20,7 +20,7 @@ type RuleOptions struct {
 // ConfirmBucketMax is the last bound of millrace_confirm_seconds. No quantile exceeds it.
 const ConfirmBucketMax = 10 * time.Second
 
-// DefaultRuleOptions are those that docs/monitoring.md describes.
+// DefaultRuleOptions are those that docs/reference/alerts.md describes.
 var DefaultRuleOptions = RuleOptions{Job: "millrace.*", MaxLag: 5 * time.Minute, MaxConfirm: 500 * time.Millisecond}
 
 // WriteRules writes a rule file for Prometheus.

@@ -49,7 +49,7 @@ func (k *keys) write(suffix string, parts ...[]byte) keyStep {
 	}
 }
 
-// rotation returns the three steps of docs/operate.md that lead to a new secret or authority.
+// rotation returns the three steps of docs/security.md that lead to a new secret or authority.
 func (k *keys) rotation() ([]keyStep, error) {
 	before := k.trusted
 	if !k.certificates {
