@@ -462,7 +462,7 @@ func catPrintsAsConsume(t *testing.T, store testStore) {
 	cat(t, folderStore(t), "orders").Want(3, "holds no cluster's folder")
 }
 
-// The query is that of docs/backup.md.
+// The query is that of docs/reference/command-line.md.
 func TestCat_intoDuckDB(t *testing.T) {
 	if os.Getenv("DUCKDB") == "" {
 		t.Skip("make long STEP=bucket-duckdb runs this test")
