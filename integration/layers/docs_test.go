@@ -31,10 +31,10 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestDocs_nameWhatIsThere: the files that the manual names exist.
+// TestDocs_nameWhatIsThere: the files that the manual names by a path exist. A bare name may be the reader's own file.
 func TestDocs_nameWhatIsThere(t *testing.T) {
 	t.Parallel()
-	code := regexp.MustCompile("`([a-z_./]+\\.(?:go|md|yaml|sh))`")
+	code := regexp.MustCompile("`([a-z_.]+/[a-z_./]+\\.(?:go|md|yaml|sh))`")
 	for _, page := range pages(t) {
 		if dir := filepath.Dir(page); dir != "." && !below(dir, "docs") {
 			continue // a page beside the code names files relative to its own folder

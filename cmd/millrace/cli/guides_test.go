@@ -54,8 +54,8 @@ func TestGuideChecker(t *testing.T) {
 	}
 }
 
-// foreignNames look like our flags or settings, but are files, chart values or flags of other tools.
-var foreignNames = []string{"node.json", "amqp.enabled", "management.enabled", "--env", "--set"}
+// foreignNames look like ours, but are a flag of Docker, settings of Kafka, and a prefix of variables.
+var foreignNames = []string{"--env", "retention.ms", "retention.bytes", "MILLRACE_BUCKET"}
 
 var (
 	fencedCode      = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
