@@ -12,7 +12,7 @@ import (
 func (c *Config) settings() []setting {
 	return []setting{
 		row("data.dir", &c.DataDir, "./millrace-data", folderPath,
-			"the node's data directory; the systemd unit and the image default to /var/lib/millrace"),
+			"the node's data directory; the systemd unit and the image use /var/lib/millrace"),
 		row("stream.addr", &c.StreamAddr, ":5552", address,
 			"where clients of the stream protocol connect"),
 		row("stream.tls.addr", &c.StreamTLSAddr, ":5551", addressOrOff,
