@@ -38,7 +38,8 @@ func (l *Link) Carried() (toServer, toClient int64) {
 	return l.toServer.carried.Load(), l.toClient.carried.Load()
 }
 
-// Proxy returns a loopback address that leads to target over the link.
+// Proxy returns a loopback address that leads to target over the link. Its large TCP segments stall the
+// official Go client, which needs StartBalancer.
 func (l *Link) Proxy(t testing.TB, target string) (addr string) {
 	t.Helper()
 	return "localhost:" + strconv.Itoa(l.balancer(t, net.ListenConfig{}, plainTargets(func() []string { return []string{target} })))

@@ -61,7 +61,8 @@ func StartDistantNode(t *testing.T, stream string, args ...string) *DistantNode 
 	t.Logf("FIGURE single messages arrived at %.0f/s", ReplaySingles/time.Since(began).Seconds())
 	n.Publish(t, stream, harness.Messages(ReplayMessages, ShardedMessage)[ReplaySingles:]...)
 	n.link.SetRoundTrip(2 * time.Millisecond)
-	n.Addr = n.link.Proxy(t, n.Stream)
+	node := []string{n.Stream}
+	n.Addr = "localhost:" + strconv.Itoa(n.link.StartBalancer(t, func() []string { return node }))
 	host, port, _ := net.SplitHostPort(n.Addr)
 	n.AddArgs("--advertised-host", host, "--advertised-port", port)
 	return n
