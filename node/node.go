@@ -313,7 +313,7 @@ func (n *Node) Stop(ctx context.Context) error {
 const closeTimeout = 5 * time.Second
 
 func (n *Node) stop(ctx context.Context) error {
-	n.startup.wait("it stops")
+	n.startup.wait("it is shutting down")
 	var problems []error
 	if n.broker != nil {
 		problems = append(problems, n.broker.Close(ctx))

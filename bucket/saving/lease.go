@@ -42,9 +42,9 @@ type found struct {
 
 var (
 	errOff     = errors.New("the cluster has no bucket")
-	errNoClaim = errors.New("uploads wait until the cluster has renewed its claim in the bucket")
+	errNoClaim = errors.New("uploads wait until the cluster has confirmed that it still owns its folder in the bucket")
 	// ErrStarting means that the first claim may still come.
-	ErrStarting = fmt.Errorf("%w yet, because it first checks that no clone of it writes to the same bucket", errNoClaim)
+	ErrStarting = fmt.Errorf("%w; it first checks that no clone of it writes to the same bucket", errNoClaim)
 )
 
 func newLease(c *Config) *lease {

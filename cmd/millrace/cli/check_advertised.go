@@ -89,7 +89,7 @@ func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
 			f.because(checkCritical, "%s tells clients to connect to %s: %v (see advertised.host and advertised.port)", m.Node, addr, reached[i])
 		}
 	}
-	f.Summary = fmt.Sprintf("%s reached at the address that it tells clients", output.Plural(good, "node"))
+	f.Summary = fmt.Sprintf("reached the advertised address of %s", output.Plural(good, "node"))
 	if len(members) > 1 && len(users) == 1 && good > 0 { // a load balancer chose which nodes answered
 		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses["stream"], len(members))
 	}

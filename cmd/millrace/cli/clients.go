@@ -52,5 +52,5 @@ func printClients[T any](cmd *cobra.Command, c *clientFlags, of string, out *out
 	if err := c.print(out); err != nil || len(all.Unknown) == 0 {
 		return err
 	}
-	return terminal.Fail(terminal.Degraded, "not known: %s", strings.Join(all.Unknown, "; ")).Suggest("millrace cluster members")
+	return terminal.Fail(terminal.Degraded, "the list is incomplete, because it lacks the answer of %s", strings.Join(all.Unknown, "; ")).Suggest("millrace cluster members")
 }

@@ -250,7 +250,7 @@ once.`,
 		if !yes {
 			warning := fmt.Sprintf("This moves %s of %s to other nodes, then ends its membership.", output.Plural(replicas, "replica"), strings.Join(described, ", "))
 			if len(nodes) > 1 {
-				warning = strings.TrimSuffix(warning, "its membership.") + "their membership. " + nodes[0] + " stands for all of them."
+				warning = strings.TrimSuffix(warning, "its membership.") + "their membership. You confirm all removals with the first node, " + nodes[0] + "."
 			}
 			if err := terminal.Confirm(t, warning, nodes[0]); err != nil {
 				return err

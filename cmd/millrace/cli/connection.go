@@ -98,7 +98,7 @@ func (c *clientFlags) find(ctx context.Context, id string) (admin.Connection, er
 		return admin.Connection{}, terminal.Fail(terminal.Conflict, "more than one connection matches %s: %s", id, strings.Join(where, ", ")).
 			Suggest("--node NODE      says which")
 	case len(found) == 0 && len(all.Unknown) > 0:
-		return admin.Connection{}, terminal.Fail(terminal.Unreachable, "no connection %s is known; not known: %s", id, strings.Join(all.Unknown, "; ")).
+		return admin.Connection{}, terminal.Fail(terminal.Unreachable, "no connection %s was found, but the search lacks the answer of %s", id, strings.Join(all.Unknown, "; ")).
 			Suggest("millrace cluster members")
 	case len(found) == 0:
 		return admin.Connection{}, terminal.Fail(terminal.NotFound, "no connection %s", id).Suggest("millrace connection list")

@@ -199,6 +199,11 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 			return terminal.Usage("name a feed").Suggest("millrace mirror list", "--force    promotes the mirrors without a feed")
 		}
 		p, err := q.ask(cmd, "promote?report=true")
+		if errors.Is(err, remote.ErrSourceUnreadable) && !q.request.Force {
+			return terminal.Explain(err).Suggest(
+				"--force --dry-run    if the source is gone for good: shows what a forced promotion would do",
+				"--force              promotes without the source; messages and stored offsets that were not copied yet are lost")
+		}
 		if err != nil {
 			return err
 		}

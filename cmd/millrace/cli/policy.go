@@ -241,7 +241,7 @@ func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what st
 		if more := len(effect.Streams) - rows; more > 0 {
 			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
 		}
-		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "none keeps less"))
+		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "no retention is shortened"))
 		return err
 	})
 }

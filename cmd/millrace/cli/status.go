@@ -124,7 +124,7 @@ func showStatus(w io.Writer, s summary) error {
 // emptyStartNote returns a note if the node started with an empty data directory.
 func emptyStartNote(d *admin.Disk) string {
 	if d.BeganEmpty {
-		return "   empty when the node started"
+		return "   the node started with an empty data directory"
 	}
 	return ""
 }

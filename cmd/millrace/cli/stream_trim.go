@@ -94,7 +94,7 @@ func trimmedText(t admin.Trimmed, all bool) string {
 	case t.Goes.Units == 0 && all:
 		return "nothing to delete: the stream is empty"
 	case t.Goes.Units == 0:
-		return "nothing to delete: no finished unit lies wholly before that place; the first offset is " + first
+		return "nothing to delete: a trim deletes only whole units (groups of segments), and none ends before that position; the first offset is " + first
 	case t.DryRun:
 		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)
 	case t.Pending:

@@ -212,9 +212,10 @@ func trackingSet(t *terminal.Terminal) *cobra.Command {
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
 offset before it is stored. There is none before offset 0, so the command then stores a mark
-for the start. A stream client finds no offset there, and must start at first, unless it
-subscribes under its name at next. If the consumer has an offset already, you must
-type its name, or give --yes.`,
+for the start. A stream client that asks for its stored offset then gets none. To read from
+the start, it must subscribe at first, or send its consumer name when it subscribes at next.
+
+If the consumer has an offset already, you must type its name, or give --yes.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "resumes at 12001",
 			"millrace tracking set orders billing first", "reads everything again",
@@ -302,6 +303,9 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 			return err
 		}
 	}
+	if method == "PUT" && m.isNewName() { // a copy usually goes to a new name
+		c.noteNewName(m.Reference)
+	}
 	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, moveReport(&m))
 		return err
@@ -312,6 +316,13 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 type offsetMove struct {
 	admin.MovedOffset
 	deleted bool // the reference is gone
+}
+
+func (m *offsetMove) isNewName() bool { return m.Before == nil && !m.FromStart }
+
+// noteNewName points out a set under a name that may be mistyped.
+func (c *confirmedCall) noteNewName(name string) {
+	_, _ = terminal.Fprintf(c.Terminal.Err, "note: %s had no stored offset; if you meant an existing consumer, find its name with millrace tracking list\n", name)
 }
 
 // moveWarning returns what the user must confirm, or "" if the move overwrites nothing.

@@ -69,14 +69,20 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 		return terminal.Usage("%q is a super stream, and each of its partitions has its own offsets", super.Name).
 			Suggest("first, last, next or @TIME, or the name of one partition")
 	}
-	return c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
+	newName := true
+	err := c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
 		to.DryRun = dry
 		err = c.change(ctx, "PUT", c.referencePath(p.Name, reference, ""), to, &m)
 		if errors.Is(err, remote.ErrStreamEmpty) {
-			return c.removeOffset(ctx, p, reference, dry)
+			m, err = c.removeOffset(ctx, p, reference, dry)
 		}
+		newName = newName && m.isNewName()
 		return m, err
 	})
+	if err == nil && newName {
+		c.noteNewName(reference)
+	}
+	return err
 }
 
 func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream, from, to string) error {

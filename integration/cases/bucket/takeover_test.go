@@ -48,7 +48,7 @@ func takesOver(t *testing.T, store testStore) {
 	old.run(0, "bucket status")
 	old.Node.Kill()
 	s.create("early")
-	s.restore(store.Config, "", takeOver).Want(7, "without streams", "early")
+	s.restore(store.Config, "", takeOver).Want(7, "without streams", "early", "try:", "millrace stream delete")
 	s.run(0, "stream delete early --now --yes")
 
 	store.intercept(objectstest.FailPercent(5, 1))

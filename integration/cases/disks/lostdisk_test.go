@@ -244,7 +244,7 @@ func TestLostDisk_beginsAnew(t *testing.T) {
 		t.Helper()
 		status := d.Node.Run(t, "status")
 		logged := strings.Contains(d.Node.LogSinceStart(), "the node begins anew")
-		if told := strings.Contains(status.Text(), "empty when the node started"); status.Code != 0 || told != want || logged != want {
+		if told := strings.Contains(status.Text(), "the node started with an empty data directory"); status.Code != 0 || told != want || logged != want {
 			t.Errorf("logged: %v; %v", logged, status)
 		}
 	}

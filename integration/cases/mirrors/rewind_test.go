@@ -56,7 +56,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	a.Kill()
 	same(t, "the end of the invoices", promoteOne(b, "dr --force --stream invoices")[0], 0)
 	b.Expect(0, "2 stored offsets would be rewound", "mirror promote dr --force --dry-run")
-	for _, advice := range []string{`"newer" of "orders"`, "must then start at first", "start it before the publishers", "reuses its offsets"} {
+	for _, advice := range []string{`"newer" of "orders"`, "must subscribe at first", "start it before the publishers", "reuses its offsets"} {
 		b.Expect(0, advice, "mirror promote dr --force --dry-run")
 	}
 

@@ -91,7 +91,7 @@ func lists(o *rig.Operators, missing *harness.Node, when string) {
 	for _, at := range o.Cluster.Others(missing) {
 		for _, noun := range []string{"connection", "publisher", "consumer"} {
 			s := at.Run(o.T, noun, "list", "-o", "name")
-			if s.Code != 8 || !strings.Contains(s.Err, "not known: "+missing.Name) || s.Took > 5*time.Second {
+			if s.Code != 8 || !strings.Contains(s.Err, "lacks the answer of "+missing.Name) || s.Took > 5*time.Second {
 				o.T.Errorf("%s, %s list at %s: exit %d after %v: %s", when, noun, at.Name, s.Code, s.Took, s.Err)
 			}
 			if strings.TrimSpace(s.Out) == "" {

@@ -103,7 +103,7 @@ export async function mirrorActions() {
 export async function policyActions() {
   await open("policies");
   await act(button("Add policy"), "policy set sensors '^sensor-' --max-age 2w", {
-    fill: { Name: "sensors", Pattern: "^sensor-", "Age limit": "2w" }, warns: "None keeps less",
+    fill: { Name: "sensors", Pattern: "^sensor-", "Age limit": "2w" }, warns: "No retention is shortened",
   });
   await row("policies", /sensors.*max-age 14D\s*12/).waitFor();
   await act(page.getByTitle("Change policy sensors"), "policy set sensors '^sensor-' --max-bytes 1GB --max-age 14D --priority 3", {

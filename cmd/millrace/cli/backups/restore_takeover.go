@@ -65,6 +65,7 @@ type takeOver struct {
 	options   restore
 	confirmed bool
 	source    *restoring.Source
+	occupied  bool // the cluster has streams that do not come from source
 }
 
 func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (result, error) {
@@ -78,6 +79,12 @@ func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (res
 		return &clusterReport{Backup: t.source.URL, DryRun: t.dryRun, Streams: []*streamReport{}, verb: "took over", fromBucket: true}, nil
 	}
 	state, err := t.ask(ctx, bucket.TakeOver{})
+	if t.occupied && hasCode(err, terminal.Unsafe) {
+		return nil, terminal.Explain(err).Suggest(
+			"use a new cluster, and keep applications away from it until the take-over has finished",
+			"millrace stream delete NAME    for each stream here, if you don't need its messages",
+			"a restore without --take-over makes a copy, and keeps the streams that are here")
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +126,7 @@ func (t *takeOver) chooseFolder(ctx context.Context, url string, flags *bucketFl
 		return !cluster.TakingOver, nil
 	}
 	t.source, err = t.options.chooseFolder(url, sources, &cluster, takeOverRequest, false)
+	t.occupied = err == nil && len(cluster.Streams) > 0 && !cluster.TakingOver && t.source.Cluster != cluster.BucketFolder
 	return false, err
 }
 

@@ -39,6 +39,7 @@ type consumeOptions struct {
 	// The flags above, parsed.
 	end        limit
 	conditions console.Filter
+	startFlag  string // offset, last or since, if one was given
 }
 
 var consumeFormats = []string{"text", "json", "hex"}
@@ -89,7 +90,7 @@ with 1.`,
 	o.access.AddFlags(cmd.Flags(), t, "read")
 	o.access.UseReconnectTimeout(cmd)
 	o.addPrintFlags(cmd.Flags())
-	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
+	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, or next with -f and no --name")
 	cmd.Flags().StringVar(&o.until, "until", "", "stop before this offset or @TIME, or before the time this long ago, such as 10m")
 	cmd.Flags().StringVar(&o.name, "name", "", "consumer name under which the offset is stored")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
@@ -134,6 +135,11 @@ func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
 	if _, err := sqlfilter.Parse(o.where); err != nil && flags.Changed("where") {
 		return wire.OffsetSpec{}, terminal.Usage("--where: %w", err).Suggest(`such as --where "region = 'eu' AND total > 100"`)
 	}
+	for _, name := range []string{"offset", "last", "since"} {
+		if flags.Changed(name) {
+			o.startFlag = name
+		}
+	}
 	return o.spec(flags.Changed("last"))
 }
 
@@ -153,6 +159,10 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	out := newPrinter(o, t)
 	r := newReader(o, t, out, stream, spec)
 	err = r.run(ctx, cfg)
+	if err == nil {
+		out.noteNoMatch(r)
+		return nil
+	}
 	if r.from.Load() != nil || client.Code(err) != wire.CodeStreamDoesNotExist {
 		return o.access.Problem(err, stream)
 	}
@@ -169,7 +179,11 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) { // a stream may have several keys
 		readers = append(readers, newReader(o, t, out, partition, spec))
 	}
-	return runAll(ctx, cfg, readers)
+	if err := runAll(ctx, cfg, readers); err != nil {
+		return err
+	}
+	out.noteNoMatch(readers...)
+	return nil
 }
 
 // runAll runs readers side by side. The first failure stops the others.

@@ -101,6 +101,7 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		if known {
 			spec = wire.FromOffset(stored)
 			back = 0
+			r.noteIgnoredStart()
 		}
 		newName = !known
 	}

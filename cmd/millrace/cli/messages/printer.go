@@ -24,10 +24,12 @@ type printer struct {
 	nameStreams bool // JSON names each message's partition
 	fromBucket  bool
 	full        chan struct{} // closed when --count messages are printed
+	startNoted  sync.Once     // one note serves all partitions
 
-	mu   sync.Mutex // guards what follows
-	out  *bufio.Writer
-	left uint64 // of --count
+	mu      sync.Mutex // guards what follows
+	out     *bufio.Writer
+	left    uint64 // of --count
+	matched bool   // a message has passed --where
 }
 
 func newPrinter(o *consumeOptions, t *terminal.Terminal) *printer {
@@ -55,6 +57,7 @@ func (p *printer) printChunk(stream string, d *client.Delivery, wanted span) (ne
 			break
 		}
 		if uint64(record.Offset) >= wanted.from {
+			p.matched = true
 			p.print(stream, record)
 		}
 		next = uint64(record.Offset) + 1

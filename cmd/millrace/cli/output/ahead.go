@@ -12,20 +12,22 @@ import (
 )
 
 // StopConsumers is the advice of every command that may move stored offsets back.
-const StopConsumers = "stop running consumers first, unless they use Millrace's Go client; they resume from memory, and may skip work whose results are lost"
+const StopConsumers = "stop running consumers first, unless they use Millrace's Go client; " +
+	"other clients resume from the offset in their memory, so they would not reprocess messages whose output was lost"
 
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
 const (
 	// NewerConsumers is the advice of every command that may lose stored offsets.
-	NewerConsumers = "a consumer whose name is newer than the surviving data has no stored offset; " +
+	NewerConsumers = "a consumer that first ran after this copy of the data was made has no stored offset; " +
 		"if it then starts at next, start it before the publishers, or set its offset with millrace tracking set"
 	// NewerStreams is the advice of every command after which whole streams may be missing.
-	NewerStreams = "a stream that is lost, or newer than the surviving data, reuses its offsets when it is declared again; " +
+	NewerStreams = "a stream that is lost, or was created after this copy of the data was made, reuses its offsets when it is declared again; " +
 		"restart its consumers, and reset the offsets that they keep elsewhere"
 )
 
 // StartAtFirst covers the consumers whose rewind to offset 0 the broker can't enforce.
-const StartAtFirst = "a consumer at offset 0 finds no stored offset, and must then start at first, unless it subscribes under its name at next"
+const StartAtFirst = "a consumer that is moved to the start gets no stored offset when it asks for one; " +
+	"to miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next"
 
 // ConsumerIn names a consumer for ListConsumers.
 func ConsumerIn(vhost, stream, reference string) string {

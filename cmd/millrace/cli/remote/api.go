@@ -87,6 +87,9 @@ var ErrStreamDiffers = errors.New("stream differs")
 // ErrStreamEmpty means that a position has no offset, because the stream has no messages.
 var ErrStreamEmpty = errors.New("stream is empty")
 
+// ErrSourceUnreadable means that a mirror's source does not answer, or refuses the login.
+var ErrSourceUnreadable = errors.New("source is unreadable")
+
 // ErrHandingOver means that the stream's leader is moving, and has changed nothing.
 var ErrHandingOver = errors.New("handing over")
 
@@ -267,6 +270,8 @@ func refusal(res *http.Response) error {
 		p.Err = ErrStreamMissing
 	case admin.StreamEmpty:
 		p.Err = ErrStreamEmpty
+	case "source_unreadable":
+		p.Err = ErrSourceUnreadable
 	case admin.NoSuchCall:
 		p.Err, f.Try = ErrNoSuchCall, "millrace cluster members -o wide    the node may be older than this command"
 	case admin.NotReady:

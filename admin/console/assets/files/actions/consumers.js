@@ -51,7 +51,7 @@ export const setOffset = (reader) => ({
   async preview(v) {
     const { before, value, removed, from_start: fromStart } = await call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
     if (removed) {
-      const text = "This moves the consumer to the start. It finds no stored offset there, and must start at first, unless it subscribes under its name at next.";
+      const text = "This moves the consumer to the start. It then gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.";
       return { text, confirm: reader.reference };
     }
     if (fromStart) return { text: `This moves the consumer from the start to offset ${count(value)}. It will skip the messages up to there.`, confirm: reader.reference };
@@ -139,7 +139,7 @@ export const setOffsets = (reader) => ({
       `${some(moves.map((m, i) => `${reader.partitions[i]} ${effectOf(m)}`))}.`,
       skips > 0 && `The consumer will skip messages in ${counted(skips, "partition")}.`,
       repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
-      moves.some((m) => m.removed) && "At the start it finds no stored offset, and must start at first, unless it subscribes under its name at next.",
+      moves.some((m) => m.removed) && "At the start it gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.",
     ];
     return { text: sentences.filter(Boolean).join(" ") + await connectedNote(reader, reader.partitions), confirm: reader.reference };
   },

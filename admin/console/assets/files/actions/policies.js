@@ -33,7 +33,7 @@ function change(verb, requestOf) {
       if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
       const { streams } = await send({ ...request, dry_run: true });
       const lowered = streams.filter((s) => s.shortened).sort((a, b) => b.goes.messages - a.goes.messages);
-      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. None keeps less.` };
+      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. No retention is shortened.` };
       shortens.add(v);
       const names = lowered.slice(0, namesMax).map((s) => s.name).join(", ") + (lowered.length > namesMax ? ", …" : "");
       const lost = `${counted(sum(lowered, (s) => s.goes.messages), "message")} (${bytes(sum(lowered, (s) => s.goes.user_bytes))})`;
