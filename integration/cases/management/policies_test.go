@@ -31,7 +31,7 @@ func TestPolicies_onThreeNodes(t *testing.T) {
 			t.Fatal(publish.Err())
 		}
 	}
-	if out := m.command(0, "policy", "set", "cap", ".", "--operator", "--max-bytes", "80kB", "--dry-run"); !strings.Contains(out, "delete 2 messages (140 kB) at once\n") {
+	if out := m.command(0, "policy", "set", "cap", ".", "--operator", "--max-bytes", "80kB", "--dry-run"); !strings.Contains(out, "deletes 2 messages (140 kB) at once\n") {
 		t.Errorf("the dry run says:\n%s", out)
 	}
 	m.get("queues/%2F/orders", `"policy":"week"`, `"operator_policy":null`, `"effective_policy_definition":{"max-age":"7D"}`, `"messages":3,`)

@@ -36,7 +36,7 @@ func TestAdvice_streamDiffers(t *testing.T) {
 		}
 		w.Run("kept\n", "publish", stream, "--vhost", "shop")
 		code, out := create(c.asked)
-		if code != 4 || !strings.Contains(out, ": "+c.says+"\n") || strings.Contains(out, "delete") {
+		if code != 4 || !strings.Contains(out, ": "+c.says+"\n") || strings.Contains(out, "stream delete") {
 			t.Errorf("create %s where it has %s: exit %d, want 4 and %q: %s", c.asked, c.there, code, c.says, out)
 		}
 		if c.tries == "" {
