@@ -26,7 +26,7 @@ func wantNoCopying(c *rig.LoadedCluster, names ...string) {
 		return len(rig.GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+name).Replicas)
 	}
 	createShort(c, n, "later")
-	rig.WantCommand(c.T, n, "replica count later 3", 0, "wants 3 replicas, not 2")
+	rig.WantCommand(c.T, n, "replica count later 3", 0, "has replication factor 3, instead of 2")
 	rig.Eventually(c.T, "the later stream gets its replica", func() bool {
 		return replicas("later") == 3 && rig.GetJSON[admin.Cluster](c.T, n, "/api/v1/cluster").UnderReplicated == 0
 	})
