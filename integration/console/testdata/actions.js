@@ -41,7 +41,7 @@ export async function streamActions() {
   await act(button("Verify"), "segment verify orders", { ends: "No corruption" });
   await open("stream?stream=sensor-5");
   await act(button("Change retention"), "stream retention sensor-5 --set max-bytes=30kB --set max-age=none", {
-    fill: { "Size limit": "30kB", "Age limit": "" }, warns: /delete [\d,]+ messages/, confirm: "sensor-5",
+    fill: { "Size limit": "30kB", "Age limit": "" }, warns: /deletes [\d,]+ messages/, confirm: "sensor-5",
   });
   await see(/Size limit\s*30.0 kB set on the stream\s*Age limit\s*none set on the stream/);
   const to = (await api("streams/%2F/sensor-5")).leader === "n3" ? "n2" : "n3";
