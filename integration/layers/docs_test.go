@@ -31,15 +31,19 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestDocs_nameWhatIsThere: the files that the manual names by a path exist. A bare name may be the reader's own file.
+// TestDocs_nameWhatIsThere: the files that the manual names exist.
 func TestDocs_nameWhatIsThere(t *testing.T) {
 	t.Parallel()
-	code := regexp.MustCompile("`([a-z_.]+/[a-z_./]+\\.(?:go|md|yaml|sh))`")
+	readersOwn := []string{"main.go", "shop_test.go"} // docs/go.md has the reader create them
+	code := regexp.MustCompile("`([a-z_./]+\\.(?:go|md|yaml|sh))`")
 	for _, page := range pages(t) {
 		if dir := filepath.Dir(page); dir != "." && !below(dir, "docs") {
 			continue // a page beside the code names files relative to its own folder
 		}
 		for _, match := range code.FindAllStringSubmatch(pageText(t, page), -1) {
+			if page == "docs/go.md" && slices.Contains(readersOwn, match[1]) {
+				continue
+			}
 			if _, err := os.Stat(filepath.Join(root, match[1])); err != nil {
 				t.Errorf("%s names a file that is not there: %v", page, err)
 			}
