@@ -7,6 +7,7 @@ export const page = await browser.newPage({ viewport: { width: 1280, height: 900
 // faults fail the running step. Error statuses are expected, unless a file is missing.
 export const faults = [];
 page.on("pageerror", (error) => faults.push(error.stack));
+process.on("unhandledRejection", (error) => faults.push(error.stack)); // such as from a route handler
 page.on("console", (message) => {
   const refusal = message.text().startsWith("Failed to load resource") && /\/(api\/|console\/|readyz)/.test(message.location().url);
   if (message.type() === "error" && !refusal) faults.push(message.text());

@@ -21,7 +21,7 @@ export async function groupRows() {
   await row("groups", /billing.*handing over/).waitFor();
   await audit("groups");
   await act(button("Unblock"), "consumer activate sales-3 billing");
-  await page.unroute(/v1\/groups/);
+  await page.unrouteAll({ behavior: "wait" });
 }
 
 export async function wholeSuperStream() {

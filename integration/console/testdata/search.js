@@ -102,5 +102,5 @@ export async function longSearch() {
   assert.deepEqual(starts, [3000, 2500, 2000, 1500, 1000, 1000, 500]);
   await open("messages?stream=orders&field=order%3Dnone");
   await see("No message matches.");
-  await page.unroute(slowed);
+  await page.unrouteAll({ behavior: "wait" });
 }
