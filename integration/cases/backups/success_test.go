@@ -45,7 +45,7 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	o.Request("GET", o.Management+"/api/queues/%2F/sales-0", nil).Want(t, 200, `"state":"down"`)
 
 	o.expect(terminal.Degraded, "the backup lacks", "backup", folder)
-	o.expect(0, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
+	o.expect(terminal.Degraded, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
 
 	// A repeat that is killed after the last message still leaves its trace.
 	o.killAt("catalog", 2, "restore", folder)

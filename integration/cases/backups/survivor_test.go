@@ -51,6 +51,7 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 	o.expect(terminal.Unreachable, "no copy of it can be read", "stream export one --timeout 1s --overwrite", file)
 	delete(whole, "one")
 	same(t, "digests", o.incomplete(`"one" in "/" is left out`, "backup --timeout 3s", folder).digests(), whole)
+	o.run("restore --only three --as whole --dry-run --skip-space-check", folder)
 
 	o.Kill()
 	o.Node = others[0]
@@ -59,10 +60,11 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 	fresh := operator{t, harness.Start(t)}
 	fresh.expect(terminal.Unsafe, `has "one" in "/", which the newest could not save`, "restore", folder)
 	folder = newestIn(t, folder)
-	fresh.expect(0, `"three" in "/" was saved from the copy on `+o.Name, "restore --dry-run", folder)
-	same(t, "restored digests", fresh.report("restore", folder).digests(), whole)
+	fresh.incomplete(`"three" in "/" was saved from the copy on `+o.Name, "restore --dry-run", folder)
+	same(t, "restored digests", fresh.incomplete("the backup does not have everything", "restore", folder).digests(), whole)
 	same(t, "stored offset", fresh.storedOffset("two", "billing"), 3)
 	same(t, "sequence", fresh.sequence("two"), sequence)
+	same(t, "imported digest", fresh.incomplete("from offset 6 on may be missing", "stream import", file, "imported").Digest, whole["two"])
 }
 
 // Nobody can repair a sole replica. Its backup has every chunk that can be read.
@@ -90,8 +92,9 @@ func TestBackup_readsADamagedSoleReplica(t *testing.T) {
 			o.run("stream create healthy")
 			saved := o.incomplete(row.says, "backup", folder)
 			same(t, "streams", len(saved.Streams), 2)
-			same(t, "digests", o.report("restore --only-vhost / --into-vhost new", folder).digests(), saved.digests())
-			copied := o.report("restore --only orders --as copy", folder).Streams[0]
+			same(t, "digests", o.incomplete(row.says, "restore --only-vhost / --into-vhost new", folder).digests(), saved.digests())
+			o.run("restore --only healthy --as whole", folder)
+			copied := o.incomplete(row.says, "restore --only orders --as copy", folder).Streams[0]
 			after := o.consume("copy", copied.Next, nil)
 			same(t, "chunks", len(after), len(before)-row.lost)
 			for _, c := range after {

@@ -162,7 +162,7 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 	})
 	report.Streams = []*streamReport{}
 	for i, saved := range reports {
-		if failures[i] != nil || streams[i].Restoring || saved != nil && saved.incomplete {
+		if failures[i] != nil || streams[i].Restoring || saved != nil && saved.MayLack != "" {
 			report.incomplete = true
 		}
 		if saved == nil {

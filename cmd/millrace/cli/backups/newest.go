@@ -16,6 +16,11 @@ import (
 // deletedMeanwhile is the reason for the only missing stream that is no fault of a backup.
 const deletedMeanwhile = "it was deleted during the backup"
 
+// isFailure reports whether a backup lacks a stream that it should have saved.
+func isFailure(s archive.Skipped) bool {
+	return !s.Super && s.Reason != "" && s.Reason != deletedMeanwhile
+}
+
 // choicesMax bounds the older backups that a refusal lists.
 const choicesMax = 5
 
@@ -83,7 +88,7 @@ type choice struct{ path, why string }
 func choicesBeside(list []candidate, chosen selection) (choices []choice) {
 	newest := list[0]
 	missed := slices.DeleteFunc(slices.Clone(newest.skipped), func(s archive.Skipped) bool {
-		return s.Super || s.Reason == "" || s.Reason == deletedMeanwhile || !chosen.covers(s.VHost, s.Name)
+		return !isFailure(s) || !chosen.covers(s.VHost, s.Name)
 	})
 	for i := 1; i < len(list); i++ {
 		older, why := &list[i], ""

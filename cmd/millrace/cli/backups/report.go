@@ -49,8 +49,6 @@ type streamReport struct {
 
 	checksum uint32          // of the file
 	version  archive.Version // that the file needs
-	// incomplete means that this run has made an export that lacks, or may lack, messages.
-	incomplete bool
 }
 
 func (r *streamReport) key() key { return key{r.VHost, r.Name} }
@@ -82,10 +80,14 @@ func (s *session) amount(messages, bytes uint64, elapsed time.Duration) string {
 }
 
 func (r *streamReport) print(s *session, elapsed time.Duration) error {
-	if err := r.printResult(s, elapsed); err != nil || !r.incomplete {
+	if err := r.printResult(s, elapsed); err != nil || r.MayLack == "" {
 		return err
 	}
-	return terminal.Fail(terminal.Degraded, "the export may be incomplete; the note says how").Suggest("millrace status")
+	p := terminal.Fail(terminal.Degraded, "the export may be incomplete; the note says how")
+	if r.Outcome == exported || r.Outcome == wouldExport {
+		return p.Suggest("millrace status")
+	}
+	return p
 }
 
 func (r *streamReport) printResult(s *session, elapsed time.Duration) error {
@@ -118,24 +120,30 @@ type clusterReport struct {
 	Complete time.Time              `json:"complete_until,omitzero"`
 	Ahead    []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
 
-	verb       string
-	fromBucket bool
-	// incomplete means that this run has made a backup, or a restore from a bucket, that lacks, or may lack, more than it was told to leave out.
+	verb string
+	// A restore sets one of these.
+	fromBucket, fromFolder bool
+	// incomplete means that this run has made a backup or a restore that lacks, or may lack, more than it was told to leave out.
 	incomplete bool
 }
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
+	const seeNotes = "; the notes name what is or may be missing"
 	switch err := r.printResult(s, elapsed); {
-	case err == nil && r.incomplete && r.fromBucket && len(r.Refused) == 0:
-		return terminal.Fail(terminal.Degraded, "the bucket does not have everything; the notes name what is or may be missing")
-	case err == nil && r.incomplete && !r.fromBucket:
-		return terminal.Fail(terminal.Degraded, "the backup is incomplete; the notes name what is or may be missing").
-			Suggest("millrace status", "--skip-stream NAME    leaves a stream out on purpose")
-	case err != nil || len(r.Refused) == 0:
+	case err != nil:
 		return err
+	case len(r.Refused) > 0:
+		return terminal.Fail(terminal.Failed, "the cluster refuses %d of the backup's entries, such as %v", len(r.Refused), r.Refused[0]).
+			Suggest("remove the cause, and run the same command again; it adds what is missing")
+	case !r.incomplete:
+		return nil
+	case r.fromBucket:
+		return terminal.Fail(terminal.Degraded, "the bucket does not have everything"+seeNotes)
+	case r.fromFolder:
+		return terminal.Fail(terminal.Degraded, "the backup does not have everything"+seeNotes)
 	}
-	return terminal.Fail(terminal.Failed, "the cluster refuses %d of the backup's entries, such as %v", len(r.Refused), r.Refused[0]).
-		Suggest("remove the cause, and run the same command again; it adds what is missing")
+	return terminal.Fail(terminal.Degraded, "the backup is incomplete"+seeNotes).
+		Suggest("millrace status", "--skip-stream NAME    leaves a stream out on purpose")
 }
 
 func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {

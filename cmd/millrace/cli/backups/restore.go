@@ -30,7 +30,8 @@ func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
 Existing users, permissions, policies and quotas are kept. Repeat an interrupted restore to continue it.
 If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
-the command lists the backups to choose from and exits with 7.
+the command lists the backups to choose from and exits with 7. If the backup is incomplete, or
+--skip-damaged leaves a stream out, it restores the rest and exits with 8.
 
 New messages follow an offset gap, so that consumers that have read lost messages miss no new one.
 Stored offsets are no newer than any stream's messages, or the command names their consumers.
@@ -143,7 +144,19 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 	if err != nil {
 		return err
 	}
+	r.report.incomplete = r.mayLackStreams()
 	return r.check(ctx, &cluster, existing)
+}
+
+// mayLackStreams reports whether the loaded backup has failed to save a stream that belongs to the selection.
+// A selection of named streams is whole, because load has found each of them.
+func (r *restore) mayLackStreams() bool {
+	if len(r.chosen.names) > 0 && len(r.definitions.Exchanges) == 0 {
+		return false
+	}
+	return r.report.Stale || slices.ContainsFunc(r.report.Skipped, func(s archive.Skipped) bool {
+		return isFailure(s) && r.chosen.coversVHost(s.VHost)
+	})
 }
 
 // choose returns the backup whose restore was interrupted, or else the newest one.
@@ -179,6 +192,7 @@ func (r *restore) load(path string) error {
 	}
 	r.report = clusterReport{Backup: path, Time: manifest.Time, DryRun: r.dryRun, Streams: []*streamReport{}, Skipped: manifest.Skipped, verb: "would restore"}
 	r.report.Stale = manifest.Stale
+	r.report.fromFolder = true
 	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
 		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
 	}
@@ -228,7 +242,7 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	for _, job := range r.jobs {
 		available[job.key()] = job.report.Outcome != skipped || existing[job.key()] != nil
 		r.report.Streams = append(r.report.Streams, job.report)
-		r.report.incomplete = r.report.incomplete || job.bucket != nil && job.report.MayLack != ""
+		r.report.incomplete = r.report.incomplete || job.report.MayLack != ""
 	}
 	for _, stream := range r.unsaved {
 		name := key{stream.VHost, stream.Name}
@@ -305,9 +319,7 @@ func (r *restore) checkStream(ctx context.Context, s *session, i int, existing *
 	case isDamage(err) && r.skipDamaged:
 		r.note("%q in %q is left out: %v", job.name, job.vhost, err)
 		job.skip()
-		if job.bucket != nil {
-			job.report.MayLack = err.Error()
-		}
+		job.report.MayLack = err.Error()
 		return nil
 	case isDamage(err):
 		return terminal.Explain(err).Suggest("--skip-damaged    restores everything else")

@@ -32,7 +32,12 @@ func (c selection) isEverything() bool { return c.vhost == "" && len(c.names) ==
 
 // covers reports whether a stream is selected by its own name, or with its virtual host.
 func (c selection) covers(vhost, name string) bool {
-	return c.isEverything() || vhost == cmp.Or(c.vhost, "/") && (len(c.names) == 0 || slices.Contains(c.names, name))
+	return c.coversVHost(vhost) && (len(c.names) == 0 || slices.Contains(c.names, name))
+}
+
+// coversVHost reports whether anything of a virtual host is selected.
+func (c selection) coversVHost(vhost string) bool {
+	return c.isEverything() || vhost == cmp.Or(c.vhost, "/")
 }
 
 // apply removes from the definitions what is not selected. It returns the new name of each

@@ -61,7 +61,6 @@ func (s *session) fromBestSource(ctx context.Context, stream *backup.Stream, sav
 		}
 		if !again {
 			if failure == nil && report.MayLack != "" {
-				report.incomplete = true
 				s.note("stream %q in %q is read from %s", stream.Name, stream.VHost, report.MayLack)
 			}
 			return report, failure

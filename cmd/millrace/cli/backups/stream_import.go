@@ -26,7 +26,8 @@ func ImportCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "import FILE|FOLDER NAME", Short: "create a stream from an exported file, or from RabbitMQ's files", Args: withPath(2, 0),
 		Long: `Creates a stream with the offsets, timestamps, stored offsets, publisher sequences and settings
 of an export. The stream refuses clients until it is complete. An import never changes another
-stream of that name. Repeat an interrupted import to continue it.
+stream of that name. Repeat an interrupted import to continue it. If the export was incomplete,
+the command imports what it has and exits with 8.
 
 FOLDER is the folder of a stream on a stopped RabbitMQ node, which should be the stream's leader.
 The import drops an incomplete last chunk, and refuses any other damage. The folder holds no
