@@ -114,10 +114,17 @@ func (a *Adoption) takeParts(p *Plan, all []piece, next chunk.Offset) (parts []p
 // first part may have to be read.
 func (a *Adoption) countTotals(ctx context.Context, source *Source, parts []piece) error {
 	stored := &a.Stored
+	counted := stored.First
 	if len(parts) > 0 {
-		stored.Totals = parts[len(parts)-1].part.Totals
+		last := &parts[len(parts)-1]
+		stored.Totals = last.part.Totals
+		counted = max(counted, last.Next)
 	}
 	stored.Dropped = stored.Totals
+	// If the newest parts are missing, no key counts their messages. They must not look like an offset gap, because they may return.
+	if counted < stored.Next {
+		stored.Totals.Messages += uint64(stored.Next-counted) - a.state.Skips.Between(counted, stored.Next)
+	}
 	at := slices.IndexFunc(parts, func(o piece) bool { return o.Next >= stored.First })
 	if at < 0 {
 		return nil
