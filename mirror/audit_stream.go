@@ -27,9 +27,7 @@ type streamAudit struct {
 	going, goingLifted going
 	liftMaxAge         bool         // the operator allows that
 	trimmed            chunk.Offset // see inspection
-	// held and readable count the messages of the mirror and of a Millrace source. readable is 0
-	// unless the mirror seems to have fewer.
-	held, readable uint64
+	skipped            uint64       // see worker.countSkipped
 
 	findingList
 }
@@ -78,9 +76,9 @@ func (a *streamAudit) ends() {
 	default:
 		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
 	}
-	if a.here.first <= a.there.first && a.here.next == a.there.next && a.held < a.readable {
+	if a.skipped > 0 {
 		a.add(Refuses, KindRetention, at, "it lacks at least %s that the source had accepted as lost, and has again; delete the mirror's stream, so that the feed copies it anew",
-			counted(a.readable-a.held, "message"))
+			counted(a.skipped, "message"))
 	}
 	// RabbitMQ also ends later if tracking chunks (stored offsets) follow its last message, because
 	// they use up offsets there.

@@ -125,7 +125,6 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 	w.mu.Lock()
 	a.there.offsets = maps.Clone(w.offsets)
 	w.mu.Unlock()
-	a.held = replica.Stats().Messages
 	now, err := forecast(ctx, replica, a.stream)
 	if err != nil {
 		return err
@@ -179,8 +178,8 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 				there.offsets[o.Reference] = o.Offset
 			}
 		}
-		if a.held < point.Description.Messages() {
-			a.readable, err = w.source.readable(ctx, name, &point.Description.Extent)
+		if a.here.first <= there.first && a.here.next == there.next {
+			a.skipped, err = w.countSkipped(ctx, &point.Description.Extent)
 		}
 		return there, err
 	}

@@ -231,15 +231,6 @@ func (s *source) lookUp(ctx context.Context, name string) (*backup.Stream, error
 	return stream, nil
 }
 
-// readable counts a stream's messages without those that the source has accepted as lost.
-func (s *source) readable(ctx context.Context, name string, e *archive.Extent) (uint64, error) {
-	stream, err := s.lookUp(ctx, name)
-	if err != nil {
-		return 0, err
-	}
-	return e.Messages() - min(e.Messages(), stream.Lost.Between(e.First, e.Next)), nil
-}
-
 // A transfer passes its chunks on once they have batchBytesTarget, or after groupFor. So a slow link stores what it
 // has carried, also if the transfer breaks.
 const groupFor = 100 * time.Millisecond

@@ -158,23 +158,56 @@ func TestMistake_corruptOldPart(t *testing.T) {
 // A mirror skips an accepted loss, and then the part returns to the source.
 func TestMistake_mirrorLacksWhatHasReturned(t *testing.T) {
 	t.Parallel()
-	s := startSaver(t, folderStore(t), smallDisk...)
-	orders := s.create("orders")
-	s.fill("orders", 4)
-	s.awaitHistory(s.Node, "orders")
-	key := s.objectsOf(orders).Parts[1].Key()
-	data := s.download(key)
-	harness.Must(t, s.folder().Delete(t.Context(), key))
-	s.run(0, "bucket resume --yes --accept-loss")
-	rig.Site{T: t, Node: s.Node}.Run("user add mover --tags administrator")
-	site := rig.Site{T: t, Node: startSaver(t, folderStore(t)).Node}
-	site.Run("mirror create dr --all --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
-	site.Await("orders", mirror.Level, uint64(s.Next["orders"]))
-	site.Run("mirror switch dr --dry-run")
+	for name, row := range map[string]struct{ takenOver, newest, trimmed, unnoticed bool }{
+		"noticed by the source":           {},
+		"not yet noticed":                 {unnoticed: true},
+		"the mirror has earlier messages": {trimmed: true},
+		"after a take-over":               {takenOver: true},
+		"the newest part of a take-over":  {takenOver: true, newest: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			config := folderStore(t)
+			s := startSaver(t, config, smallDisk...)
+			orders := s.create("orders")
+			s.fill("orders", 6)
+			s.Publish("orders", 1)
+			s.awaitSaved("orders")
+			s.awaitHistory(s.Node, "orders")
+			parts, next := s.objectsOf(orders).Parts, uint64(s.Next["orders"])
+			lost := parts[3]
+			if row.newest {
+				lost = parts[len(parts)-1]
+			}
+			data := s.download(lost.Key())
+			folder := s.folder()
+			if row.takenOver {
+				s.Node.Kill()
+			}
+			harness.Must(t, folder.Delete(t.Context(), lost.Key()))
+			if row.takenOver {
+				s = startSaver(t, config, smallDisk...)
+				s.restore(config, "", takeOver).Want(8, "took over 1 stream")
+				s.Publish("orders", 1)
+				next = s.Describe("orders").NextOffset
+			}
+			s.run(0, "bucket resume --yes --accept-loss")
+			rig.Site{T: t, Node: s.Node}.Run("user add mover --tags administrator")
+			site := rig.Site{T: t, Node: startSaver(t, folderStore(t), smallDisk...).Node}
+			site.Run("mirror create dr --all --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
+			site.Await("orders", mirror.Level, next)
+			if row.trimmed {
+				s.run(0, fmt.Sprint("stream trim orders --yes --before ", parts[2].First))
+			}
+			site.Run("mirror switch dr --dry-run")
 
-	harness.Must(t, s.folder().Put(t.Context(), key, data))
-	s.run(0, "bucket verify")
-	site.Expect(7, "has again", "mirror switch dr --dry-run")
+			harness.Must(t, folder.Put(t.Context(), lost.Key(), data))
+			if !row.unnoticed {
+				s.run(0, "bucket verify")
+			}
+			site.Expect(7, fmt.Sprintf("lacks at least %d messages that the source had accepted as lost", lost.Next-lost.First), "mirror switch dr --dry-run")
+		})
+	}
 }
 
 // A restore of a deleted stream outlasts bucket.keep_deleted: first while it checks, and then while it is interrupted.
