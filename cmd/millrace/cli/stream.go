@@ -62,6 +62,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		if text := sourcesText(s.Sources); text != "" {
 			terminal.Fprintf(t.Err, "note: it has %s (%s)\n", argumentsText(s.Arguments), text)
 		}
+		q.noteHiddenSuper(cmd.Context(), s.Name)
 		return q.done(s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
 	}
 	return cmd

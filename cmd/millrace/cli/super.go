@@ -71,6 +71,7 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 		if err := o.Call(cmd.Context(), "POST", superListPath, body, &s); err != nil {
 			return err
 		}
+		o.noteHiddenSuper(cmd.Context(), s.Name)
 		fewer := ""
 		for _, p := range s.Partitions {
 			fewer = cmp.Or(fewer, command.FewerReplicas(cmd.Flags(), len(p.Stream.Replicas)))

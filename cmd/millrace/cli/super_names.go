@@ -41,6 +41,18 @@ func (q *vhostCall) orSuper(ctx context.Context, name string, result error, inst
 	return cmp.Or(err, result)
 }
 
+// noteHiddenSuper says so if a stream and a super stream share a name.
+func (q *vhostCall) noteHiddenSuper(ctx context.Context, name string) {
+	var super admin.SuperStream
+	if q.Call(ctx, "GET", q.superPath(name), nil, &super) != nil || len(super.Partitions) == 0 {
+		return
+	}
+	if q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil) == nil {
+		q.note("the stream %s hides the super stream of that name, so publish, consume and the Go client use the stream; "+
+			"if you meant the partitions, run millrace stream delete %s", name, command.InVHost(name, q.vhost))
+	}
+}
+
 // streamFilter returns the test for the --stream of a list. It passes the stream of that name and the
 // partitions of such a super stream, or everything if the name is "".
 func (q *vhostCall) streamFilter(ctx context.Context, name string) (_ func(vhost, stream string) bool, err error) {
