@@ -81,7 +81,7 @@ type Member struct {
 	Rack      string            `json:"rack,omitempty"`
 	Version   string            `json:"version,omitempty"`
 	Joined    time.Time         `json:"joined"`
-	Addresses map[string]string `json:"addresses"` // stream, http, node, gossip
+	Addresses map[string]string `json:"addresses"` // stream, stream_tls, http, node, gossip
 }
 
 // Values of Member.State.
@@ -176,7 +176,10 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()), lagging: behind,
 	}
 	for _, m := range o.Members {
-		addresses := map[string]string{"stream": m.Endpoints.Stream, "http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip}
+		addresses := map[string]string{
+			"stream": m.Endpoints.Stream, "stream_tls": m.Endpoints.StreamTLS,
+			"http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip,
+		}
 		maps.DeleteFunc(addresses, func(_, address string) bool { return address == "" })
 		c.Members = append(c.Members, Member{
 			Node: string(m.ID), State: StateOf(m.Up), Leader: m.Leader, Voter: m.Voter, Draining: m.Draining, Leaving: m.Leaving,

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -17,7 +18,8 @@ import (
 )
 
 func checkAdvertised(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "advertised", "can this machine reach the advertised addresses?",
+	var secure bool
+	cmd := newCheck(t, "advertised", "can this machine reach the advertised addresses?",
 		`A client may connect to any address. The node then sends it to the
 advertised.host and advertised.port of the stream's leader. This command dials
 the advertised address of every node from this machine, and checks that the
@@ -33,21 +35,41 @@ is unreachable, or a different node answers there.`,
 			if err != nil {
 				return err
 			}
+			port, settings := plainPort, (*tls.Config)(nil)
+			if secure {
+				port = securePort
+				if settings, err = p.Trust.Settings(); err != nil {
+					return err
+				}
+			}
 			reached := make([]error, len(c.Members))
 			var all sync.WaitGroup
 			for i, m := range c.Members {
 				all.Go(func() {
-					reached[i] = p.reach(cmd.Context(), m.Addresses["stream"], password)
+					reached[i] = p.reach(cmd.Context(), m.Addresses[port.key], password, settings)
 				})
 			}
 			all.Wait()
-			judgeAdvertised(f, c.Members, reached)
+			judgeAdvertised(f, port, c.Members, reached)
 			return nil
 		})
+	cmd.Flags().BoolVar(&secure, "tls", false, "try the addresses for TLS clients instead of the unencrypted ones")
+	return cmd
 }
 
+// advertisedPort is one of the two stream ports that a node advertises.
+type advertisedPort struct {
+	key    string // in admin.Member.Addresses
+	advice string
+}
+
+var (
+	plainPort  = advertisedPort{key: "stream", advice: "see advertised.host and advertised.port, or add --tls if clients use only TLS"}
+	securePort = advertisedPort{key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port"}
+)
+
 // reach connects like a client and checks that the node at addr advertises addr.
-func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
+func (p *checkFlags) reach(ctx context.Context, addr, password string, settings *tls.Config) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return fmt.Errorf("%q is not an address: %w", addr, err)
@@ -57,7 +79,7 @@ func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
 	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
 		return fmt.Errorf("%s does not resolve on this machine: %w", host, err)
 	}
-	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.Login.User, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.Timeout})
+	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.Login.User, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.Timeout, TLS: settings})
 	var closed *client.ClosedError
 	switch code := client.Code(err); {
 	case err == nil:
@@ -74,24 +96,26 @@ func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
 }
 
 // judgeAdvertised reports the addresses that clients on this machine can't use.
-func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
+func judgeAdvertised(f *checkResult, port advertisedPort, members []admin.Member, reached []error) {
 	good, users := 0, map[string]int{}
 	for _, m := range members {
-		users[m.Addresses["stream"]]++
+		users[m.Addresses[port.key]]++
 	}
 	for i, m := range members {
-		switch addr := m.Addresses["stream"]; {
+		switch addr := m.Addresses[port.key]; {
 		case m.State != admin.StateOf(true) && (reached[i] != nil || users[addr] > 1):
 			f.because(checkWarning, "%s is down", m.Node)
 		case reached[i] == nil:
 			good++
+		case addr == "" && port == securePort:
+			f.because(checkCritical, "%s advertises no TLS port, or the node that was asked is older than release 0.5", m.Node)
 		default:
-			f.because(checkCritical, "%s tells clients to connect to %s: %v (see advertised.host and advertised.port)", m.Node, addr, reached[i])
+			f.because(checkCritical, "%s tells clients to connect to %s: %v (%s)", m.Node, addr, reached[i], port.advice)
 		}
 	}
 	f.Summary = fmt.Sprintf("reached the advertised address of %s", output.Plural(good, "node"))
 	if len(members) > 1 && len(users) == 1 && good > 0 { // a load balancer chose which nodes answered
-		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses["stream"], len(members))
+		f.Summary = fmt.Sprintf("%s answers, which all %d nodes tell clients", members[0].Addresses[port.key], len(members))
 	}
 	f.measurement("nodes", float64(len(members)))
 	f.measurement("nodes_reached", float64(good))

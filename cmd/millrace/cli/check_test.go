@@ -34,7 +34,7 @@ func TestChecks_levels(t *testing.T) {
 	address := map[string]string{"stream": "n1:5552"}
 	advertised := func(state string, err error) func(*checkResult) {
 		return func(f *checkResult) {
-			judgeAdvertised(f, []admin.Member{{Node: "n1", State: state, Addresses: address}}, []error{err})
+			judgeAdvertised(f, plainPort, []admin.Member{{Node: "n1", State: state, Addresses: address}}, []error{err})
 		}
 	}
 	for _, row := range []struct {
@@ -44,7 +44,7 @@ func TestChecks_levels(t *testing.T) {
 		says  string
 	}{
 		{"a node down behind a load balancer", func(f *checkResult) {
-			judgeAdvertised(f, []admin.Member{{Node: "n1", State: "up", Addresses: address}, {Node: "n2", State: "down", Addresses: address}}, make([]error, 2))
+			judgeAdvertised(f, plainPort, []admin.Member{{Node: "n1", State: "up", Addresses: address}, {Node: "n2", State: "down", Addresses: address}}, make([]error, 2))
 		}, checkWarning, "n2 is down"},
 		{"a whole cluster", cluster(admin.Cluster{Seen: true}), 0, ""},
 		{"a node down", cluster(admin.Cluster{Seen: true, Problems: []string{"down: n2"}}), checkWarning, "down: n2"},

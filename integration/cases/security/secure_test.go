@@ -44,3 +44,19 @@ func TestSecure_renewed(t *testing.T) {
 		t.Errorf("who was connected is not any more: %v", err)
 	}
 }
+
+// A cluster may offer its clients only the TLS port, so the check can try that one instead.
+func TestSecure_checkAdvertised(t *testing.T) {
+	t.Parallel()
+	check := func(n *harness.Node, flags ...string) harness.Outcome {
+		return n.Run(t, append([]string{"check", "advertised"}, flags...)...)
+	}
+	n := harness.StartSecure(t, "--advertised-port", "1")
+	api := "--addr=https://" + n.HTTPTLS
+	check(n.Node, api, "--ca", n.File("ca.crt")).Want(2, "connect to localhost:1", "--tls")
+	check(n.Node, api, "--ca", n.File("ca.crt"), "--tls").Want(0, "reached the advertised address of 1 node")
+
+	n = harness.StartSecure(t, "--advertised-tls-port", "1")
+	check(n.Node, "--addr=https://"+n.HTTPTLS, "--ca", n.File("ca.crt"), "--tls").Want(2, "connect to localhost:1", "advertised.tls_port")
+	check(harness.Start(t), "--tls").Want(2, "advertises no TLS port")
+}
