@@ -55,3 +55,32 @@ func TestServeOperators_refusesOtherNames(t *testing.T) {
 		}
 	}
 }
+
+// Operators read the list of members on other machines, where localhost would name the wrong node.
+func TestMembers_nameTheHostOfAnOpenHTTPPort(t *testing.T) {
+	c := config.Dev()
+	c.DataDir = filepath.Join(t.TempDir(), "dev")
+	c.HTTPAddr = ":0"
+	c.StreamAddr = "127.0.0.1:0"
+	c.NodeAddr = "127.0.0.1:0"
+	c.ManagementAddr = ""
+	c.AMQPAddr = ""
+	c.AdvertisedHost = "127.0.0.1"
+	n, err := Start(t.Context(), c, "test", hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Stop(t.Context())
+	res, err := http.Get("http://guest:guest@" + n.Addresses().HTTP + "/api/v1/cluster")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	var cluster admin.Cluster
+	if err := json.NewDecoder(res.Body).Decode(&cluster); err != nil || len(cluster.Members) != 1 {
+		t.Fatalf("%+v: %v", cluster, err)
+	}
+	if got := cluster.Members[0].Addresses["http"]; !strings.HasPrefix(got, "127.0.0.1:") {
+		t.Errorf("the member's HTTP address is %s, want the host at which others reach it", got)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -159,6 +160,9 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	s, addresses := n.storage, n.Addresses()
+	if strings.HasPrefix(n.config.HTTPAddr, ":") { // it listens on all interfaces, so the list of members supplies the host
+		addresses.HTTP = strings.TrimPrefix(addresses.HTTP, "localhost")
+	}
 	fencer := hosting.Fencer{Host: s.hosting, Ask: n.network.call}
 	n.network.requests.handleCalls(groupReplica, fencer.Serve)
 	n.network.requests.handleCalls(groupRepair, s.serveRepair)
