@@ -77,7 +77,7 @@ func (a *streamAudit) ends() {
 		a.add(Refuses, KindRetention, at, "it lacks the offsets %d to %d, which the source still has", a.there.first, a.here.first-1)
 	}
 	if a.skipped > 0 {
-		a.add(Refuses, KindRetention, at, "it lacks at least %s that the source had accepted as lost, and has again; delete the mirror's stream, so that the feed copies it anew",
+		a.add(Refuses, KindSkipped, at, "it lacks at least %s that the source had accepted as lost, and has again; delete it here with millrace stream delete, so that the feed copies it anew",
 			counted(a.skipped, "message"))
 	}
 	// RabbitMQ also ends later if tracking chunks (stored offsets) follow its last message, because

@@ -42,6 +42,7 @@ type Kind string
 const (
 	KindLeftOut   Kind = "left-out"  // something of the source has no copy
 	KindMessages  Kind = "messages"  // a mirror lacks new messages, or can't be compared
+	KindSkipped   Kind = "skipped"   // a mirror has skipped messages that its source has again
 	KindChanging  Kind = "changing"  // the source has changed during the audit
 	KindRetention Kind = "retention" // old messages are missing or will go, or a limit differs
 	KindOffsets   Kind = "offsets"

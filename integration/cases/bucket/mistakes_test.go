@@ -205,7 +205,7 @@ func TestMistake_mirrorLacksWhatHasReturned(t *testing.T) {
 			if !row.unnoticed {
 				s.run(0, "bucket verify")
 			}
-			site.Expect(7, fmt.Sprintf("lacks at least %d messages that the source had accepted as lost", lost.Next-lost.First), "mirror switch dr --dry-run")
+			site.Expect(7, fmt.Sprintf("lacks at least %d messages that the source had accepted as lost", lost.Next-lost.First), "mirror switch dr --shorten-retention")
 		})
 	}
 }
