@@ -22,6 +22,7 @@ func (w *worker) countSkipped(ctx context.Context, there *archive.Extent) (uint6
 		return 0, err
 	}
 	// Count is too high where tiered messages have offset gaps that the metadata does not list.
+	// That can only make the mirror seem to lack messages, and the exact count below then decides.
 	earlier := replica.Count(replica.First(), there.First)
 	if replica.Stats().Messages >= earlier+there.Messages() {
 		return 0, nil
@@ -34,7 +35,7 @@ func (w *worker) countSkipped(ctx context.Context, there *archive.Extent) (uint6
 	return wanted - min(wanted, replica.Stats().Messages+missing), err
 }
 
-// countBefore reads a replica's messages before an offset.
+// countBefore counts a replica's messages before an offset by reading them.
 func countBefore(ctx context.Context, replica *replication.Replica, end chunk.Offset) (count uint64, _ error) {
 	reader, err := replica.Attach(segstore.Spec{Kind: segstore.First})
 	if err != nil {

@@ -121,7 +121,8 @@ func (a *Adoption) countTotals(ctx context.Context, source *Source, parts []piec
 		counted = max(counted, last.Next)
 	}
 	stored.Dropped = stored.Totals
-	// If the newest parts are missing, no key counts their messages. They must not look like an offset gap, because they may return.
+	// The totals come from the last part's key, so they omit missing parts after it. Add those messages, because
+	// they may return, and would otherwise look like an offset gap.
 	if counted < stored.Next {
 		stored.Totals.Messages += uint64(stored.Next-counted) - a.state.Skips.Between(counted, stored.Next)
 	}

@@ -149,7 +149,8 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 }
 
 // mayLackStreams reports whether the loaded backup has failed to save a stream that belongs to the selection.
-// A selection of named streams is whole, because load has found each of them.
+// A selection of named streams is whole, because load has found each of them. A named exchange is not,
+// because the backup also lacks the bindings of the streams that it could not save.
 func (r *restore) mayLackStreams() bool {
 	if len(r.chosen.names) > 0 && len(r.definitions.Exchanges) == 0 {
 		return false
