@@ -49,7 +49,7 @@ func (q *vhostCall) noteHiddenSuper(ctx context.Context, name string) {
 	}
 	if q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil) == nil {
 		q.note("the stream %s hides the super stream of that name, so publish, consume and the Go client use the stream; "+
-			"if you meant the partitions, run millrace stream delete %s", name, command.InVHost(name, q.vhost))
+			"if you meant the partitions, read or copy the stream's messages, and then run millrace stream delete %s", name, command.InVHost(name, q.vhost))
 	}
 }
 

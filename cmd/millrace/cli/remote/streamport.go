@@ -158,8 +158,10 @@ func (a *StreamPort) Problem(err error, stream string) error {
 		return terminal.Fail(terminal.NotAllowed, "this user can only log in on the node's own machine: %w", err).Suggest("--user NAME --password-file FILE")
 	case code == wire.CodeStreamNotAvailable:
 		return terminal.Fail(terminal.Unreachable, "%w", err).Suggest("millrace status    see which nodes are down or drained")
-	case code == wire.CodeStreamAlreadyExists, code == wire.CodePreconditionFailed:
+	case code == wire.CodeStreamAlreadyExists:
 		return terminal.Fail(terminal.Conflict, "%w", err)
+	case code == wire.CodePreconditionFailed: // the protocol carries no reason
+		return terminal.Fail(terminal.Conflict, "%w", err).Suggest("millrace status    shows a disk alarm; the node's log names other causes")
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
 		return terminal.Fail(terminal.Failed, "%w", err)
 	case errors.Is(err, client.ErrNoBroker) && errors.Is(err, client.ErrStreamUnavailable):
