@@ -65,12 +65,12 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		if err != nil {
 			return err
 		}
-		work := make(chan received, readerCredit*len(r.streams))
-		for _, partition := range r.streams {
+		work := make(chan received, readerCredit*len(r.Partitions))
+		for _, partition := range r.Partitions {
 			if queues == queuePerPartition {
 				work = make(chan received, options.credit())
 			}
-			next := &reader{client: c, stream: partition, name: name, options: options, start: options.Start, work: work, stop: stop}
+			next := &reader{client: c, stream: partition, name: name, options: options, work: work, stop: stop}
 			if err := next.subscribe(running, r); err != nil {
 				return causeOr(running, err)
 			}

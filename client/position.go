@@ -40,6 +40,25 @@ func (c *Conn) StorePosition(reference, stream string, next uint64) error {
 	return nil
 }
 
+// StoreStart turns the start of a new consumer name into an offset, if the broker can tell it, and stores that
+// position. It returns where to subscribe.
+func (c *Conn) StoreStart(ctx context.Context, reference, stream string, start wire.OffsetSpec) (wire.OffsetSpec, error) {
+	start, err := c.resolve(ctx, stream, start)
+	if err != nil || start.Type != wire.OffsetAt {
+		return start, err
+	}
+	_, _, err = c.storeAndQuery(ctx, reference, stream, start.Offset)
+	return start, err
+}
+
+// storeAndQuery stores a position, and returns the one that the broker has afterwards.
+func (c *Conn) storeAndQuery(ctx context.Context, reference, stream string, next uint64) (stored uint64, known bool, err error) {
+	if err := c.StorePosition(reference, stream, next); err != nil {
+		return 0, false, err
+	}
+	return c.QueryPosition(ctx, reference, stream)
+}
+
 func (c *Conn) isAtStart(stored uint64) bool {
 	return stored == wire.StoredAtStart && c.Server.extended()
 }

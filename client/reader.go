@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -24,8 +25,6 @@ type reader struct {
 	client       *Client
 	stream, name string
 	options      BatchOptions
-	start        wire.OffsetSpec // applies while no offset is known
-	pinned       bool            // start was "next" or "last", and has become an offset
 	work         chan received
 	stop         context.CancelCauseFunc // ends Consume
 
@@ -34,13 +33,10 @@ type reader struct {
 	active   atomic.Bool
 	out      bool // an outage was logged
 
-	mu sync.Mutex // held while the handler runs; guards what follows
-	// next follows the last message that was handled; 0: none yet.
-	next uint64
-	// via is the subscription that delivered that message. It is nil once the next member has the turn.
-	via      *Consumer
-	sent     uint64 // the value of next when an offset was last sent
-	sentTime time.Time
+	mu       sync.Mutex // held while the handler runs; guards what follows
+	position position.Position
+	// via is the subscription that delivered the last handled message. It is nil once the next member has the turn.
+	via *Consumer
 	// assigned is the session whose turn options.Rebalanced was told of, or nil.
 	assigned *session
 }
@@ -66,15 +62,13 @@ func (c received) returnCredit() {
 const (
 	// readerCredit is how many chunks of a stream may be on their way or queued.
 	readerCredit = 10
-	// storeEvery is how often the offset is stored within a chunk. It is also stored after each chunk.
-	storeEvery = 100 * time.Millisecond
 	// forever is a timeout that never expires.
 	forever = 100 * 365 * 24 * time.Hour
 )
 
 func (r *reader) subscribe(ctx context.Context, of *routes) error {
 	cfg := ConsumerConfig{
-		Stream: r.stream, Offset: r.start, Credit: r.options.credit(), ManualCredit: true,
+		Stream: r.stream, Offset: r.options.Start, Credit: r.options.credit(), ManualCredit: true,
 		Expression: r.options.Filter, Properties: r.options.filterProperties(),
 		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop, Rewound: r.rewound,
 	}
@@ -82,14 +76,11 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 		cfg.Properties["single-active-consumer"] = "true"
 		cfg.Properties["name"] = r.name
 		if of.super {
-			cfg.Properties["super-stream"] = of.name
+			cfg.Properties["super-stream"] = of.Name
 		}
 		cfg.Start = func(ctx context.Context, conn *Conn) (wire.OffsetSpec, error) {
-			start, err := conn.pinOffset(ctx, r.stream, r.start)
-			if err == nil && start != r.start {
-				r.start = start
-				r.pinned = true
-			}
+			start, err := conn.pinOffset(ctx, r.stream, r.options.Start)
+			r.restart(start)
 			return start, err
 		}
 		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
@@ -102,19 +93,14 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 func (r *reader) rewound(from wire.OffsetSpec) {
 	r.client.options.Log.Warn("the consumer may repeat messages", "stream", r.stream, "consumer", r.name, "error", errForked)
 	r.turn.Add(1)
-	r.forget()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.start = from
-	r.pinned = false
+	r.restart(from)
 }
 
-// forget drops the reader's own position.
-func (r *reader) forget() {
+// restart drops the reader's own position.
+func (r *reader) restart(from wire.OffsetSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.next = 0
-	r.sent = 0
+	r.position.Started(from)
 	r.via = nil
 }
 
@@ -139,13 +125,13 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 		r.store() // the broker reads this before the answer
 		r.via = nil
 	}
-	next := r.next
+	own := r.position
 	r.announce(active && ctx.Err() == nil)
 	r.mu.Unlock()
 	if !active {
 		return wire.OffsetSpec{}
 	}
-	from, err := r.startOfTurn(ctx, next)
+	from, err := r.startOfTurn(ctx, own)
 	if errors.Is(err, errForked) {
 		r.consumer.place.disconnect(err) // the next subscription rewinds
 	} else if err != nil {
@@ -166,31 +152,34 @@ func (r *reader) announce(assigned bool) {
 	}
 }
 
-// startOfTurn returns where the reader goes on. next is how far it has come itself.
-func (r *reader) startOfTurn(ctx context.Context, next uint64) (from wire.OffsetSpec, err error) {
-	from = r.start
+// startOfTurn returns where the reader goes on. own is how far it has come itself.
+func (r *reader) startOfTurn(ctx context.Context, own position.Position) (from wire.OffsetSpec, err error) {
+	from = own.Start()
 	var saved Checkpoint
 	if r.options.Resume != nil {
-		if saved, err = r.loadCheckpoint(ctx); err != nil {
+		if saved, err = r.loadCheckpoint(ctx, from); err != nil {
 			return from, err
 		}
 		// Only the broker remembers what "next" or "last" meant in the first run.
 		if saved.Next == 0 && !isRelative(r.options.Start) {
 			return r.options.Start, nil
 		}
-		next = saved.Next
+		own.Started(from)
+		own.Handled(saved.Next)
 	}
 	// A callback can't wait for an answer on its own connection.
 	err = r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
 		if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
 			return err
 		}
-		stored, known, err := r.reconcile(ctx, conn, next, *r.consumer.timeline.Load())
+		stored, known, err := r.reconcile(ctx, conn, own.Next(), *r.consumer.timeline.Load())
+		var isNew bool
+		from, isNew = own.Resume(stored, known)
 		switch {
 		case saved.Next > 0:
 			from = wire.FromOffset(saved.Next)
-		case known || next > 0:
-			from = wire.FromOffset(max(next, stored))
+		case err == nil && isNew && isRelative(r.options.Start):
+			from, err = conn.StoreStart(ctx, r.name, r.stream, from)
 		}
 		return err
 	})
@@ -198,11 +187,11 @@ func (r *reader) startOfTurn(ctx context.Context, next uint64) (from wire.Offset
 }
 
 // loadCheckpoint asks the application for its position, which replaces the reader's own.
-func (r *reader) loadCheckpoint(ctx context.Context) (saved Checkpoint, err error) {
+func (r *reader) loadCheckpoint(ctx context.Context, start wire.OffsetSpec) (saved Checkpoint, err error) {
 	if ctx.Err() != nil {
 		return saved, context.Cause(ctx)
 	}
-	r.forget()
+	r.restart(start)
 	err = r.retry(ctx, func() (err error) {
 		if saved, err = r.options.Resume(ctx, r.stream); err != nil {
 			return fmt.Errorf("resume %q: %w", r.stream, err)
@@ -227,25 +216,16 @@ func (r *reader) retry(ctx context.Context, call func() error) error {
 }
 
 // reconcile returns the stored position. If next is higher, it stores that first, because a broker
-// that fails may lose the newest offsets. Without either, it stores a pinned start: the next Consume
-// would pin a later one. on is the timeline of next.
+// that fails may lose the newest offsets. on is the timeline of next.
 func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64, on timeline) (stored uint64, known bool, err error) {
 	stored, known, err = conn.QueryPosition(ctx, r.name, r.stream)
 	if err == nil { // only now, because the query may have waited for a recovery
 		err = conn.checkTimeline(ctx, r.stream, on)
 	}
-	switch {
-	case err != nil:
-		return 0, false, err
-	case next == 0 && !known && r.pinned:
-		next = r.start.Offset
-	case stored >= next:
-		return stored, known, nil
+	if err != nil || stored >= next {
+		return stored, known, err
 	}
-	if err := conn.StorePosition(r.name, r.stream, next); err != nil {
-		return 0, false, err
-	}
-	return conn.QueryPosition(ctx, r.name, r.stream)
+	return conn.storeAndQuery(ctx, r.name, r.stream, next)
 }
 
 // handleChunk passes a chunk's messages to the handler, and then asks for another chunk.
@@ -281,7 +261,7 @@ func (r *reader) handleRecord(ctx context.Context, c received, record Record, ha
 		return true, err
 	}
 	r.advance(c, uint64(record.Offset))
-	if time.Since(r.sentTime) >= storeEvery {
+	if r.position.Due(time.Now().UnixMilli()) {
 		r.store()
 	}
 	return true, nil
@@ -296,7 +276,7 @@ func (r *reader) isVoid(c received) bool {
 // advance notes that the messages up to an offset are done. The caller holds mu.
 func (r *reader) advance(c received, offset uint64) {
 	if r.name != "" {
-		r.next = offset + 1
+		r.position.Handled(offset + 1)
 		r.via = c.delivery.consumer
 	}
 }
@@ -304,9 +284,11 @@ func (r *reader) advance(c received, offset uint64) {
 // store sends the offset if it has changed. Only a live subscription proves that the offset is still
 // valid. The caller holds mu.
 func (r *reader) store() {
-	if r.via != nil && !r.via.ended.Load() && r.sent != r.next {
-		_ = r.via.conn.StoreOffset(r.name, r.stream, r.next-1) // reconcile makes up for a lost one
-		r.sent, r.sentTime = r.next, time.Now()
+	if r.via == nil || r.via.ended.Load() {
+		return
+	}
+	if offset, ok := r.position.Store(time.Now().UnixMilli()); ok {
+		_ = r.via.conn.StoreOffset(r.name, r.stream, offset) // reconcile makes up for a lost one
 	}
 }
 
@@ -317,7 +299,7 @@ func (r *reader) close(ctx context.Context) error {
 	defer r.consumer.Close()
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
-	next, via := r.next, r.via
+	next, via := r.position.Next(), r.via
 	r.announce(false)
 	r.mu.Unlock()
 	// The old offsets mean nothing to a stream that was deleted.

@@ -55,7 +55,8 @@ func TestReader_closeStoresNothingOnAnotherTimeline(t *testing.T) {
 
 func closeOnAnotherTimeline(t *testing.T, forked int64) {
 	server := newFakeServer(t)
-	r := &reader{client: server.client(), stream: "s", name: "app", next: 5, via: &Consumer{conn: server.dial(nil)}}
+	r := &reader{client: server.client(), stream: "s", name: "app", via: &Consumer{conn: server.dial(nil)}}
+	r.position.Handled(5)
 	var err error
 	r.consumer, err = NewReliableConsumer(t.Context(), r.client.config(), Recovery{}, ConsumerConfig{
 		Stream: "s", Offset: wire.FromOffset(0), Deliver: func(*Delivery) {},

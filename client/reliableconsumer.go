@@ -234,8 +234,16 @@ func isRelative(start wire.OffsetSpec) bool {
 
 // pinOffset turns "next" and "last" into a number, if the broker can tell it.
 func (c *Conn) pinOffset(ctx context.Context, stream string, offset wire.OffsetSpec) (wire.OffsetSpec, error) {
+	if !isRelative(offset) {
+		return offset, nil
+	}
+	return c.resolve(ctx, stream, offset)
+}
+
+// resolve turns any start into a number, if the broker can tell it.
+func (c *Conn) resolve(ctx context.Context, stream string, offset wire.OffsetSpec) (wire.OffsetSpec, error) {
 	resolves := slices.ContainsFunc(c.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
-	if !isRelative(offset) || !resolves {
+	if offset.Type == wire.OffsetAt || !resolves {
 		return offset, nil
 	}
 	at, err := c.ResolveOffset(ctx, stream, offset)

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
+	"github.com/millrace/millrace/client/router"
 	"github.com/millrace/millrace/wire"
-	"github.com/millrace/millrace/wire/routing"
 )
 
 // ErrNoRoute means that a message for a super stream has no routing key, or one that no partition is bound to.
@@ -15,16 +14,14 @@ var ErrNoRoute = errors.New("no partition for the message")
 
 // routes holds the streams behind a name: a stream itself, or the partitions of a super stream.
 type routes struct {
-	name    string
-	streams []string
-	super   bool
-	bound   sync.Map // the partitions of each binding key that was used
+	router.Router
+	super bool
 }
 
 // lookUp asks a broker what a name stands for. A stream hides a super stream of the same name.
 func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error) {
 	err = c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
-		r = &routes{name: name, streams: []string{name}}
+		r = &routes{Router: router.Router{Name: name, Partitions: []string{name}, Strategy: c.options.Routing}}
 		found, err := conn.topology(ctx, name)
 		if Code(err) == wire.CodeStreamDoesNotExist {
 			partitions, failed := conn.Partitions(ctx, name)
@@ -34,7 +31,8 @@ func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error)
 			if len(partitions) == 0 {
 				return err
 			}
-			r.streams, r.super = partitions, true
+			r.Partitions = partitions
+			r.super = true
 			found, err = conn.topology(ctx, partitions[0])
 		}
 		if err == nil {
@@ -64,31 +62,21 @@ func (c *Client) routesOf(ctx context.Context, name string) (*routes, error) {
 
 // route returns the streams that get a message with this key.
 func (c *Client) route(ctx context.Context, r *routes, key string) (streams []string, err error) {
-	strategy := c.options.Routing
 	switch {
 	case !r.super:
-		return r.streams, nil
+		return r.Partitions, nil
 	case key == "":
 		return nil, fmt.Errorf("%w: a super stream needs Message.RoutingKey", ErrNoRoute)
-	case strategy == routing.Hash, strategy == "" && routing.Default(r.name, r.streams) == routing.Hash:
-		return routing.ByHash(key, r.streams), nil
 	}
-	if known, ok := r.bound.Load(key); ok {
-		return known.([]string), nil
+	streams, err = r.Route(key, func() (bound []string, err error) {
+		err = c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
+			bound, err = conn.Route(ctx, r.Name, key)
+			return err
+		})
+		return bound, err
+	})
+	if err == nil && len(streams) == 0 {
+		err = fmt.Errorf("%w: none is bound to the key %q", ErrNoRoute, key)
 	}
-	return c.lookUpKey(ctx, r, key)
-}
-
-func (c *Client) lookUpKey(ctx context.Context, r *routes, key string) (streams []string, err error) {
-	if err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
-		streams, err = conn.Route(ctx, r.name, key)
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	if len(streams) == 0 {
-		return nil, fmt.Errorf("%w: none is bound to the key %q", ErrNoRoute, key)
-	}
-	r.bound.Store(key, streams)
-	return streams, nil
+	return streams, err
 }

@@ -142,9 +142,9 @@ func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, e
 	if err != nil {
 		return 0, publishError(stream, err)
 	}
-	ids := make([]uint64, len(r.streams))
+	ids := make([]uint64, len(r.Partitions))
 	if err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) (err error) {
-		for i, partition := range r.streams {
+		for i, partition := range r.Partitions {
 			if ids[i], err = conn.QuerySequence(ctx, c.options.Reference, partition); err != nil {
 				return err
 			}

@@ -62,7 +62,7 @@ var layers = []layer{
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
 		reason: "it starts nodes for the tests of any client"},
-	{path: "cmd/millrace/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "broker/admission/tokens", "node/hosting", "internal/pace", "internal/usertext", "internal/wait"},
+	{path: "cmd/millrace/cli", may: []string{"wire/...", "client/...", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "broker/admission/tokens", "node/hosting", "internal/pace", "internal/usertext", "internal/wait"},
 		libraries: []string{"cmd/millrace/cli/..."},
 		reason:    "commands reach a running node through its ports"},
 	{path: "cmd", may: []string{"cmd/millrace/cli"}, testsMay: []string{"*"},
@@ -76,6 +76,7 @@ var layers = []layer{
 // They import only the standard library and each other.
 var pure = []string{
 	"wire", "wire/amqp", "wire/amqp091", "wire/convert", "wire/internal/amqp10", "wire/osiris", "wire/routing", "wire/sqlfilter",
+	"client/position",
 	"tracking",
 	"segstore/chunk", "segstore/manifest", "segstore/plan", "segstore/retention",
 	"replication/protocol",

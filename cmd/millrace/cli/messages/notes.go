@@ -42,15 +42,15 @@ func (p *printer) noteNoMatch(readers ...*reader) {
 func (r *reader) noteSkipped() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stored <= r.begin {
+	if r.o.name == "" || r.position.Next() <= r.position.Start().Offset {
 		return
 	}
 	from := "first"
-	if r.begin > 0 {
-		from = strconv.FormatUint(r.begin-1, 10)
+	if r.position.Start().Offset > 0 {
+		from = strconv.FormatUint(r.position.Start().Offset-1, 10)
 	} else if r.notBefore > 0 {
 		from = fmt.Sprintf("@%d", r.notBefore)
 	}
-	r.out.note("this run moved the stored offset of %s in %s from %s to %d; to move it back, run:", r.o.name, r.name, from, r.stored-1)
+	r.out.note("this run moved the stored offset of %s in %s from %s to %d; to move it back, run:", r.o.name, r.name, from, r.position.Next()-1)
 	fmt.Fprintf(r.t.Err, "  millrace tracking set %s %s %s --yes\n", command.InVHost(r.name, r.o.access.VHost), terminal.ShellWord(r.o.name), from)
 }

@@ -1,17 +1,16 @@
 package messages
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/client/router"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/wire"
-	"github.com/millrace/millrace/wire/routing"
 )
 
 // dialSuperStream connects and lists the partitions of a super stream. If there is no such super
@@ -32,16 +31,13 @@ func dialSuperStream(ctx context.Context, cfg client.Config, name string, missin
 	return nil, nil, err
 }
 
-// A router finds the partitions for routing keys.
-type router struct {
-	cfg        client.Config
-	name       string
-	partitions []string
-	hashed     bool
-	bound      map[string]string // the binding keys seen so far
+// A superStream is the target of messages with routing keys.
+type superStream struct {
+	router.Router
+	cfg client.Config
 }
 
-func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*router, error) {
+func findSuperStream(ctx context.Context, cfg client.Config, name, strategy string) (*superStream, error) {
 	missing := terminal.Fail(terminal.NotFound, "there is no super stream %q", name).Suggest("millrace super list", "without a routing key, if it is a plain stream")
 	missing.Err = remote.ErrMissing
 	conn, partitions, err := dialSuperStream(ctx, cfg, name, missing)
@@ -49,29 +45,28 @@ func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*
 		return nil, err
 	}
 	conn.Close()
-	hashed := cmp.Or(strategy, routing.Default(name, partitions)) == routing.Hash && len(partitions) > 0
-	return &router{cfg, name, partitions, hashed, map[string]string{}}, nil
+	return &superStream{Router: router.Router{Name: name, Partitions: partitions, Strategy: strategy}, cfg: cfg}, nil
 }
 
 // routePause is the time between two attempts to look up a binding key.
 const routePause = 100 * time.Millisecond
 
-// route looks up a binding key. The partitions' publishers reconnect after a failover, so it asks
+// lookUp asks for a binding key. The partitions' publishers reconnect after a failover, so it asks
 // their nodes first.
-func (r *router) route(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
+func (s *superStream) lookUp(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
 	for _, out := range forwarders {
 		if conn := out.Conn(); conn != nil {
-			if partitions, err := conn.Route(ctx, r.name, key); !isOutage(err) {
+			if partitions, err := conn.Route(ctx, s.Name, key); !isOutage(err) {
 				return partitions, err
 			}
 		}
 	}
-	conn, err := client.Dial(ctx, r.cfg)
+	conn, err := client.Dial(ctx, s.cfg)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	return conn.Route(ctx, r.name, key)
+	return conn.Route(ctx, s.Name, key)
 }
 
 // isOutage reports whether a request has failed for a reason that may pass.
@@ -82,32 +77,28 @@ func isOutage(err error) bool {
 }
 
 // partition returns the partition of a key. During an outage it retries until the timeout.
-func (r *router) partition(ctx context.Context, key string, forwarders []*forwarder, timeout time.Duration) (string, error) {
-	if r.hashed {
-		return routing.ByHash(key, r.partitions)[0], nil
-	}
-	if partition, ok := r.bound[key]; ok {
-		return partition, nil
-	}
-	began := time.Now()
-	partitions, err := r.route(ctx, key, forwarders)
-	for isOutage(err) && time.Since(began) < timeout {
-		select {
-		case <-ctx.Done():
-			return "", err
-		case <-time.After(routePause):
+func (s *superStream) partition(ctx context.Context, key string, forwarders []*forwarder, timeout time.Duration) (string, error) {
+	partitions, err := s.Route(key, func() ([]string, error) {
+		for began := time.Now(); ; {
+			partitions, err := s.lookUp(ctx, key, forwarders)
+			if !isOutage(err) || time.Since(began) >= timeout {
+				return partitions, err
+			}
+			select {
+			case <-ctx.Done():
+				return nil, err
+			case <-time.After(routePause):
+			}
 		}
-		partitions, err = r.route(ctx, key, forwarders)
-	}
+	})
 	switch {
 	case err != nil:
 		return "", err
 	case len(partitions) == 0:
-		return "", command.NoRoute(r.name, r.cfg.VirtualHost, key)
+		return "", command.NoRoute(s.Name, s.cfg.VirtualHost, key)
 	case len(partitions) > 1:
 		return "", terminal.Fail(terminal.Conflict, "the key %q is bound to several partitions: %q", key, partitions).Suggest("publish to each of them by its name")
 	}
-	r.bound[key] = partitions[0]
 	return partitions[0], nil
 }
 

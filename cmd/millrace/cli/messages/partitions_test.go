@@ -27,7 +27,7 @@ func TestRouter_triesAgainDuringAnOutage(t *testing.T) {
 			}
 		}
 	}()
-	r := router{cfg: client.Config{Addr: listener.Addr().String()}}
+	r := superStream{cfg: client.Config{Addr: listener.Addr().String()}}
 	if _, err := r.partition(ctx, "eu", nil, time.Minute); ctx.Err() == nil {
 		t.Errorf("it gave up before the third attempt: %v", err)
 	}

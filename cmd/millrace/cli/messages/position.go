@@ -92,18 +92,18 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 // start finds out where to begin, and where to end.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
 	spec, back := r.spec, r.o.last
+	r.position.Started(spec)
 	newName := false
 	if r.o.name != "" {
 		stored, known, err := conn.QueryPosition(ctx, r.o.name, r.name)
 		if err != nil {
 			return spec, err
 		}
+		spec, newName = r.position.Resume(stored, known)
 		if known {
-			spec = wire.FromOffset(stored)
 			back = 0
 			r.noteIgnoredStart()
 		}
-		newName = !known
 	}
 	if spec.Type == wire.OffsetTimestamp {
 		r.notBefore = spec.Timestamp
@@ -126,13 +126,11 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
 	}
 	if newName && r.startMoves() {
-		if spec, err = r.storeStart(ctx, conn, spec); err != nil {
+		if spec, err = conn.StoreStart(ctx, r.o.name, r.name, spec); err != nil {
 			return spec, err
 		}
 	}
-	if spec.Type == wire.OffsetAt {
-		r.begin = spec.Offset
-	}
+	r.position.Started(spec)
 	if until := r.o.end.offset; until != noLimit.offset {
 		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
 			return spec, errNothing
@@ -157,27 +155,6 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 // startMoves reports whether the same flags would name a later message in the next run.
 func (r *reader) startMoves() bool {
 	return r.spec.Type == wire.OffsetNext || r.spec.Type == wire.OffsetLast || r.o.since != ""
-}
-
-// storeStart turns a start into an offset, if the broker can tell it, and stores that under --name.
-func (r *reader) storeStart(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec) (wire.OffsetSpec, error) {
-	if spec.Type != wire.OffsetAt {
-		if !resolvesOffsets(conn) {
-			return spec, nil
-		}
-		offset, err := conn.ResolveOffset(ctx, r.name, spec)
-		if client.Code(err) == wire.CodeNoOffset {
-			return spec, nil
-		} else if err != nil {
-			return spec, err
-		}
-		spec = wire.FromOffset(offset)
-	}
-	if err := conn.StorePosition(r.o.name, r.name, spec.Offset); err != nil {
-		return spec, err
-	}
-	_, _, err := conn.QueryPosition(ctx, r.o.name, r.name) // waits for the store
-	return spec, err
 }
 
 func resolvesOffsets(conn *client.Conn) bool {

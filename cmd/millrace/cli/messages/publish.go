@@ -165,10 +165,10 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	cfg.FrameMax = frameMax
 	p := publishRun{publishOptions: o, cfg: cfg, stream: stream}
 	if o.routingKey != "" || o.keyPerLine() {
-		p.router, err = newRouter(ctx, cfg, stream, o.routing)
+		p.super, err = findSuperStream(ctx, cfg, stream, o.routing)
 	}
 	if err == nil && o.routingKey != "" {
-		p.stream, err = p.router.partition(ctx, o.routingKey, nil, 0)
+		p.stream, err = p.super.partition(ctx, o.routingKey, nil, 0)
 	}
 	if err != nil {
 		return o.access.Problem(err, stream)
@@ -204,7 +204,7 @@ type publishRun struct {
 	*publishOptions
 	cfg                      client.Config
 	stream                   string
-	router                   *router // nil without a routing key
+	super                    *superStream // nil without a routing key
 	notes                    io.Writer
 	notedNumber              bool      // splitKey has printed its note
 	begin                    time.Time // written before forwarders
@@ -301,7 +301,7 @@ func (p *publishRun) untilDone(ctx context.Context, in *lineReader) error {
 func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 	streams := []string{p.stream}
 	if p.keyPerLine() {
-		streams = slices.Compact(slices.Sorted(slices.Values(p.router.partitions))) // a stream may have several keys
+		streams = slices.Compact(slices.Sorted(slices.Values(p.super.Partitions))) // a stream may have several keys
 	}
 	var forwarders []*forwarder
 	for _, stream := range streams {
@@ -448,7 +448,7 @@ func (p *publishRun) forwarderFor(ctx context.Context, key string) (*forwarder, 
 	if key == "" {
 		return forwarders[0], nil
 	}
-	partition, err := p.router.partition(ctx, key, forwarders, 2*p.access.Timeout) // the watchdog times out first
+	partition, err := p.super.partition(ctx, key, forwarders, 2*p.access.Timeout) // the watchdog times out first
 	if err != nil {
 		return nil, p.access.Problem(err, p.stream)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/wire"
 )
@@ -37,15 +38,11 @@ type reader struct {
 	behind atomic.Bool
 	readTo atomic.Uint64
 
-	mu      sync.Mutex // guards what follows
-	arrived bool       // since the last call of wasSilent
-	stored  uint64     // the last stored offset + 1
-	last    uint64     // the last printed offset + 1
-	begin   uint64     // the offset that it started at, if known
-	skipped uint64     // the end of the chunks that the filter has skipped
-	lastAt  time.Time
-	failed  error
-	ended   bool
+	mu       sync.Mutex // guards what follows
+	arrived  bool       // since the last call of wasSilent
+	position position.Position
+	failed   error
+	ended    bool
 }
 
 func newReader(o *consumeOptions, t *terminal.Terminal, out *printer, stream string, spec wire.OffsetSpec) *reader {
@@ -142,11 +139,11 @@ func (r *reader) lost(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	gone := errors.Is(err, client.ErrStreamReplaced) || client.Code(err) == wire.CodeStreamDoesNotExist
-	if r.o.name == "" || r.last <= r.stored || gone {
+	if r.o.name == "" || !r.position.Unstored() || gone {
 		return err
 	}
 	return terminal.Explain(r.o.access.Problem(err, r.name)).
-		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.last-1))
+		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.position.Next()-1))
 }
 
 // lastStoreWithin bounds the final offset store after an interrupt.
@@ -157,7 +154,7 @@ const lastStoreWithin = 2 * time.Second
 func (r *reader) finish(ctx context.Context) error {
 	r.mu.Lock()
 	r.ended = true
-	last, failed := max(r.last, r.skipped), r.failed
+	last, failed := r.position.Next(), r.failed
 	r.mu.Unlock()
 	if failed != nil || r.o.name == "" || last == 0 {
 		return failed
@@ -181,18 +178,12 @@ func (r *reader) finish(ctx context.Context) error {
 	return nil
 }
 
-// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first. A silence stores it too.
-const (
-	storeRecords = 1000
-	storeEvery   = 5 * time.Second
-)
-
 func (r *reader) deliver(d *client.Delivery) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.arrived = true
 	r.behind.Store(false)
-	if r.ended || r.last == 0 && int64(d.Header.Timestamp) < r.notBefore {
+	if r.ended || r.position.Next() == 0 && int64(d.Header.Timestamp) < r.notBefore {
 		return
 	}
 	if int64(d.Header.Timestamp) >= r.o.end.timestamp {
@@ -200,12 +191,12 @@ func (r *reader) deliver(d *client.Delivery) {
 		return
 	}
 	last, err := r.out.printChunk(r.name, d, span{to: r.end})
-	r.last = max(r.last, last)
+	r.position.Handled(last)
 	if err != nil || r.end > 0 && uint64(d.Header.Next()) >= r.end {
 		r.stop(err)
 		return
 	}
-	if r.last >= r.stored+storeRecords || time.Since(r.lastAt) > storeEvery {
+	if r.position.Due(time.Now().UnixMilli()) {
 		r.storeLocked()
 	}
 }
@@ -222,13 +213,8 @@ func (r *reader) storeLocked() {
 	if r.o.name == "" || from == nil || r.failed != nil {
 		return
 	}
-	// Both are stored, because after a rewind the consumer ignores an offset beyond its last delivery.
-	for _, next := range []uint64{r.last, r.skipped} {
-		if next > r.stored {
-			r.stored = next
-			r.lastAt = time.Now()
-			_ = from.StoreOffset(r.o.name, next-1) // wait reports the consumer's failure
-		}
+	if offset, ok := r.position.Store(time.Now().UnixMilli()); ok {
+		_ = from.StoreOffset(r.o.name, offset) // wait reports the consumer's failure
 	}
 }
 
@@ -236,10 +222,7 @@ func (r *reader) storeLocked() {
 func (r *reader) rewound(from wire.OffsetSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.last = 0
-	r.begin = from.Offset
-	r.skipped = 0
-	r.stored = 0
+	r.position.Started(from)
 	r.due = 0
 	const event = "%s was restored, recovered or promoted by force"
 	switch {

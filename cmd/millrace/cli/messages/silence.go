@@ -63,8 +63,9 @@ func (r *reader) skipTo(next uint64) {
 	select {
 	case <-r.out.full: // --count has left delivered messages unprinted
 	default:
-		if !r.ended && next > r.begin && r.notBefore <= time.Now().UnixMilli() {
-			r.skipped = max(r.skipped, next)
+		if !r.ended && r.notBefore <= time.Now().UnixMilli() {
+			r.storeLocked() // after a rewind, the consumer ignores an offset beyond its last delivery
+			r.position.Skipped(next)
 		}
 	}
 }
