@@ -19,9 +19,10 @@ const (
 	Release03 = 4
 	Release04 = 5
 	Release05 = 6
+	Release06 = 7
 
 	// Version is the newest version that this program knows.
-	Version = Release05
+	Version = Release06
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -35,6 +36,7 @@ var releases = []struct {
 	{Release03, "0.3.0"},
 	{Release04, "0.4.0"},
 	{Release05, "0.5.0"},
+	{Release06, "0.6.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can
