@@ -24,7 +24,8 @@ var (
 	Release02 = newRelease("0.2", "70a901c")
 	Release03 = newRelease("0.3", "e69d44f7")
 	Release04 = newRelease("0.4", "5b032507")
-	Releases  = []*Release{Release01, Release02, Release03, Release04}
+	Release05 = newRelease("0.5", "964005c8")
+	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05}
 )
 
 // LastRelease is the newest of the releases.
