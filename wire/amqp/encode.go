@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/wire/internal/amqp10"
 )
 
-// Values to encode are nil, bool, int64, uint32, uint64, float64, string, []byte, or of these types.
+// Values to encode are nil, bool, int32, int64, uint32, uint64, float64, string, []byte, or of these types.
 type (
 	Symbol    string // the type of annotations' keys, content types and content encodings
 	Timestamp int64  // Unix milliseconds
@@ -43,6 +43,8 @@ func appendValue(dst []byte, value any) []byte {
 			return append(dst, amqp10.True)
 		}
 		return append(dst, amqp10.False)
+	case int32:
+		return binary.BigEndian.AppendUint32(append(dst, amqp10.Int), uint32(v))
 	case int64:
 		return binary.BigEndian.AppendUint64(append(dst, amqp10.Long), uint64(v))
 	case uint32:

@@ -23,7 +23,8 @@ func (m *Message) Bytes() []byte {
 // AppendMessage reverses Decode for a message that was read from JSON with UseNumber.
 //
 // The standard properties get the types that AMQP prescribes. JSON does not keep the types of other
-// values: a whole number becomes a long, any other number a double, and a body a data section.
+// values: a whole number becomes an int or, if it needs more than 32 bits, a long. Any other number becomes
+// a double, and a body a data section.
 func AppendMessage(dst []byte, m *Message) ([]byte, error) {
 	if m.Text != nil && m.Binary != nil || m.Value != nil && (m.Text != nil || m.Binary != nil) {
 		return nil, errors.New("it has more than one of body, body_base64 and body_value")
@@ -51,6 +52,9 @@ type converter struct{ err error }
 func (c *converter) value(v any) any {
 	switch v := v.(type) {
 	case json.Number:
+		if n, err := strconv.ParseInt(v.String(), 10, 32); err == nil {
+			return int32(n)
+		}
 		if n, err := v.Int64(); err == nil {
 			return n
 		}
@@ -94,7 +98,11 @@ func (c *converter) pairs(object map[string]any, symbols bool) (pairs Map) {
 // Decode does.
 func (c *converter) properties(p Properties) List {
 	for _, field := range p.fields() {
-		switch *field = c.value(*field); v := (*field).(type) {
+		*field = c.value(*field)
+		if n, ok := (*field).(int32); ok {
+			*field = int64(n)
+		}
+		switch v := (*field).(type) {
 		case string:
 			switch field {
 			case &p.UserID:

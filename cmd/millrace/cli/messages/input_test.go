@@ -2,6 +2,7 @@ package messages
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"testing"
 
@@ -10,13 +11,25 @@ import (
 
 // Other clients check the types of the standard properties, which JSON does not show.
 func TestEncode_StandardTypes(t *testing.T) {
-	got, err := (&publishOptions{json: true}).encode(nil, []byte(`{"annotations":{"x-a":1},"message_id":7,"user_id":"u",
+	got, err := (&publishOptions{json: true}).encode(nil, []byte(`{"annotations":{"x-a":"b"},"message_id":7,"user_id":"u",
 		"content_type":"a/b","creation_time_ms":5,"group_sequence":2,"body":""}`))
 	p := amqp.Properties{MessageID: uint64(7), UserID: []byte("u"), ContentType: amqp.Symbol("a/b"), CreationTime: amqp.Timestamp(5), GroupSequence: uint32(2)}
-	want := amqp.AppendSection(nil, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-a"), int64(1)})
+	want := amqp.AppendSection(nil, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-a"), "b"})
 	want = amqp.AppendData(amqp.AppendSection(want, amqp.SectionProperties, p.List()), nil)
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("got %x, %v\nwant %x", got, err, want)
+	}
+}
+
+// RabbitMQ's JavaScript client crashes on a long, so only numbers that need one get one.
+func TestEncode_integers(t *testing.T) {
+	for number, want := range map[string]string{
+		"200": "71000000c8", "-2147483648": "7180000000", "2147483648": "810000000080000000",
+	} {
+		got, err := (&publishOptions{json: true}).encode(nil, []byte(`{"application_properties":{"n":`+number+`}}`))
+		if err != nil || !bytes.Contains(hex.AppendEncode(nil, got), []byte("a1016e"+want)) {
+			t.Errorf("%s: got %x, %v", number, got, err)
+		}
 	}
 }
 

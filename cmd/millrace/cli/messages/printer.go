@@ -95,6 +95,8 @@ func (p *printer) print(stream string, m client.Record) {
 		decode = amqp.Decode
 		if inner, ok := amqp.Body(body); ok {
 			body = inner
+		} else if hasNullBody(body) {
+			body = nil
 		}
 	}
 	switch {
@@ -115,6 +117,12 @@ func (p *printer) print(stream string, m client.Record) {
 	if p.left--; p.left == 0 {
 		close(p.full)
 	}
+}
+
+// hasNullBody reports whether a message is AMQP 1.0, and its body is null or missing.
+func hasNullBody(message []byte) bool {
+	m := amqp.Decode(message)
+	return m.Text == nil && m.Binary == nil && m.Value == nil
 }
 
 func (p *printer) printLine(line []byte) {
