@@ -94,6 +94,9 @@ func (o *BatchOptions) credit() uint16 {
 	return readerCredit
 }
 
+// filters reports whether the broker may leave messages out.
+func (o *BatchOptions) filters() bool { return o.Filter != "" || len(o.FilterValues) > 0 }
+
 // filterProperties returns FilterValues as properties of a subscription.
 func (o *BatchOptions) filterProperties() map[string]string {
 	properties := map[string]string{}
@@ -154,7 +157,13 @@ func (b *batcher) run(ctx context.Context) (err error) {
 		case <-b.due:
 			err = b.flush(ctx)
 		case chunk := <-b.reader.work:
-			err = b.add(ctx, chunk)
+			if chunk.delivery != nil {
+				err = b.add(ctx, chunk)
+			} else if len(b.batch) == 0 {
+				b.reader.skip(ctx, chunk)
+			} else {
+				err = b.flushOrLinger(ctx)
+			}
 		}
 	}
 	return err
@@ -183,7 +192,12 @@ func (b *batcher) add(ctx context.Context, c received) error {
 		}
 	}
 	c.returnCredit()
-	switch {
+	return b.flushOrLinger(ctx)
+}
+
+// flushOrLinger decides whether a batch that is not full waits for more messages.
+func (b *batcher) flushOrLinger(ctx context.Context) error {
+	switch options := &b.reader.options; {
 	case len(b.batch) == 0:
 	case options.Linger == 0 && len(b.reader.work) == 0:
 		return b.flush(ctx)

@@ -50,7 +50,7 @@ type Options struct {
 	// Patience is the outage timeout: how long an outage may last before a call fails with ErrNoBroker. By
 	// default a running Consume waits for ever, and all else for 30 s.
 	Patience time.Duration
-	// Log is told when a consumer loses its broker, and when it has one again; default slog.Default.
+	// Log is told of a consumer's outages, and of messages that expired before it read them; default slog.Default.
 	Log *slog.Logger
 }
 

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (f *front) must(err error) {
 }
 
 func (f *front) open(options client.Options) *client.Client {
-	options.Log = slog.New(slog.DiscardHandler)
+	options.Log = cmp.Or(options.Log, slog.New(slog.DiscardHandler))
 	c, err := client.Open(f.ctx, client.Config{Addr: f.node.Addr}, options)
 	f.must(err)
 	f.t.Cleanup(func() { c.Close() })

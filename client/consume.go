@@ -68,13 +68,14 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		work := make(chan received, readerCredit*len(r.Partitions))
 		for _, partition := range r.Partitions {
 			if queues == queuePerPartition {
-				work = make(chan received, options.credit())
+				work = make(chan received, options.credit()+1) // one more for enqueueSkipped
 			}
 			next := &reader{client: c, stream: partition, name: name, options: options, work: work, stop: stop}
 			if err := next.subscribe(running, r); err != nil {
 				return causeOr(running, err)
 			}
 			readers = append(readers, next)
+			next.watching.Go(func() { next.watchUndelivered(running) })
 		}
 		return run(running, readers)
 	}()

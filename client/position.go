@@ -41,14 +41,35 @@ func (c *Conn) StorePosition(reference, stream string, next uint64) error {
 }
 
 // StoreStart turns the start of a new consumer name into an offset, if the broker can tell it, and stores that
-// position. It returns where to subscribe.
+// position. So the consumer has lag before it finishes a message, and its next run begins at the same one. A start
+// beyond the stream's end is not stored. StoreStart returns where to subscribe.
 func (c *Conn) StoreStart(ctx context.Context, reference, stream string, start wire.OffsetSpec) (wire.OffsetSpec, error) {
+	numbered := start.Type == wire.OffsetAt
 	start, err := c.resolve(ctx, stream, start)
 	if err != nil || start.Type != wire.OffsetAt {
 		return start, err
 	}
+	if numbered {
+		kept, err := c.bounds(ctx, stream)
+		if err != nil || start.Offset > kept.to {
+			return start, err
+		}
+		start.Offset = max(start.Offset, kept.from)
+	}
 	_, _, err = c.storeAndQuery(ctx, reference, stream, start.Offset)
 	return start, err
+}
+
+// bounds returns the offsets that a stream has. It has no end if the broker does not tell.
+func (c *Conn) bounds(ctx context.Context, stream string) (offsetRange, error) {
+	stats, err := c.Stats(ctx, stream)
+	first := stats[wire.StatFirstChunkID] // negative for an empty stream
+	last, told := stats[wire.StatCommittedOffset]
+	if !told {
+		return offsetRange{from: uint64(max(first, 0)), to: math.MaxUint64}, err
+	}
+	next := uint64(last + 1)
+	return offsetRange{from: min(uint64(first), next), to: max(next, uint64(stats[wire.StatGapEnd]))}, err
 }
 
 // storeAndQuery stores a position, and returns the one that the broker has afterwards.

@@ -28,10 +28,13 @@ type reader struct {
 	work         chan received
 	stop         context.CancelCauseFunc // ends Consume
 
-	consumer *ReliableConsumer
-	turn     atomic.Uint64 // counts the broker's activations and deactivations
-	active   atomic.Bool
-	out      bool // an outage was logged
+	consumer   *ReliableConsumer
+	turn       atomic.Uint64 // counts the broker's activations and deactivations
+	active     atomic.Bool
+	jumps      jumps
+	lastQueued atomic.Pointer[received] // without its delivery; only for a named reader with a filter
+	watching   sync.WaitGroup           // for watchUndelivered
+	out        bool                     // an outage was logged
 
 	mu       sync.Mutex // held while the handler runs; guards what follows
 	position position.Position
@@ -45,17 +48,20 @@ type reader struct {
 type received struct {
 	reader   *reader
 	turn     uint64
+	via      *Consumer
 	delivery *Delivery
+	// skippedTo takes the place of a delivery. The filter has skipped all further messages below it.
+	skippedTo uint64
 }
 
 func (c received) sameTurn(other received) bool {
-	return c.turn == other.turn && c.delivery.consumer == other.delivery.consumer
+	return c.turn == other.turn && c.via == other.via
 }
 
 // returnCredit asks for another chunk.
 func (c received) returnCredit() {
-	if from := c.delivery.consumer; !from.ended.Load() { // else its id may have been reused
-		from.Credit(1)
+	if !c.via.ended.Load() { // else its id may have been reused
+		c.via.Credit(1)
 	}
 }
 
@@ -85,6 +91,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 		}
 		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
 	}
+	r.jumps.expect(r.options.Start)
 	r.consumer = new(ReliableConsumer) // update needs it before begin returns
 	return r.consumer.begin(ctx, r.client.config(), Recovery{Patience: r.client.timeout(forever)}, cfg)
 }
@@ -94,6 +101,7 @@ func (r *reader) rewound(from wire.OffsetSpec) {
 	r.client.options.Log.Warn("the consumer may repeat messages", "stream", r.stream, "consumer", r.name, "error", errForked)
 	r.turn.Add(1)
 	r.restart(from)
+	r.jumps.expect(from)
 }
 
 // restart drops the reader's own position.
@@ -109,9 +117,15 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 		d.consumer.Credit(1)
 		return
 	}
-	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from, consumer: d.consumer}
+	turn := r.turn.Load()
+	if !r.options.filters() {
+		r.jumps.observe(d)
+	} else if r.name != "" {
+		r.lastQueued.Store(&received{turn: turn, via: d.consumer})
+	}
+	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from}
 	select {
-	case r.work <- received{r, r.turn.Load(), own}:
+	case r.work <- received{reader: r, turn: turn, via: d.consumer, delivery: own}:
 	case <-ctx.Done():
 	}
 }
@@ -160,10 +174,6 @@ func (r *reader) startOfTurn(ctx context.Context, own position.Position) (from w
 		if saved, err = r.loadCheckpoint(ctx, from); err != nil {
 			return from, err
 		}
-		// Only the broker remembers what "next" or "last" meant in the first run.
-		if saved.Next == 0 && !isRelative(r.options.Start) {
-			return r.options.Start, nil
-		}
 		own.Started(from)
 		own.Handled(saved.Next)
 	}
@@ -173,15 +183,26 @@ func (r *reader) startOfTurn(ctx context.Context, own position.Position) (from w
 			return err
 		}
 		stored, known, err := r.reconcile(ctx, conn, own.Next(), *r.consumer.timeline.Load())
+		if err != nil {
+			return err
+		}
 		var isNew bool
 		from, isNew = own.Resume(stored, known)
-		switch {
-		case saved.Next > 0:
-			from = wire.FromOffset(saved.Next)
-		case err == nil && isNew && isRelative(r.options.Start):
+		if pinned := isRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
+			_, _, err = conn.storeAndQuery(ctx, r.name, r.stream, from.Offset) // even if this broker's replica is behind it
+		} else if isNew {
 			from, err = conn.StoreStart(ctx, r.name, r.stream, from)
 		}
-		return err
+		switch {
+		case err != nil:
+			return err
+		case saved.Next > 0:
+			from = wire.FromOffset(saved.Next)
+		case r.options.Resume != nil && !isRelative(r.options.Start): // only the broker remembers what "next" meant
+			from = r.options.Start
+		}
+		r.expectStart(ctx, conn, from)
+		return nil
 	})
 	return from, err
 }
@@ -269,7 +290,7 @@ func (r *reader) handleRecord(ctx context.Context, c received, record Record, ha
 
 // isVoid reports whether another member of the group may be reading a chunk.
 func (r *reader) isVoid(c received) bool {
-	turnOver := c.turn != r.turn.Load() || c.delivery.consumer.ended.Load()
+	turnOver := c.turn != r.turn.Load() || c.via.ended.Load()
 	return r.name != "" && turnOver
 }
 
@@ -277,7 +298,7 @@ func (r *reader) isVoid(c received) bool {
 func (r *reader) advance(c received, offset uint64) {
 	if r.name != "" {
 		r.position.Handled(offset + 1)
-		r.via = c.delivery.consumer
+		r.via = c.via
 	}
 }
 
@@ -297,6 +318,8 @@ var errNotStored = errors.New("the broker has dropped it; check the user's permi
 // close makes sure that the offset is stored, and only then leaves the group.
 func (r *reader) close(ctx context.Context) error {
 	defer r.consumer.Close()
+	r.watching.Wait()
+	r.explainJump(ctx)
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
 	next, via := r.position.Next(), r.via

@@ -23,9 +23,10 @@ func (p *Position) Started(start wire.OffsetSpec) { *p = Position{start: start} 
 // Handled records that the messages below next are done.
 func (p *Position) Handled(next uint64) { p.next = max(p.next, next) }
 
-// Skipped records that the broker's filter has skipped all messages between the handled ones and next.
+// Skipped records that the broker's filter has skipped all messages between the handled ones and next. It has no
+// effect before the first match, because a mistyped filter would otherwise give up the whole backlog.
 func (p *Position) Skipped(next uint64) {
-	if next > p.start.Offset {
+	if p.next > 0 {
 		p.Handled(next)
 	}
 }
@@ -61,4 +62,13 @@ func (p *Position) Resume(stored uint64, known bool) (from wire.OffsetSpec, isNe
 		return p.start, true
 	}
 	return wire.FromOffset(max(stored, p.next)), false
+}
+
+// ReadTo returns the offset below which a connection's subscription has had all its matches, given the stream's statistics
+// on that connection. It returns 0 for nodes before 0.5, which have no timelines and may report too much.
+func ReadTo(stats map[string]int64) uint64 {
+	if _, exact := stats[wire.StatTimeline]; !exact {
+		return 0
+	}
+	return uint64(max(min(stats[wire.StatReadTo], stats[wire.StatCommittedOffset]+1), 0))
 }

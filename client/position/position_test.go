@@ -17,6 +17,7 @@ func TestPosition(t *testing.T) {
 		{"ahead of the broker", func(p *Position) { p.Handled(15) }, 14, 15},
 		{"stored already", func(p *Position) { p.Handled(15); p.Store(0) }, 0, 15},
 		{"skipped", func(p *Position) { p.Handled(15); p.Skipped(20); p.Skipped(18) }, 19, 20},
+		{"skipped before a match", func(p *Position) { p.Skipped(20) }, 0, 12},
 		{"rewound", func(p *Position) { p.Handled(15); p.Started(wire.FromOffset(3)) }, 0, 12},
 	} {
 		var p Position

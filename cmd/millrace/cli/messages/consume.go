@@ -52,7 +52,7 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Reads messages from an offset to the stream's present end, or forever with -f. With --name
 it begins after the offset that is stored under that name, and stores how far it got, also
 past messages that it hides. --offset, --last and --since then only apply if no offset is
-stored, and a start such as next is stored at once. Across runs, delivery is
+stored, and the start is stored at once. Across runs, delivery is
 at-least-once: after a crash, the messages since the last stored offset come again.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,

@@ -125,7 +125,7 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 	case told && spec.Type == wire.OffsetAt:
 		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
 	}
-	if newName && r.startMoves() {
+	if newName && r.notBefore <= time.Now().UnixMilli() { // a future time has no offset yet
 		if spec, err = conn.StoreStart(ctx, r.o.name, r.name, spec); err != nil {
 			return spec, err
 		}
@@ -150,11 +150,6 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		return spec, r.endAt(ctx, conn, spec, next)
 	}
 	return spec, nil
-}
-
-// startMoves reports whether the same flags would name a later message in the next run.
-func (r *reader) startMoves() bool {
-	return r.spec.Type == wire.OffsetNext || r.spec.Type == wire.OffsetLast || r.o.since != ""
 }
 
 func resolvesOffsets(conn *client.Conn) bool {

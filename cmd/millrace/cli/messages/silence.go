@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -42,11 +43,8 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 
 	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
 	defer r.mu.Unlock()
-	// A lost connection may have dropped deliveries. Nodes before 0.5, which have no timelines, may report
-	// too much while a subscription waits for its replica.
-	_, exact := stats[wire.StatTimeline]
-	if r.storesSkips() && conn.Err() == nil && exact {
-		r.skipTo(min(readTo, uint64(stats[wire.StatCommittedOffset]+1), cmp.Or(r.end, readTo)))
+	if r.storesSkips() && conn.Err() == nil { // a lost connection may have dropped deliveries
+		r.skipTo(min(position.ReadTo(stats), cmp.Or(r.end, readTo)))
 	}
 	hasAll := !told || readTo >= r.due
 	r.readTo.Store(max(r.readTo.Load(), readTo))
@@ -63,7 +61,7 @@ func (r *reader) skipTo(next uint64) {
 	select {
 	case <-r.out.full: // --count has left delivered messages unprinted
 	default:
-		if !r.ended && r.notBefore <= time.Now().UnixMilli() {
+		if !r.ended {
 			r.storeLocked() // after a rewind, the consumer ignores an offset beyond its last delivery
 			r.position.Skipped(next)
 		}
