@@ -4,11 +4,43 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
-// Parse compiles an expression, which is given without Prefix. Its errors are written for users.
+// IsExpression reports whether a filter value begins with Prefix, apart from case and spaces.
+func IsExpression(filterValue string) bool {
+	head, _, found := strings.Cut(filterValue, ":")
+	rest := strings.TrimSuffix(Prefix, ":")
+	for word := range strings.FieldsSeq(head) {
+		if len(word) > len(rest) || !strings.EqualFold(word, rest[:len(word)]) {
+			return false
+		}
+		rest = rest[len(word):]
+	}
+	return found && rest == ""
+}
+
+// ParseValue compiles a filter value, which must begin with exactly Prefix.
+func ParseValue(filterValue string) (*Expression, error) {
+	text, ok := strings.CutPrefix(filterValue, Prefix)
+	if !ok {
+		return nil, fmt.Errorf("%w: write its prefix as %q, in lower case and without spaces", ErrInvalid, Prefix)
+	}
+	return Parse(text)
+}
+
+// Parse compiles an expression, which is given without Prefix. It refuses one that plainly matches no
+// message. Its errors are written for users.
 func Parse(text string) (*Expression, error) {
+	e, err := compile(text)
+	if err == nil && !e.root.results().has(kindTrue) {
+		return nil, fmt.Errorf("%w: it can never be true; check its types and each AND, and write a name with a hyphen as [order-id]", ErrInvalid)
+	}
+	return e, err
+}
+
+func compile(text string) (*Expression, error) {
 	if !utf8.ValidString(text) {
 		return nil, fmt.Errorf("%w: it is not UTF-8", ErrInvalid)
 	}

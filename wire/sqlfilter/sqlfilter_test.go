@@ -33,7 +33,7 @@ func sample() []byte {
 
 func mustParse(t testing.TB, text string) *Expression {
 	t.Helper()
-	e, err := Parse(text)
+	e, err := compile(text)
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
@@ -221,6 +221,52 @@ func TestParse_errors(t *testing.T) {
 	}
 }
 
+func TestParse_refusesWhatIsNeverTrue(t *testing.T) {
+	for _, text := range []string{
+		`order-id = 'a'`, `order-id IN ('a', 'b')`, `order-id LIKE 'a%'`, `order-id NOT LIKE 'a%'`, `paid AND order-id > 'a'`, `"region" = 'eu'`,
+		`FALSE`, `total + 1`, `paid > TRUE`, `a + 'b' = 1`, `UTC() > '2026'`, `a = 'eu' AND paid AND a = 'us'`, `a > 5 AND a < -3`, `a >= 5 AND a < 5`,
+	} {
+		if _, err := Parse(text); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%s: got %v", text, err)
+		}
+		if _, err := Parse("paid OR " + text); err != nil {
+			t.Errorf("%s as an alternative: %v", text, err)
+		}
+	}
+}
+
+func TestParse_refusesNothingThatMatches(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	pick := func(words string) string {
+		all := strings.Split(words, "|")
+		return all[random.IntN(len(all))]
+	}
+	condition := func() string {
+		const operands = "1|2|2.0|'a'|TRUE|y|x + 1|UTC()|(x = 1)|(x IS NULL)|(x LIKE 'a')"
+		return pick("|||NOT ") + pick("x|x|"+pick(operands)) + pick(" = | <> | < | <= | > | >= | IN | NOT IN ") + "(" + pick(operands) + ")"
+	}
+	for range 10_000 {
+		text := pick("|NOT ") + "(" + condition() + " AND " + condition() + ")" + pick("| AND "+condition()+"| OR "+condition())
+		if _, err := Parse(text); err == nil {
+			continue
+		}
+		e := mustParse(t, text)
+		for _, x := range []any{nil, true, false, int64(0), int64(1), 1.5, int64(2), 3.0, "", "a", "b"} {
+			if e.Match(withProperties("x", x, "y", int64(1)), now) {
+				t.Fatalf("%s is refused, and matches x = %v", text, x)
+			}
+		}
+	}
+}
+
+func TestIsExpression(t *testing.T) {
+	for value, want := range map[string]bool{"x-sql:a": true, " X - Sql :a": true, "x-sql": false, "x-sq:l": false, "x-sqlite:a": false, ":": false} {
+		if IsExpression(value) != want {
+			t.Errorf("%q: want %v", value, want)
+		}
+	}
+}
+
 func TestParse_limits(t *testing.T) {
 	wide := strings.Repeat("😀", CharactersMax-len("s LIKE '_'"))
 	for limit, longest := range map[string]string{"4096 characters": "s LIKE '_" + wide + "'", "200 tokens": "NOT " + manyFields(100)} {
@@ -239,7 +285,7 @@ func FuzzMatch(f *testing.F) {
 		f.Add(text, sample())
 	}
 	f.Fuzz(func(t *testing.T, text string, message []byte) {
-		e, err := Parse(text)
+		e, err := compile(text)
 		if err != nil {
 			if !errors.Is(err, ErrInvalid) {
 				t.Fatal(err)
@@ -247,6 +293,9 @@ func FuzzMatch(f *testing.F) {
 			return
 		}
 		matches := e.Match(message, now)
+		if _, err := ParseValue(Prefix + text); err != nil && matches {
+			t.Errorf("it matches, and is refused: %v", err)
+		}
 		if len(text) < TokensMax-3 && mustParse(t, "NOT ("+text+")").Match(message, now) && matches {
 			t.Error("the negation matches too")
 		}
