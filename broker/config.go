@@ -153,7 +153,7 @@ type Config struct {
 	// Default and maximum 65,535.
 	Credit int
 	// Coalesce [stream.coalesce] says whether small chunks may share a Deliver frame: on, off, or
-	// auto, which is on unless the cluster was founded before 0.5. Default auto.
+	// auto, which is on for subscriptions that ask, unless the cluster was founded before 0.5. Default auto.
 	Coalesce string
 	// Log receives life cycle events, never a line per message. hclog's and
 	// slog's loggers both fit. Nil: nothing is logged.

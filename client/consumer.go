@@ -71,7 +71,7 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 	if err := checkNames(cfg.Stream); err != nil {
 		return nil, err
 	}
-	cfg.Properties = cfg.properties()
+	cfg.Properties = cfg.properties(&c.Server)
 	exact, err := c.Server.checkExpression(cfg.Properties)
 	switch {
 	case err != nil:

@@ -13,13 +13,15 @@ import (
 const expressionCredit = 256
 
 // properties returns all properties of Subscribe.
-func (cfg *ConsumerConfig) properties() map[string]string {
+func (cfg *ConsumerConfig) properties(server *Server) map[string]string {
 	all := map[string]string{}
 	if cfg.Expression != "" {
 		all["filter.expression"] = sqlfilter.Prefix + cfg.Expression
 	}
 	if cfg.StoredChunks {
 		all[wire.PropertyCoalesce] = "false"
+	} else if server.Properties[wire.PropertyExtensions] == "true" {
+		all[wire.PropertyCoalesce] = "true"
 	}
 	maps.Copy(all, cfg.Properties)
 	return all
@@ -29,14 +31,13 @@ func (cfg *ConsumerConfig) properties() map[string]string {
 // own refusal has no reason. Worse, other brokers would take the expression for a filter value, and skip its matches.
 func (s *Server) checkExpression(properties map[string]string) (found bool, _ error) {
 	for key, value := range properties {
-		text, ok := strings.CutPrefix(value, sqlfilter.Prefix)
-		if !ok || !strings.HasPrefix(key, "filter.") {
+		if !sqlfilter.IsExpression(value) || !strings.HasPrefix(key, "filter.") {
 			continue
 		}
 		if found {
 			return false, fmt.Errorf("%w: there are two expressions; join them with AND or OR", ErrExpression)
 		}
-		if _, err := sqlfilter.Parse(text); err != nil {
+		if _, err := sqlfilter.ParseValue(value); err != nil {
 			return false, fmt.Errorf("%w: %w", ErrExpression, err)
 		}
 		found = true

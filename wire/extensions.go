@@ -24,6 +24,6 @@ const (
 
 	// PropertyExpressions is a peer property. A broker sets it to "true" if a filter value may be an expression.
 	PropertyExpressions = "millrace.expressions"
-	// PropertyCoalesce is a property of Subscribe. With "false", the broker never sends several chunks as one.
+	// PropertyCoalesce is a property of Subscribe. "true" asks the broker to send small chunks as one, and "false" forbids it.
 	PropertyCoalesce = "millrace.coalesce"
 )
