@@ -152,6 +152,35 @@ func TestOpen_doesNotWaitForADelayedAcknowledgement(t *testing.T) {
 	t.Error("none of 50 handshakes took less than 30 ms")
 }
 
+// The same holds for the frame after StoreOffset, which is usually Credit. TCP skips a delay now and then,
+// so this takes several fast attempts in a row.
+func TestStoreOffset_doesNotDelayTheNextFrame(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has TCP_QUICKACK")
+	}
+	conn, err := net.Dial("tcp", serve(t, nil).addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.(*net.TCPConn).SetNoDelay(false)
+	p := newPeer(t, conn)
+	p.advance(5, "guest", "guest", &wire.Tune{})
+	p.create("s")
+	for attempt, fast := 0, 0; fast < 5; attempt++ {
+		if attempt == 100 {
+			t.Fatal("the frames wait for delayed acknowledgements")
+		}
+		begin := time.Now()
+		p.SetDeadline(peerDeadline())
+		p.send(&wire.StoreOffset{Reference: "app", Stream: "s"})
+		p.ask(&wire.QueryOffset{Correlation: p.next(), Reference: "app", Stream: "s"})
+		fast++
+		if time.Since(begin) > 30*time.Millisecond {
+			fast = 0
+		}
+	}
+}
+
 func TestMetadata_drainedLeader(t *testing.T) {
 	h := serve(t, nil)
 	p := h.open(t)

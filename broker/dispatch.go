@@ -55,7 +55,7 @@ var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyCredit:                  {open, command((*session).credit)},
 	wire.KeyUnsubscribe:             {open, command((*session).unsubscribe)},
 	wire.KeyConsumerUpdate.Answer(): {open, command((*session).consumerUpdateAnswered)},
-	wire.KeyStoreOffset:             {open, func(s *session, frame []byte) error { return s.offsets.store(frame) }},
+	wire.KeyStoreOffset:             {open, (*session).storeOffset},
 
 	wire.KeyQueryPublisherSequence: {open, query((*session).queryPublisherSequence)},
 	wire.KeyQueryOffset:            {open, query((*session).queryOffset)},
@@ -69,6 +69,14 @@ var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyPartitions:        {open, query((*session).partitions)},
 	wire.KeyCreateSuperStream: {open, command((*session).createSuperStream)},
 	wire.KeyDeleteSuperStream: {open, command((*session).deleteSuperStream)},
+}
+
+// storeOffset has no answer that would carry TCP's acknowledgement, and the client's next Credit may wait for that.
+func (s *session) storeOffset(frame []byte) error {
+	if len(s.frames.Held()) == 0 {
+		s.conn.Acknowledge()
+	}
+	return s.offsets.store(frame)
 }
 
 // request is a pointer to the command C.
