@@ -14,19 +14,19 @@ import (
 type Position struct {
 	// ReadTo follows the last message that was sent, or that the filter has skipped.
 	ReadTo chunk.Offset
-	// Done is the first offset that the client may not have processed. A stream client acknowledges nothing, so
-	// all deliveries count as processed once it has granted credit after the first.
+	// Done is the first offset that the client may not have processed. A stream client acknowledges nothing, and
+	// libraries grant credit whatever the handler does. So Done stays at such a client's first delivery.
 	Done chunk.Offset
-	// Scan is zero unless a stream client's filter has skipped the last chunk.
+	// Scan is zero unless the filter has skipped the last message, and the node stores no offset for that.
 	Scan tracking.Scan
 }
 
 // progress follows a subscription's reader, for operators. Any goroutine may use it.
 type progress struct {
-	mu                  sync.Mutex // guards the fields below
-	at                  Position
-	known               bool
-	delivered, credited bool // since the reader's start; and since its first delivery
+	mu        sync.Mutex // guards the fields below
+	at        Position
+	known     bool
+	delivered bool // since the reader's start
 }
 
 // reset starts over with a new reader. known is false if its start is still open.
@@ -36,7 +36,6 @@ func (p *progress) reset(start chunk.Offset, known bool) {
 	p.at = Position{ReadTo: start, Scan: tracking.Scan{From: start}}
 	p.known = known
 	p.delivered = false
-	p.credited = false
 }
 
 // skip records that the filter has skipped a range of offsets.
@@ -64,12 +63,6 @@ func (p *progress) deliver(from, to chunk.Offset) {
 	}
 }
 
-func (p *progress) credit() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.credited = p.delivered
-}
-
 // position returns nil while it is unknown.
 func (p *progress) position() *Position {
 	p.mu.Lock()
@@ -78,7 +71,7 @@ func (p *progress) position() *Position {
 		return nil
 	}
 	at := p.at
-	if p.credited || !p.delivered {
+	if !p.delivered {
 		at.Done = at.ReadTo
 	}
 	if at.Scan.To == 0 {

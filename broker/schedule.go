@@ -89,7 +89,6 @@ func (o *outbox) attachLocked(sub *subscription) {
 
 // addCredit changes the credit within 0 and a maximum, and reports whether the subscription gets deliveries.
 func (o *outbox) addCredit(sub *subscription, credit, most int) (attached bool) {
-	sub.progress.credit()
 	o.mu.Lock()
 	sub.setCreditLocked(min(max(sub.credit+credit, 0), most))
 	woken := o.enqueueLocked(sub)

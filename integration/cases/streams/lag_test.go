@@ -156,5 +156,7 @@ func TestLag_stuckMember(t *testing.T) {
 	_, command, _ := strings.Cut(remedy.Remedy, "millrace ")
 	remedy.Run(command, "closed")
 	remedy.Ends()
-	wantLag(t, r.Node, shownLag{}) // the next member reads everything, and stores no offset
+	wantLag(t, r.Node, shownLag{Lag: 3}) // the next member has got everything, but only a store shows that it is processed
+	harness.Must(t, r.Conn.StoreOffset("app", "orders", 2))
+	wantLag(t, r.Node, shownLag{})
 }
