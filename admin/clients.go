@@ -60,11 +60,15 @@ type Consumer struct {
 	Lag      *uint64 `json:"lag_messages,omitempty"`
 	Consumed uint64  `json:"consumed"` // messages sent
 	Credit   int     `json:"credit"`   // in chunks, or with AMQP in messages
+	// Filter has the filter values, up to 256 bytes. Consumed counts their matches, and Skipped the other messages.
+	Filter  string `json:"filter,omitempty"`
+	Skipped uint64 `json:"skipped,omitempty"`
 	// Source is the node whose replica it reads. It is empty while its node looks for one.
 	Source string `json:"source,omitempty"`
 	// Only AMQP consumers have these. Their reference is the consumer tag.
-	Channel  int `json:"channel,omitempty"`
-	Prefetch int `json:"prefetch,omitempty"`
+	Channel       int     `json:"channel,omitempty"`
+	Prefetch      int     `json:"prefetch,omitempty"`
+	OldestUnacked *uint64 `json:"oldest_unacked_offset,omitempty"`
 	// Only single active consumers have these. Activity is single_active or waiting, and Why
 	// has the reason.
 	Activity string `json:"activity,omitempty"`
@@ -142,7 +146,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 			out := Consumer{
 				AtStream: c.identify(&conn, s.SubscriptionID, s.Stream, s.Properties["name"]),
 				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,
-				Channel: s.Channel, Prefetch: s.Prefetch, Source: s.Source,
+				Channel: s.Channel, Prefetch: s.Prefetch, Source: s.Source, Filter: s.Filter, Skipped: s.Skipped, OldestUnacked: s.OldestUnacked,
 			}
 			if s.Offset >= 0 {
 				out.Offset = new(uint64(s.Offset))

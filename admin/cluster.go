@@ -48,6 +48,7 @@ type Cluster struct {
 
 	uneven          bool     // the replicas stay unbalanced unless an operator rebalances them
 	guestPassword   bool     // guest has its default password
+	sharedOffsets   string   // see sharedOffsetsText
 	behind          []string // the nodes that are up, and have a voter that is behind
 	leaderless      []string // the first namedMax streams without a leader
 	restoring, held struct { // held counts the blocked streams that no other problem names

@@ -216,9 +216,10 @@ func inContact(g *catalog.Group) (n int) {
 	return n
 }
 
-// withStuckConsumers adds what the broker knows to this node's report.
-func withStuckConsumers(h Health, b *broker.Broker) Health {
+// withConsumers adds what the broker knows to this node's report.
+func withConsumers(h Health, b *broker.Broker) Health {
 	stuck := b.StuckMembers()
+	h.Resuming = b.Resuming()
 	h.StuckConsumers = len(stuck)
 	h.StuckMembers = stuck[:min(len(stuck), namedMax)]
 	return h

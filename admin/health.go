@@ -131,7 +131,7 @@ func (v *HealthView) routes() []Route {
 
 func (v *HealthView) showStatus(r *Request) (any, error) {
 	if r.fromPeer { // the peer asks the other nodes itself, and can't wait for a hung disk
-		health := withStuckConsumers(v.own(), v.broker)
+		health := withConsumers(v.own(), v.broker)
 		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
 	}
 	status := v.Own()
@@ -184,7 +184,7 @@ func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse
 // collect asks the metadata's leader and all other nodes in parallel. Other requests reuse
 // the result, so no request's context may cancel it.
 func (v *HealthView) collect() *Seen {
-	own, view := withStuckConsumers(v.own(), v.broker), v.cluster.View()
+	own, view := withConsumers(v.own(), v.broker), v.cluster.View()
 	seen := &Seen{Nodes: []Health{own}}
 	var leader sync.WaitGroup
 	leader.Go(func() {
@@ -210,6 +210,7 @@ func (v *HealthView) collect() *Seen {
 	}
 	leader.Wait()
 	seen.Cluster.guestPassword = own.GuestPassword
+	seen.Cluster.sharedOffsets = sharedOffsetsText(seen.Nodes)
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.blameOddKeys()
 	seen.compareAuthorities()

@@ -1656,6 +1656,15 @@ components:
                 names: {type: array, items: {type: string}, description: some of them}
                 stops_eviction: {type: boolean}
             upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
+        resuming:
+          type: array
+          description: the consumers that the tag resume has named; only nodes get it
+          items:
+            type: object
+            properties:
+              vhost: {type: string}
+              stream: {type: string}
+              user: {type: string}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
         stuck_members:
           type: array
@@ -2286,7 +2295,7 @@ components:
       type: object
       properties:
         name: {type: string}
-        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker, resume]}}
         password: {type: boolean, description: 'false if the user needs a certificate to log in'}
         vhosts: {type: array, description: to which it has permissions, items: {type: string}}
         limits: {$ref: '#/components/schemas/UserLimits'}
@@ -2313,7 +2322,7 @@ components:
     UserTags:
       type: object
       properties:
-        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker, resume]}}
     Permission:
       type: object
       properties:
@@ -2396,6 +2405,9 @@ components:
         source: {type: string, description: 'the node whose replica it reads; missing while its node looks for one'}
         channel: {type: integer, description: of an AMQP consumer}
         prefetch: {type: integer, description: of an AMQP consumer}
+        oldest_unacked_offset: {type: integer, description: of an AMQP consumer}
+        filter: {type: string, description: 'its filter values and expression, up to 256 bytes; consumed counts the matches'}
+        skipped: {type: integer, description: messages that the filter has left out}
         properties: {type: object, additionalProperties: {type: string}, description: "The properties of the subscription, without filter values"}
         activity: {type: string, description: of a single active consumer, enum: [single_active, waiting]}
         why: {type: string, description: 'what a single active consumer waits for, or why it is active'}

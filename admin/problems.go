@@ -53,6 +53,8 @@ type Health struct {
 	// StuckConsumers counts the active members of groups that take no messages. StuckMembers has some of them.
 	StuckConsumers int                  `json:"stuck_consumers,omitempty"`
 	StuckMembers   []broker.StuckMember `json:"stuck_members,omitempty"`
+	// Resuming has the consumers that the tag resume has named.
+	Resuming []broker.Resuming `json:"resuming,omitempty"`
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -376,6 +378,10 @@ var clusterConditions = []condition[Cluster]{{
 		return when(len(c.behind) > 0, "replicas are too far behind their leaders to serve consumers on "+strings.Join(c.behind, ", "))
 	},
 	remedy: "check the disk and the links of that node; millrace replica list STREAM shows how far it is",
+}, {
+	kind: "offset_shared", level: LevelWarning,
+	text:   func(c *Cluster) string { return c.sharedOffsets },
+	remedy: "give each pipeline its own user with the tag resume, and only one consumer for each stream",
 }, {
 	kind: "bucket_halted", level: LevelWarning,
 	text:   func(c *Cluster) string { return c.bucket.haltText() },

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Tags are the tags that a user can have. They mean the same as in RabbitMQ:
+// Tags are the tags that a user can have. All but the last mean the same as in RabbitMQ:
 //
 //   - management sees the virtual hosts in which the user has a permission, their streams,
 //     and the user's own connections, publishers and consumers.
@@ -19,9 +19,10 @@ import (
 //   - monitoring sees all virtual hosts, clients and nodes.
 //   - administrator can do everything, including users, permissions and profiles.
 //   - impersonator may publish with the user_id of another user. It opens no HTTP API.
-var Tags = []string{administratorTag, ImpersonatorTag, managementTag, monitoringTag, policymakerTag}
+//   - resume has the node store the offsets of AMQP consumers without arguments. It opens no HTTP API.
+var Tags = []string{administratorTag, ImpersonatorTag, managementTag, monitoringTag, policymakerTag, catalog.ResumeTag}
 
-// ImpersonatorTag is the one tag that counts on the AMQP port.
+// ImpersonatorTag counts only on the AMQP port.
 const ImpersonatorTag = logins.ImpersonatorTag
 
 const (

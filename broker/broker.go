@@ -35,6 +35,7 @@ type Broker struct {
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
+	resuming       sync.Map // a Resuming for each such *Follower
 	groups         *groups
 	waker          socket.Waker
 	changes        changeQueue

@@ -112,6 +112,21 @@ func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error
 	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
 }
 
+// FirstOffset asks a stream's leader where the stream begins, including tiered storage. Any goroutine may call it.
+func (c *Client) FirstOffset(stream *catalog.Stream) (chunk.Offset, error) {
+	streams := c.streams.inBackground()
+	return awaitLeader(streams, func() (chunk.Offset, error) {
+		leader, err := streams.leader(stream.Name)
+		if err != nil {
+			return 0, err
+		}
+		if leader.Stream.Incarnation != stream.Incarnation {
+			return 0, route.ErrStreamMissing
+		}
+		return leader.Resolve(segstore.Spec{Kind: segstore.First})
+	})
+}
+
 // StoredOffset asks a stream's leader for the offset stored under a consumer name (reference). The result may be the
 // marker tracking.AtStart, which means that the consumer begins at offset 0 and has stored nothing yet.
 func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
@@ -145,6 +160,7 @@ func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
 type Follower struct {
 	Advanced func() // messages were committed
 	Changed  func() // the catalog has changed or deleted the stream, or its Relay has found no usable replica
+	Resumes  bool   // catalog.ResumeTag has named it
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
@@ -155,9 +171,13 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 	b := c.broker
 	b.users.add(stream, f)
 	b.stats.consumers.Add(1)
+	if s, ok := b.directory.View().Incarnation(stream); ok && f.Resumes {
+		b.resuming.Store(f, Resuming{VHost: s.VHost, Stream: s.Name, User: c.access.user()})
+	}
 	unwatch := b.waker.Watch(stream, relay.Watch, f.Advanced)
 	return func() {
 		unwatch()
+		b.resuming.Delete(f)
 		b.stats.consumers.Add(-1)
 		b.users.remove(stream, f)
 		relay.Release()

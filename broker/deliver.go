@@ -126,6 +126,7 @@ func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err e
 		h := &view.Header
 		if sub.filter.Skips(view) {
 			sub.progress.skip(h.Start(), h.Next())
+			sub.skipped.Add(uint64(h.Records))
 			view.Release()
 			f.finish()
 			skipped++

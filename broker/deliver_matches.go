@@ -37,6 +37,7 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 		}
 	}
 	f.finish()
+	sub.skipped.Add(t.Skipped)
 	if t.SkippedEnd > max(sentEnd, t.JumpedTo) {
 		sub.progress.skip(max(began, t.JumpedTo), t.SkippedEnd)
 	}

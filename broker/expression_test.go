@@ -75,7 +75,9 @@ func TestExpression_isRefused(t *testing.T) {
 		wantRefused(inEurope, "0.5.0 on all nodes")
 		h.upgrade(t)
 		wantRefused("x-sql:region = ", "the filter is refused")
-		wantRefused("x-sql:", "the filter is refused")
+		for _, mistyped := range []string{"x-sql:", "x-sql:order-id = 'a'", "X-SQL:paid", " x-sql:paid", "x-sql :paid"} {
+			wantRefused(mistyped, "the filter is refused")
+		}
 		if code := p.subscribe(0, "s", first, 1, "filter.0", inEurope, "filter.1", inEurope); code != wire.CodePreconditionFailed {
 			t.Errorf("two expressions: %s", code)
 		}

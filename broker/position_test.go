@@ -1,11 +1,14 @@
 package broker_test
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp091"
 )
@@ -57,6 +60,87 @@ func TestAMQP_storesHowFarAFilterHasScanned(t *testing.T) {
 		publish("us")
 		c.cancel("app")
 		wantRest("5:eu", "6:us")
+	})
+}
+
+// onlyConsumer describes the node's one consumer, after its offset has had the time to be stored.
+func (h *server) onlyConsumer(t *testing.T) broker.Consumer {
+	t.Helper()
+	time.Sleep(time.Second)
+	var all []broker.Consumer
+	for _, conn := range h.broker.Connections() {
+		all = append(all, conn.Consumers...)
+	}
+	if len(all) != 1 {
+		t.Fatalf("the consumers are %+v", all)
+	}
+	return all[0]
+}
+
+// Libraries grant credit when a chunk arrives, whatever the handler then does.
+func TestPosition_creditDoesNotMeanProcessed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, replica := serveStream(t, nil)
+		replica.store(singles(60, european)...)
+		h.open(t).readAll(wire.FromOffset(9), 10, "name", "app")
+		if at := h.onlyConsumer(t).Position; at.ReadTo-at.Done != 51 {
+			t.Errorf("the position is %+v, want 51 unprocessed messages", at)
+		}
+	})
+}
+
+// The corrected filter gets its messages. Until then, the scan keeps them out of the lag.
+func TestAMQP_mistypedFilterStoresNothing(t *testing.T) {
+	for _, mistyped := range []string{"x-sql:region = eu", "x-sql:total > '100'", "europe"} {
+		inTime(t, mistyped, func(t *testing.T) {
+			h, replica := serveStream(t, nil)
+			replica.store(plainChunk(american))
+			c := h.openAMQP(t)
+			c.consume("s", "app", 9, "x-stream-filter", mistyped, automaticTracking, true)
+			replica.store(plainChunk(american, european), plainChunk(american))
+			got := h.onlyConsumer(t)
+			if want := (broker.Position{ReadTo: 4, Done: 4, Scan: tracking.Scan{From: 1, To: 4}}); *got.Position != want {
+				t.Errorf("the position is %+v, want %+v", got.Position, want)
+			}
+			if got.Filter != mistyped || got.Consumed != 0 || got.Skipped != 3 {
+				t.Errorf("operators see %+v", got)
+			}
+			c.cancel("app")
+			c.consume("s", "app", 9, "x-stream-filter", inEurope, automaticTracking, true)
+			c.wantDeliveries("2:x")
+		})
+	}
+}
+
+// The consumer forgets the acks of 0 and 38. Only the message that still exists holds its offset back.
+func TestAMQP_offsetPassesADeletedMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p, c := h.openAMQP(t).confirming(), h.openAMQP(t)
+		p.declare("s", "x-max-length-bytes", 200_000, "x-stream-max-segment-size-bytes", 64<<10)
+		c.consume("s", "app", 9, "x-stream-offset", "first", automaticTracking, true)
+		for offset := range uint64(40) {
+			p.publish("s", strings.Repeat("x", 20_000))
+			p.wantAcks(offset + 1)
+			if m := c.delivery(); offset != 0 && offset != 38 {
+				c.send(1, &amqp091.BasicAck{DeliveryTag: m.tag})
+			}
+		}
+		wantStored := func(want uint64) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			if got := h.open(t).ask(&wire.QueryOffset{Correlation: 9, Reference: "app", Stream: "s"}).(*wire.QueryOffsetResponse); got.Offset != want {
+				t.Fatalf("got %+v, want offset %d", got, want)
+			}
+		}
+		wantStored(37)
+		c.send(1, &amqp091.BasicAck{DeliveryTag: 39})
+		wantStored(39)
+		if oldest := h.onlyConsumer(t).OldestUnacked; oldest == nil || *oldest != 0 {
+			t.Errorf("the oldest unacknowledged offset is %v", oldest)
+		}
+		c.send(1, &amqp091.BasicAck{DeliveryTag: 1}) // its tag is still valid
+		c.wantSilence()
 	})
 }
 

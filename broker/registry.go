@@ -50,9 +50,12 @@ type Publisher struct {
 type Consumer struct {
 	SubscriptionID    int
 	Stream            string
-	Credits           int    // chunks, or with AMQP messages
-	Channel, Prefetch int    // of AMQP
-	Consumed          uint64 // records
+	Credits           int     // chunks, or with AMQP messages
+	Channel, Prefetch int     // of AMQP
+	Consumed          uint64  // records
+	Filter            string  // its values, which may be abridged
+	Skipped           uint64  // records that the filter has left out
+	OldestUnacked     *uint64 // the offset of an AMQP consumer's oldest unsettled delivery
 	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
 	// the first chunk. Lag counts the committed records from Position.ReadTo on, including deleted ones.
 	Offset     int64
@@ -148,7 +151,7 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 func (sub *subscription) describe() Consumer {
 	c := Consumer{
 		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, Reference: sub.properties[propertyName],
-		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
+		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(), Filter: sub.filter.String(), Skipped: sub.skipped.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
 	}
 	if c.Activity != "waiting" {

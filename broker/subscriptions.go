@@ -63,6 +63,7 @@ type subscription struct {
 	progress    progress
 	creditsLeft atomic.Int64
 	consumed    atomic.Uint64 // records
+	skipped     atomic.Uint64 // records that the filter has left out
 	last        atomic.Int64  // last offset sent, or -1
 }
 
@@ -152,7 +153,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
 		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
 	}
-	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len()) + filter.ExpressionBytes()
+	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len()) + filter.Bytes()
 	sub.last.Store(-1)
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
 		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active

@@ -49,6 +49,7 @@ type consumer struct {
 	shown     map[string]string
 	bytes     int // the memory charged for it
 	unfollow  func()
+	redeliver func() // see resume.go
 	// staysUntil is the earliest time at which the node may send the consumer to another node.
 	staysUntil time.Time
 
@@ -59,7 +60,10 @@ type consumer struct {
 	caughtUp bool // it has read all that is committed, so only an advance queues it
 	window   window
 	consumed uint64
+	skipped  uint64    // messages that the filter has left out
 	activeAt time.Time // of its start, or its last delivery or ack, nack or reject
+
+	retentionCheck *time.Timer // see retention.go; also guarded by outbox.mu
 
 	resumeAt chunk.Offset // the offset after the one that it has stored last; see offsetStore
 
@@ -88,12 +92,13 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		return err
 	}
 	stream, err := s.findStream(name)
+	resumes := s.resumes(q.Arguments)
 	switch {
 	case err != nil:
 		return err
 	case q.NoAck:
 		return raise(amqp091.NotImplemented, "stream %q does not support automatic acknowledgement: acks are a consumer's credit", name)
-	case ch.prefetch == 0:
+	case ch.prefetch == 0 && !resumes:
 		return raise(amqp091.PreconditionFailed, "consumer prefetch count is not set for stream %q: call basic.qos first", name)
 	case ch.sharesPrefetch:
 		return raise(amqp091.NotImplemented, "stream %q does not support a global prefetch count: set one for each consumer", name)
@@ -102,11 +107,14 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	case s.out.consumerCount() >= consumersMax:
 		return raise(amqp091.PreconditionFailed, "a connection may have %d consumers, including cancelled ones with unacknowledged messages", consumersMax)
 	}
-	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(ch.prefetch), shown: shown(q.Arguments)}
+	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(cmp.Or(ch.prefetch, resumePrefetch)), shown: shown(q.Arguments)}
 	c.cursor.Wake = func() { s.out.advanced(c) }
-	if err := s.place(c, q.Arguments); err != nil {
+	c.window.redelivers = resumes
+	c.redeliver = func() { s.redeliver(c) }
+	if err := s.place(c, q.Arguments, resumes); err != nil {
 		return err
 	}
+	c.window.scan.From = c.resumeAt
 	if c.tag == "" {
 		c.tag = "amq.ctag-" + rand.Text()
 	}
@@ -116,19 +124,23 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		c.shown["consumer_tag"] = c.tag
 	}
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
-	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.ExpressionBytes()
+	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.Bytes()
 
 	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.Follower{
 		Advanced: c.cursor.Wake,
 		Changed:  func() { s.recheck(c) },
+		Resumes:  resumes,
 	})
 	s.out.start(c, q.NoWait)
+	if c.reference != "" {
+		s.watchRetention(c)
+	}
 	s.recheck(c) // a change may have come before the consumer was live
 	return nil
 }
 
 // place reads a consumer's arguments, and finds where it starts.
-func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
+func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err error) {
 	spec, err := specOf(arguments, time.Now())
 	if err != nil {
 		return err
@@ -136,7 +148,13 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 	if c.cursor.Filter, err = filterOf(arguments, s.client.Directory().View()); err != nil {
 		return err
 	}
-	if c.reference, err = referenceOf(arguments, c.tag); err != nil {
+	if resumes {
+		c.reference, err = s.storeResumeStart(c.stream)
+		spec = segstore.Spec{Kind: segstore.First}
+	} else {
+		c.reference, err = referenceOf(arguments, c.tag)
+	}
+	if err != nil {
 		return err
 	}
 	name := c.stream.Name
@@ -297,7 +315,7 @@ func (s *session) settle(ch *channel, q settlement) error {
 	return nil
 }
 
-// requeueAll carries out basic.recover. As with basic.nack, no message is delivered again.
+// requeueAll carries out basic.recover, which is a basic.nack of everything.
 func (s *session) requeueAll(ch *channel, requeue bool) error {
 	if !requeue {
 		return raise(amqp091.NotImplemented, "requeue=false")

@@ -84,7 +84,7 @@ func (d *deliverer) serve(c *consumer, credit int, t *cursor.Turn) (err error) {
 	d.client.CountDeliveries(c.stream.Incarnation, t.Counts)
 	d.out.served(c, firstTag, d.offsets, t.AtEnd || broken != nil, t.CaughtUp) // before the client can settle anything
 	if t.SkippedEnd > 0 {
-		d.out.skipped(c, t.SkippedEnd, d.stores.advanceSoon)
+		d.out.skipped(c, t, d.stores.advanceSoon)
 	}
 	if large != nil {
 		err = d.sendBody(c.channel.id, large)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -59,6 +60,9 @@ func (o *outbox) end(c *consumer, notice amqp091.Method) bool {
 		return false
 	}
 	c.live = false
+	if c.retentionCheck != nil {
+		c.retentionCheck.Stop()
+	}
 	switch c.phase {
 	case starting:
 		o.starting = slices.DeleteFunc(o.starting, c.is)
@@ -141,6 +145,9 @@ func (o *outbox) advanced(c *consumer) {
 }
 
 func (o *outbox) creditLocked(c *consumer) int {
+	if c.window.awaitsRedelivery() {
+		return 0
+	}
 	return min(c.prefetch-c.window.unsettled, unsettledMax-o.unsettled)
 }
 
@@ -200,11 +207,12 @@ func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, at
 
 // skipped follows served if the filter has skipped chunks. It calls moved under the lock, so a consumer that
 // has ended can't overwrite the offset of its successor.
-func (o *outbox) skipped(c *consumer, end chunk.Offset, moved func(c *consumer, resumeAt chunk.Offset)) {
+func (o *outbox) skipped(c *consumer, t *cursor.Turn, moved func(c *consumer, resumeAt chunk.Offset)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if c.live {
-		c.window.skip(end)
+		c.skipped += t.Skipped
+		c.window.skip(t.JumpedTo, t.SkippedEnd)
 		moved(c, c.window.resumeAt())
 	}
 }
@@ -227,7 +235,11 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 	}
 	for i := to - 1; i >= from; i-- { // backwards, because a consumer may leave the list
 		c := ch.consumers[i]
+		delivering := c.live && !c.window.awaitsRedelivery()
 		if count := c.window.settle(q); count > 0 {
+			if delivering && c.window.awaitsRedelivery() {
+				time.AfterFunc(requeueGrace, c.redeliver)
+			}
 			c.activeAt = time.Now()
 			o.settledLocked(count)
 			o.account.Progress(admission.Queued)
@@ -259,9 +271,15 @@ func (o *outbox) describe() (all []broker.Consumer) {
 		d := broker.Consumer{
 			SubscriptionID: c.id, Stream: c.stream.Name, Channel: int(c.channel.id), Prefetch: c.prefetch, Reference: c.reference,
 			Credits: c.prefetch - c.window.unsettled, Consumed: c.consumed, Offset: int64(sentEnd) - 1, Properties: c.shown, Activity: "up",
+			Filter: c.cursor.Filter.String(), Skipped: c.skipped,
 		}
 		if readTo := max(sentEnd, c.window.doneEnd); readTo > 0 {
 			d.Position = &broker.Position{ReadTo: readTo, Done: c.window.holdBack(readTo)}
+		} else if scan := c.window.scan; scan.To > 0 {
+			d.Position = &broker.Position{ReadTo: scan.To, Done: scan.To, Scan: scan}
+		}
+		if c.window.unsettled > 0 {
+			d.OldestUnacked = new(uint64(c.window.list.At(0).offset))
 		}
 		o.mu.Unlock()
 		if !live {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // delivery is a message that was sent to a consumer.
@@ -38,6 +39,14 @@ type window struct {
 	// requeued holds the stored offset back. Later requeues gather in the second pin, so that a steady
 	// flow of them does not keep the first one in place for ever.
 	requeued [2]pin
+	// redelivers means that a requeued message must come again, so no later ack lifts its pin.
+	redelivers bool
+	// scan has the messages that the filter has skipped before its first match. They don't move doneEnd,
+	// because the filter may be mistyped.
+	scan tracking.Scan
+
+	first    chunk.Offset // the messages below it are deleted, and hold nothing back
+	holdFrom chunk.Offset // all deliveries from first up to here are settled
 }
 
 // pin is the lowest of some requeued offsets. The zero pin stands for none.
@@ -109,12 +118,28 @@ func (w *window) requeue(offset chunk.Offset) {
 	*p = pin{offset, w.sentEnd}
 }
 
-// skip passes the chunks up to end, which the consumer's filter has left out. It lifts no pin.
-func (w *window) skip(end chunk.Offset) { w.doneEnd = max(w.doneEnd, end) }
+// awaitsRedelivery reports whether the consumer must start again to get a message that it has requeued.
+func (w *window) awaitsRedelivery() bool { return w.redelivers && w.requeued[0].until != 0 }
+
+// skip passes the messages up to end, which the consumer's filter has left out. It never saw those
+// below unseenEnd. skip lifts no pin.
+func (w *window) skip(unseenEnd, end chunk.Offset) {
+	if w.sentEnd == 0 {
+		w.scan = tracking.Scan{From: max(w.scan.From, unseenEnd), To: end}
+	} else {
+		w.doneEnd = max(w.doneEnd, end)
+	}
+}
+
+// expire notes where the stream begins. The client may still settle the deliveries before that.
+func (w *window) expire(first chunk.Offset) {
+	w.first = max(w.first, first)
+	w.holdFrom = max(w.holdFrom, first)
+}
 
 func (w *window) finish(offset chunk.Offset) {
 	w.doneEnd = max(w.doneEnd, offset+1)
-	for w.requeued[0].until != 0 && offset >= w.requeued[0].until {
+	for !w.redelivers && w.requeued[0].until != 0 && offset >= w.requeued[0].until {
 		w.requeued = [2]pin{w.requeued[1]}
 	}
 }
@@ -124,15 +149,31 @@ func (w *window) finish(offset chunk.Offset) {
 // them only if the consumer goes on, and finishes a message that was sent after the requeue.
 func (w *window) resumeAt() chunk.Offset { return w.holdBack(w.doneEnd) }
 
-// holdBack lowers an offset to the first delivery that is unsettled or requeued.
+// holdBack lowers an offset to the first delivery that is unsettled or requeued, and not deleted.
 func (w *window) holdBack(at chunk.Offset) chunk.Offset {
-	if w.list.Len() > 0 {
-		at = min(at, w.list.At(0).offset)
+	if offset, ok := w.oldestRetained(); ok {
+		at = min(at, offset)
 	}
 	for _, p := range w.requeued {
-		if p.until != 0 {
-			at = min(at, p.offset)
+		if p.until > w.first {
+			at = min(at, max(p.offset, w.first))
 		}
 	}
 	return at
+}
+
+// oldestRetained returns the first unsettled delivery whose message is not deleted.
+func (w *window) oldestRetained() (_ chunk.Offset, ok bool) {
+	at := 0
+	if w.list.Len() > 0 && w.list.At(0).offset < w.holdFrom {
+		at = sort.Search(w.list.Len(), func(i int) bool { return w.list.At(i).offset >= w.holdFrom })
+	}
+	for ; at < w.list.Len(); at++ {
+		d := w.list.At(at)
+		if !d.settled {
+			return d.offset, true
+		}
+		w.holdFrom = d.offset + 1
+	}
+	return 0, false
 }

@@ -65,3 +65,15 @@ func TestWindow_steadyRequeuesLetTheOffsetMove(t *testing.T) {
 		t.Errorf("the consumer resumes at %d of %d", at, messages)
 	}
 }
+
+// The writer may be in a turn when the requeue comes.
+func TestWindow_aLaterDeliveryDoesNotPreventRedelivery(t *testing.T) {
+	w := window{redelivers: true}
+	w.add(1, 7)
+	w.settle(settlement{tag: 1, requeue: true})
+	w.add(2, 8)
+	w.settle(settlement{tag: 2})
+	if at := w.resumeAt(); at != 7 {
+		t.Errorf("the consumer resumes at %d", at)
+	}
+}

@@ -119,6 +119,7 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 			if !c.Filter.Exact() || c.Filter.expression.Match(entry.Body, t.now) {
 				return Message{Entry: *entry}, nil
 			}
+			t.Skipped++
 			t.SkippedEnd = end
 			t.Bytes += rejectCost + len(entry.Body)/rejectPart
 			if t.Over() && len(c.batch) == 0 { // the next turn might have to unpack the sub-batch again
@@ -235,6 +236,7 @@ func (c *Cursor) enterChunk(t *Turn, view segstore.View) error {
 	t.Bytes += chunkCost
 	if c.Filter.Skips(&view) {
 		t.Counts.FilterSkipped++
+		t.Skipped += uint64(view.Header.Records)
 		t.SkippedEnd = view.Header.Next()
 		view.Release()
 		return nil

@@ -20,6 +20,7 @@ type Filter struct {
 	matcher    *chunk.Matcher
 	expression *sqlfilter.Expression
 	bytes      int
+	shown      string
 }
 
 // A parsed expression is charged tokenBytes for each token that it may have, and textWeight times its text.
@@ -30,17 +31,33 @@ const tokenBytes, textWeight = 128, 4
 func NewFilter(values []string, unfiltered bool, view *catalog.State) (f Filter, _ error) {
 	var ordinary [][]byte
 	for _, value := range values {
-		if text, ok := strings.CutPrefix(value, sqlfilter.Prefix); !ok {
+		if !sqlfilter.IsExpression(value) {
 			ordinary = append(ordinary, []byte(value))
-		} else if err := f.parse(text, view); err != nil {
+		} else if err := f.parse(value, view); err != nil {
 			return Filter{}, fmt.Errorf("%w: %w", ErrFilter, err)
 		}
 	}
 	if ordinary != nil {
 		f.matcher = new(chunk.NewMatcher(ordinary, unfiltered))
 	}
+	f.shown = abridge(values)
 	return f, nil
 }
+
+// shownBytesMax bounds how much of a filter is kept for operators.
+const shownBytesMax = 256
+
+// abridge returns a copy, because the values may alias a frame.
+func abridge(values []string) string {
+	text := strings.Join(values, ", ")
+	if len(text) > shownBytesMax {
+		return strings.ToValidUTF8(text[:shownBytesMax], "") + "…"
+	}
+	return strings.Clone(text)
+}
+
+// String returns the filter values for operators.
+func (f *Filter) String() string { return f.shown }
 
 func (f *Filter) parse(text string, view *catalog.State) (err error) {
 	if f.Exact() {
@@ -51,7 +68,7 @@ func (f *Filter) parse(text string, view *catalog.State) (err error) {
 		return err
 	}
 	f.bytes = tokenBytes*min(len(text), sqlfilter.TokensMax) + textWeight*len(text)
-	f.expression, err = sqlfilter.Parse(strings.Clone(text)) // the text may alias a frame
+	f.expression, err = sqlfilter.ParseValue(strings.Clone(text)) // the text may alias a frame
 	return err
 }
 
@@ -61,8 +78,8 @@ func (f *Filter) HasValues() bool { return f.matcher != nil }
 // Exact reports whether the Filter has an expression.
 func (f *Filter) Exact() bool { return f.expression != nil }
 
-// ExpressionBytes returns the memory to charge for the expression.
-func (f *Filter) ExpressionBytes() int { return f.bytes }
+// Bytes returns the memory to charge, apart from the hashes of the ordinary values.
+func (f *Filter) Bytes() int { return f.bytes + len(f.shown) }
 
 // Skips reports whether the filter values rule out a whole chunk.
 func (f *Filter) Skips(view *segstore.View) bool {

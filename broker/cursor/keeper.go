@@ -44,6 +44,7 @@ type Counts struct {
 type Turn struct {
 	Counts     Counts       // the caller counts the messages
 	Bytes      int          // the work so far; the caller adds what it sends
+	Skipped    uint64       // messages that the filter has skipped
 	SkippedEnd chunk.Offset // the offset after the last message that the filter has skipped, or 0
 	JumpedTo   chunk.Offset // the offset after the last messages that the filter never saw, or 0
 	AtEnd      bool         // no chunk is available

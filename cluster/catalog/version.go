@@ -134,6 +134,9 @@ func (s *State) Permits(c Command) error {
 		}
 	}
 	need := c.version()
+	if s.addsResumeTag(c.Body) {
+		need = max(need, Release06)
+	}
 	if _, raise := c.Body.(*RaiseVersion); raise {
 		if common, _ := s.common(); need <= common {
 			return nil

@@ -31,7 +31,9 @@ func consumerList(t *terminal.Terminal) *cobra.Command {
 		Long: `Lists the subscriptions on all nodes. LAG is how many committed messages the node has not
 sent yet. To see how far consumers have stored their offsets, connected or not, use consumer
 lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
-SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does not answer.`,
+SOURCE is the node whose replica the consumer reads. With a FILTER, CONSUMED counts the
+matches and SKIPPED the other messages. OLDEST UNACKED is the first offset that an AMQP
+consumer has yet to acknowledge. Exits with 8 if a node does not answer.`,
 		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
@@ -47,22 +49,28 @@ SOURCE is the node whose replica the consumer reads. Exits with 8 if a node does
 		}
 		out := output.NewListing(output.Left("CONSUMER").Formerly("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
-			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
+			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")),
+			output.Right("OLDEST UNACKED"), output.Right("SKIPPED"), output.Left("FILTER"))
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
 			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				return nil
 			}
-			offset, lag := "-", "-"
-			if k.Offset != nil {
-				offset = output.Count(*k.Offset)
+			skipped := "-"
+			if k.Filter != "" {
+				skipped = output.Count(k.Skipped)
 			}
-			if k.Lag != nil {
-				lag = output.Count(*k.Lag)
-			}
-			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
-				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}
+			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, optionalCount(k.Offset), optionalCount(k.Lag), output.Count(k.Consumed), fmt.Sprint(k.Credit),
+				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"),
+				optionalCount(k.OldestUnacked), skipped, cmp.Or(k.Filter, "-")}
 		})
 	}
 	return cmd
+}
+
+func optionalCount(n *uint64) string {
+	if n == nil {
+		return "-"
+	}
+	return output.Count(*n)
 }

@@ -99,7 +99,8 @@ const tagMeanings = `  management      see the virtual hosts where the user has 
                   connections, publishers and consumers
   policymaker     management, and change the retention of streams there
   monitoring      management, and see all virtual hosts, all clients and the nodes
-  administrator   everything`
+  administrator   everything
+  resume          nothing; its AMQP consumers resume after their acks without any arguments`
 
 func userAdd(t *terminal.Terminal) *cobra.Command {
 	var l apiCall

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
@@ -104,7 +105,9 @@ func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
 	if len(f.TopicPermissions) > 0 || slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version3 }) {
 		return archive.Version3
 	}
-	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) || tag == admin.ImpersonatorTag }
+	isOtherTag := func(tag string) bool {
+		return !slices.Contains(admin.Tags, tag) || tag == admin.ImpersonatorTag || tag == catalog.ResumeTag
+	}
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
 		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||

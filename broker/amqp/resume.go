@@ -1,0 +1,72 @@
+package amqp
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/tracking"
+	"github.com/millrace/millrace/wire/amqp091"
+)
+
+// This file serves tools that read a stream as if it were a queue, and can't send consumer arguments. If their
+// user has catalog.ResumeTag, the node names their consumers and stores the offsets.
+//
+// Such a tool expects a requeued message again. But a window needs offsets that rise with the delivery tags.
+// So the node closes the connection, and the tool resumes at that message. Its reconnect delay paces the retries.
+
+const (
+	// resumePrefix keeps a tool from overwriting the offset of a group that has its user's name.
+	resumePrefix = "user:"
+	// resumePrefetch is the prefetch count of a tool that sets none.
+	resumePrefetch = 1000
+	// requeueGrace lies between a requeue and the close. It lets in the acks that are on their way, and
+	// the cancel of a library that first requeues its prefetched messages.
+	requeueGrace = 200 * time.Millisecond
+)
+
+var errRequeued = errors.New("a message was requeued: connect again to get it")
+
+// resumes reports whether the tag applies to a consumer.
+func (s *session) resumes(arguments amqp091.Table) bool {
+	for _, name := range []string{argumentOffset, argumentTracking, argumentReference} {
+		if _, given := arguments.Get(name); given {
+			return false
+		}
+	}
+	tags, _ := s.client.Login().Identity().Tags(s.client.Directory().View())
+	return slices.Contains(tags, catalog.ResumeTag)
+}
+
+// storeResumeStart returns a tool's consumer name. If that has no offset, it stores the stream's start, so
+// that a tool that fails at its first message has a lag between its connections too.
+func (s *session) storeResumeStart(stream *catalog.Stream) (reference string, _ error) {
+	reference = resumePrefix + s.client.Login().Identity().Name
+	if len(reference) > tracking.ReferenceLengthMax {
+		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(resumePrefix))
+	}
+	if _, known, err := s.client.StoredOffset(stream.Name, reference); known || err != nil {
+		return reference, err
+	}
+	first, err := s.client.FirstOffset(stream)
+	if err != nil {
+		return "", err
+	}
+	return reference, s.client.StoreStart(stream, reference, first)
+}
+
+// redeliver closes the connection of a consumer that has requeued a message, unless it has ended since.
+func (s *session) redeliver(c *consumer) {
+	if s.out.end(c, nil) {
+		c.unfollow()
+		s.client.Warn(errRequeued, "stream", c.stream.Name, "offset", s.out.requeuedOffset(c), "user", s.client.Login().Identity().Name)
+		s.Dismiss(errRequeued.Error())
+	}
+}
+
+func (o *outbox) requeuedOffset(c *consumer) uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return uint64(c.window.requeued[0].offset)
+}
