@@ -67,6 +67,25 @@ func resumeOn(t *testing.T, p program, n *harness.Node) {
 	p.play(t, "consume", n.AMQP).receives(250, 3*round)
 }
 
+// With the tag resume, a consumer without arguments gets what was published before its first start and
+// during its restart, and the message that it has requeued.
+func TestResumeTag(t *testing.T) {
+	skipUnlessChosen(t, "pika")
+	p := language{name: "pika", build: pipInstall, command: python}.install(t)
+	n := startWithAMQP(t)
+	rig.WantCommand(t, n, "user tags guest administrator resume", 0, "")
+	publisher := p.play(t, "publish", n.AMQP)
+	publisher.publish(0, round)
+	p.env = []string{"REQUEUE=90"}
+	consumer := p.play(t, "consume-plain", n.AMQP)
+	consumer.receives(0, 91)
+	for consumer.next() != "closed 320" {
+	}
+	publisher.publish(round, 2*round)
+	p.env = nil
+	p.play(t, "consume-plain", n.AMQP).receives(90, 2*round)
+}
+
 func sameJSON(t *testing.T, got, want string) {
 	t.Helper()
 	var a, b any

@@ -43,6 +43,9 @@
 //	                      and stores the offset of the last one
 //	consume-reconnecting  is consume, and survives the loss of its node
 //
+// In the role consume-failing, the handler throws at one message in 10,000 and the program catches that.
+// Rust lacks this role. In consume-unguarded, the Java and Python programs leave the exception to the client.
+//
 // Only the JavaScript program has the role consume-briefly. It prints "ready", and subscribes 100
 // times for each line of its input. Each time it prints "early" if its handler ran before
 // declareConsumer returned, or else "in order".
@@ -56,7 +59,8 @@
 //	publish-properties    publishes one message with every property, without waiting for input
 //	consume-properties    prints the properties and the body of each message as JSON
 //
-// The program for pika also has the role consume-filtered.
+// The program for pika also has the roles consume-filtered and consume-plain. The latter sends no arguments
+// and no prefetch count, requeues the message REQUEUE, and prints "closed CODE" if the node closes the connection.
 //
 // The folders spring, spring-cloud and faststream hold applications that publish and consume by
 // themselves. applications_test.go checks what they print. large_test.go does so for the folders

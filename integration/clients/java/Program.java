@@ -38,7 +38,7 @@ public class Program {
 
   static void play(String role, Environment broker) throws InterruptedException {
     var producer = broker.producerBuilder();
-    var consumer = broker.consumerBuilder().offset(OffsetSpecification.first()).messageHandler(Program::print);
+    var consumer = broker.consumerBuilder().offset(OffsetSpecification.first()).messageHandler(guarded(Program::print));
     switch (role) {
       case "publish" -> {
         broker.streamCreator().stream(STREAM).create();
@@ -52,12 +52,14 @@ public class Program {
         publish(producer.superStream(STREAM).routing(Program::body).producerBuilder(), false);
       }
       case "consume" -> consumer.stream(STREAM).build();
+      case "consume-failing" -> consumer.stream(STREAM).messageHandler(guarded(Program::printOrFail)).build();
+      case "consume-unguarded" -> consumer.stream(STREAM).messageHandler(Program::printOrFail).build();
       case "consume-reconnecting" -> consumer.stream(STREAM).subscriptionListener(Program::skipLastHandled).build();
       case "consume-filtered" -> consumer.stream(STREAM).filter().values(System.getenv("FILTER")).postFilter(m -> true).builder().build();
       case "consume-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer()
           .noTrackingStrategy().consumerUpdateListener(context -> OffsetSpecification.first()).build();
       case "consume-stored" -> consumer.stream(STREAM).name("reader").manualTrackingStrategy().builder()
-          .messageHandler(Program::printAndStore).build();
+          .messageHandler(guarded(Program::printAndStore)).build();
       default -> throw new IllegalArgumentException("unknown role " + role);
     }
   }
@@ -99,6 +101,25 @@ public class Program {
     if (start.isOffset()) {
       context.offsetSpecification(OffsetSpecification.offset(start.getOffset() + 1));
     }
+  }
+
+  /** The client drops the rest of a chunk if a handler throws. */
+  static MessageHandler guarded(MessageHandler handler) {
+    return (context, message) -> {
+      try {
+        handler.handle(context, message);
+      } catch (Exception failure) {
+        // An application would retry, set the message aside, or exit.
+        System.err.println("offset " + context.offset() + " failed: " + failure);
+      }
+    };
+  }
+
+  static void printOrFail(MessageHandler.Context context, Message message) {
+    if (context.offset() % 10_000 == 5_050) {
+      throw new IllegalStateException("a bad message");
+    }
+    print(context, message);
   }
 
   static int received;

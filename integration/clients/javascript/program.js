@@ -29,6 +29,19 @@ const colour = (message) => ["red", "blue"][Math.floor(Number(message.content) /
 const printMessage = (message, from = stream) => console.log(`message ${from} ${message.offset} ${message.content}`)
 const printConfirms = (count) => process.stdout.write("confirmed\n".repeat(count))
 
+/**
+ * The client drops the rest of a chunk if a handler throws.
+ * @param {(message: {offset: bigint}, consumer?: object) => unknown} handler
+ */
+const guarded = (handler) => async (message, consumer) => {
+  try {
+    await handler(message, consumer)
+  } catch (error) {
+    // An application would retry, set the message aside, or exit.
+    console.error(`offset ${message.offset} failed:`, error)
+  }
+}
+
 function connectPublisher(messagesPerId = 1) {
   return connect({
     publish_confirm: (confirm) => printConfirms(confirm.publishingIds.length * messagesPerId),
@@ -107,9 +120,16 @@ const roles = {
     }
   },
 
-  async consume(filter) {
+  async consume(filter, handler = printMessage) {
     const client = await connect()
-    await client.declareConsumer({ stream, offset: Offset.first(), consumerTag: "program", filter }, printMessage)
+    await client.declareConsumer({ stream, offset: Offset.first(), consumerTag: "program", filter }, guarded(handler))
+  },
+
+  async "consume-failing"() {
+    await roles.consume(undefined, (message) => {
+      if (message.offset % 10_000n === 5_050n) throw new Error("a bad message")
+      printMessage(message)
+    })
   },
 
   async "consume-filtered"() {
@@ -119,7 +139,7 @@ const roles = {
   async "consume-group"() {
     const client = await connect()
     const group = { superStream: stream, consumerRef: "reader", offset: Offset.first() }
-    await client.declareSuperStreamConsumer(group, (message, consumer) => printMessage(message, consumer.streamName))
+    await client.declareSuperStreamConsumer(group, guarded((message, consumer) => printMessage(message, consumer.streamName)))
   },
 
   async "consume-stored"() {
@@ -129,10 +149,10 @@ const roles = {
       return -1n
     })
     const options = { stream, consumerRef: "reader", offset: Offset.offset(stored + 1n) }
-    const declared = client.declareConsumer(options, async (message) => {
+    const declared = client.declareConsumer(options, guarded(async (message) => {
       if (message.offset <= stored + 100n) printMessage(message)
       if (message.offset === stored + 100n) await (await declared).storeOffset(message.offset)
-    })
+    }))
   },
 
   async "consume-briefly"() {
@@ -154,11 +174,11 @@ const roles = {
     let current
     await reconnecting((client, lost) => {
       current = client
-      return client.declareConsumer({ stream, offset: Offset.offset(next), connectionClosedListener: lost }, (message) => {
+      return client.declareConsumer({ stream, offset: Offset.offset(next), connectionClosedListener: lost }, guarded((message) => {
         if (client !== current) return
         printMessage(message)
         next = message.offset + 1n
-      })
+      }))
     })
   },
 }

@@ -16,7 +16,6 @@ channel.queue_declare(STREAM, durable=True, arguments={"x-queue-type": "stream",
 channel.exchange_declare("events", "topic", durable=True)
 channel.queue_bind(STREAM, "events", "number.*")
 channel.confirm_delivery()
-channel.basic_qos(prefetch_count=30)
 
 
 def send(body, properties=None):
@@ -63,6 +62,7 @@ def consume():
         if stored and seen == ROUND:
             connection.close()
 
+    channel.basic_qos(prefetch_count=30)
     arguments = {"x-stream-offset": int(os.environ["OFFSET"]) if "OFFSET" in os.environ else "first"}
     if stored:
         arguments["x-stream-automatic-offset-tracking"] = True
@@ -72,4 +72,16 @@ def consume():
     channel.start_consuming()
 
 
-{"publish": publish, "publish-properties": publish_properties}.get(ROLE, consume)()
+def consume_plain():
+    try:
+        for delivery, properties, body in channel.consume(STREAM):
+            if body.decode() == os.environ.get("REQUEUE"):
+                channel.basic_nack(delivery.delivery_tag)
+            else:
+                channel.basic_ack(delivery.delivery_tag)
+            print("message", STREAM, int(properties.headers["x-stream-offset"]), body.decode())
+    except pika.exceptions.ConnectionClosedByBroker as closed:
+        print("closed", closed.reply_code)
+
+
+{"consume-plain": consume_plain, "publish": publish, "publish-properties": publish_properties}.get(ROLE, consume)()

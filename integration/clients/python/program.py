@@ -1,6 +1,7 @@
 """Plays one role with the official Python client. ../doc.go describes the roles."""
 
 import asyncio
+import inspect
 import os
 import ssl
 import sys
@@ -31,6 +32,26 @@ def print_confirm(status, messages=1):
 
 def print_message(data, context):
     print("message", context.stream, context.offset, bytes(rstream.amqp_decoder(data).body).decode())
+
+
+def print_or_fail(data, context):
+    if context.offset % 10_000 == 5_050:
+        raise ValueError("a bad message")
+    print_message(data, context)
+
+
+def guarded(handler):
+    """The client drops the rest of a chunk if a handler or a decoder raises an exception."""
+
+    async def handle(data, context):
+        try:
+            if inspect.isawaitable(result := handler(data, context)):
+                await result
+        except Exception as error:
+            # An application would retry, set the message aside, or exit.
+            print("offset", context.offset, "failed:", repr(error), file=sys.stderr)
+
+    return handle
 
 
 async def publish():
@@ -91,10 +112,18 @@ async def publish_reconnecting():
                     del batch[0]
 
 
-async def consume(filter_input=None, **options):
+async def consume(filter_input=None, handler=guarded(print_message), **options):
     async with rstream.Consumer(**BROKER, **options) as consumer:
-        await consumer.subscribe(STREAM, print_message, filter_input=filter_input)
+        await consumer.subscribe(STREAM, handler, filter_input=filter_input)
         await consumer.run()
+
+
+async def consume_failing():
+    await consume(handler=guarded(print_or_fail))
+
+
+async def consume_unguarded():
+    await consume(handler=print_or_fail)
 
 
 async def consume_filtered():
@@ -111,7 +140,7 @@ async def consume_group():
 
     properties = {"single-active-consumer": "true", "name": "reader", "super-stream": STREAM}
     async with rstream.SuperStreamConsumer(**BROKER, super_stream=STREAM) as consumer:
-        await consumer.subscribe(print_message, properties=properties, consumer_update_listener=from_first)
+        await consumer.subscribe(guarded(print_message), properties=properties, consumer_update_listener=from_first)
         await consumer.run()
 
 
@@ -129,7 +158,7 @@ async def consume_stored():
                 await consumer.store_offset(STREAM, "reader", context.offset)
 
         start = rstream.ConsumerOffsetSpecification(rstream.OffsetType.OFFSET, first)
-        await consumer.subscribe(STREAM, handle, offset_specification=start)
+        await consumer.subscribe(STREAM, guarded(handle), offset_specification=start)
         await consumer.run()
 
 
