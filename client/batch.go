@@ -18,7 +18,7 @@ type BatchHandler func(context.Context, []Message) error
 
 // BatchOptions adjust ConsumeBatch. The zero value is valid.
 type BatchOptions struct {
-	// Start is where a consumer without a position begins; default the first message.
+	// Start is where a consumer without a position begins: First(), which is the default, Next() or Since(t).
 	Start wire.OffsetSpec
 	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB.
 	Size int
@@ -30,6 +30,9 @@ type BatchOptions struct {
 	// DrainTimeout is how long running handlers may take once ConsumeBatch is ending; default 20 s.
 	// Their context ends after that.
 	DrainTimeout time.Duration
+	// HandlerTimeout, if set, bounds a call of the handler, including the confirms of what it sends. After that its context
+	// ends, and the consumer leaves the partition to other members until the call returns. The batch is delivered again.
+	HandlerTimeout time.Duration
 
 	// Filter is an SQL expression, such as "region = 'eu' AND total > 100". The broker delivers only the
 	// messages that match. A broker other than Millrace 0.5 or later gives ErrExpression.
@@ -67,7 +70,7 @@ func (c *Client) ConsumeBatch(ctx context.Context, stream, name string, options 
 	if err := options.check(name); err != nil {
 		return consumeError(stream, err)
 	}
-	options.Start = cmp.Or(options.Start, wire.OffsetSpec{Type: wire.OffsetFirst})
+	options.Start = cmp.Or(options.Start, First())
 	options.Size = cmp.Or(options.Size, batchSizeDefault)
 	options.DrainTimeout = cmp.Or(options.DrainTimeout, drainTimeoutDefault)
 	return c.consume(ctx, stream, name, options, queuePerPartition, func(running context.Context, readers []*reader) error {
@@ -76,12 +79,12 @@ func (c *Client) ConsumeBatch(ctx context.Context, stream, name string, options 
 }
 
 func (o *BatchOptions) check(name string) error {
-	needsGroup := o.Resume != nil || o.Rebalanced != nil
+	needsGroup := o.Resume != nil || o.Rebalanced != nil || o.HandlerTimeout > 0
 	switch {
-	case o.Size < 0, o.Linger < 0, o.DrainTimeout < 0:
-		return errors.New("the options Size, Linger and DrainTimeout must not be negative")
+	case o.Size < 0, o.Linger < 0, o.DrainTimeout < 0, o.HandlerTimeout < 0:
+		return errors.New("the options Size, Linger, DrainTimeout and HandlerTimeout must not be negative")
 	case needsGroup && name == "":
-		return errors.New("the options Resume and Rebalanced need a consumer name")
+		return errors.New("the options Resume, Rebalanced and HandlerTimeout need a consumer name")
 	}
 	return checkNames(o.FilterValues...)
 }
@@ -112,13 +115,7 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 	defer cancel(nil)
 	results := make(chan error)
 	for _, r := range readers {
-		b := &batcher{reader: r, handle: func(batch []Message) error {
-			err := handle(handling, batch)
-			if err != nil && handling.Err() != nil {
-				return errDrainTimeout
-			}
-			return err
-		}}
+		b := &batcher{reader: r, handle: handle, handling: handling}
 		go func() {
 			err := b.run(running)
 			r.stop(err)
@@ -135,8 +132,9 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 
 // batcher collects the chunks of one reader into batches, and calls the handler.
 type batcher struct {
-	reader *reader
-	handle func([]Message) error
+	reader   *reader
+	handle   BatchHandler
+	handling context.Context // outlasts the consumer by DrainTimeout
 
 	batch []Message
 	bytes int              // of batch
@@ -156,7 +154,7 @@ func (b *batcher) run(ctx context.Context) (err error) {
 			b.reader.noticeOutage()
 		case <-b.due:
 			err = b.flush(ctx)
-		case chunk := <-b.reader.work:
+		case chunk := <-b.reader.worker.queue:
 			if chunk.delivery != nil {
 				err = b.add(ctx, chunk)
 			} else if len(b.batch) == 0 {
@@ -199,7 +197,7 @@ func (b *batcher) add(ctx context.Context, c received) error {
 func (b *batcher) flushOrLinger(ctx context.Context) error {
 	switch options := &b.reader.options; {
 	case len(b.batch) == 0:
-	case options.Linger == 0 && len(b.reader.work) == 0:
+	case options.Linger == 0 && len(b.reader.worker.queue) == 0:
 		return b.flush(ctx)
 	case options.Linger > 0 && b.due == nil:
 		b.due = time.After(options.Linger)
@@ -218,8 +216,8 @@ func (b *batcher) flush(ctx context.Context) error {
 	}
 	first, last := batch[0].Offset, batch[len(batch)-1].Offset
 	return r.retry(ctx, func() error {
-		r.mu.Lock()
-		defer r.mu.Unlock()
+		r.beginWork()
+		defer r.endWork()
 		if ctx.Err() != nil || r.isVoid(b.from) {
 			return nil
 		}
@@ -227,11 +225,34 @@ func (b *batcher) flush(ctx context.Context) error {
 		if r.options.Retry {
 			attempt = slices.Clone(batch) // the handler may sort or shorten it
 		}
-		if err := b.handle(attempt); err != nil {
+		limited, end := r.limitCall(b.handling, b.from.via)
+		err := b.call(limited, attempt)
+		if timedOut := end(); timedOut {
+			return nil // the batch is void
+		}
+		if err != nil {
 			return fmt.Errorf("offsets %d to %d of %q: %w", first, last, r.stream, err)
 		}
-		r.advance(b.from, last)
+		r.advance(b.from.via, last)
 		r.store()
 		return nil
 	})
+}
+
+// call runs the handler. If there is an offset to store, it waits for what the handler has sent.
+func (b *batcher) call(ctx context.Context, batch []Message) error {
+	call := newHandlerCall(ctx, b.reader.stream, new(sendFailure))
+	err := b.handle(call, batch)
+	sends := call.end()
+	if err == nil && b.reader.name != "" {
+		err = awaitSends(ctx, sends)
+	}
+	if err == nil {
+		return nil
+	}
+	markSeen(sends)
+	if b.handling.Err() != nil {
+		return errDrainTimeout
+	}
+	return err
 }

@@ -21,18 +21,19 @@ import (
 // reconnects by itself, and is safe for concurrent use. It opens a connection for each stream
 // that it publishes to, and for each that it consumes.
 type Client struct {
-	options Options
-	life    context.Context // ends with Close
-	end     context.CancelFunc
-	running sync.WaitGroup // the outboxes
-	unsent  unsentIDs
+	options  Options
+	life     context.Context // ends with Close
+	end      context.CancelFunc
+	running  sync.WaitGroup // the outboxes
+	unsent   unsentIDs
+	failures failures
+	sources  sync.Map // with StableIDs: for each stream or super stream, the partition whose handlers publish to it
 
 	mu       sync.Mutex // guards what follows
 	cfg      Config     // Addrs grows by the brokers that the cluster names
 	closed   bool
 	routes   map[string]*routes
 	outboxes map[string]*outbox
-	failure  error // of the first Send that has failed since the last Flush
 }
 
 // Options adjust a Client. The zero value is valid.
@@ -41,6 +42,13 @@ type Options struct {
 	// reconnect is stored once. Only one client at a time may use a reference on a stream. The earlier one
 	// gets ErrTakenOver. Message.PublishingID extends this across restarts of the program.
 	Reference string
+	// StableIDs promises that a Message.PublishingID always means the same message, whoever sends it. An example is an
+	// input's offset plus one. The Client may then repeat earlier ids, go on after a failure, and take its Reference back
+	// from another client. The broker's last id decides which messages are new.
+	//
+	// Every message needs an id, and new ids must still be sent in rising order. An id that would overtake a failed one
+	// gets ErrOrder. So do the handlers of a second partition: give each partition a Client with a Reference of its own.
+	StableIDs bool
 	// Compression, such as chunk.CompressionZstd, packs the messages that leave together into sub-batches. Not all
 	// clients can read those. A message with a FilterValue is not compressed.
 	Compression chunk.Compression
@@ -48,9 +56,9 @@ type Options struct {
 	// numbered is routed by hash, and any other by its binding keys.
 	Routing string
 	// Patience is the outage timeout: how long an outage may last before a call fails with ErrNoBroker. By
-	// default a running Consume waits for ever, and all else for 30 s.
+	// default Consume waits for ever, and all else for 30 s.
 	Patience time.Duration
-	// Log is told of a consumer's outages, and of messages that expired before it read them; default slog.Default.
+	// Log is told of a consumer's outages and slow handlers, and of messages that expired before it read them; default slog.Default.
 	Log *slog.Logger
 }
 
@@ -74,6 +82,9 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 	}
 	if err := checkReference(options.Reference); err != nil {
 		return nil, err
+	}
+	if options.StableIDs && options.Reference == "" {
+		return nil, errNoReference
 	}
 	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, heartbeatDefault)
 	conn, err := Dial(ctx, cfg)
@@ -112,7 +123,7 @@ func (c *Client) Close() error {
 	err := c.Flush(ctx)
 	c.end()
 	c.running.Wait()
-	return cmp.Or(err, c.takeFailure())
+	return cmp.Or(err, c.failures.elsewhere.report(), c.failures.inHandlers.report())
 }
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as

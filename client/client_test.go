@@ -339,7 +339,6 @@ func TestClient_failures(t *testing.T) {
 	if err := f.Flush(f.ctx); !errors.Is(err, client.ErrTooLarge) {
 		t.Errorf("a large message: %v", err)
 	}
-	f.must(f.Flush(f.ctx))
 	f.expect(f.take("s", "", 2), 0, 2)
 
 	conn := f.dial()

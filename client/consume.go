@@ -15,24 +15,24 @@ type Handler func(context.Context, Message) error
 
 // Consume calls handle for each message of a stream or a super stream, until ctx ends. It then
 // stores its offset and returns nil. It returns an error if handle does, or if the stream is deleted
-// or forbidden. It outlasts restarts of brokers and changes of the leader.
+// or forbidden. It outlasts restarts of brokers and changes of the leader, also when it starts.
 //
 // The calls run one at a time on the caller's goroutine, in the order of each stream, and may take
-// any time.
+// any time. A consumer that loses a connection rejoins its group only after the running call has returned.
 //
 // The broker remembers under name which messages are done. A new name begins with the first message.
 // After a crash, the last messages may come again. Consumers with the same name form a group: one
 // of them reads each stream or partition, and another takes over when it leaves. With an empty name,
 // the consumer reads alone and stores nothing.
 func (c *Client) Consume(ctx context.Context, stream, name string, handle Handler) error {
-	return c.ConsumeFrom(ctx, stream, name, wire.OffsetSpec{Type: wire.OffsetFirst}, handle)
+	return c.ConsumeFrom(ctx, stream, name, First(), handle)
 }
 
-// ConsumeFrom is Consume with another start, such as wire.FromTimestamp(ms) or wire.OffsetSpec{Type:
-// wire.OffsetNext}. An offset stored under the consumer name takes precedence over start.
+// ConsumeFrom is Consume with another start, such as Next() or Since(t). An offset stored under the consumer name
+// takes precedence over start.
 func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
 	return c.consume(ctx, stream, name, BatchOptions{Start: start}, sharedQueue, func(running context.Context, readers []*reader) error {
-		return serve(running, readers, readers[0].work, handle)
+		return serve(running, readers, readers[0].worker.queue, handle)
 	})
 }
 
@@ -61,20 +61,21 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		if err := checkReference(name); err != nil {
 			return err
 		}
-		r, err := c.lookUp(running, stream)
+		r, err := c.awaitRoutes(running, stream, name)
 		if err != nil {
 			return err
 		}
-		work := make(chan received, readerCredit*len(r.Partitions))
+		w := newWorker(readerCredit * len(r.Partitions))
 		for _, partition := range r.Partitions {
 			if queues == queuePerPartition {
-				work = make(chan received, options.credit()+1) // one more for enqueueSkipped
+				w = newWorker(int(options.credit()) + 1) // one more for enqueueSkipped
 			}
-			next := &reader{client: c, stream: partition, name: name, options: options, work: work, stop: stop}
+			next := &reader{client: c, stream: partition, name: name, options: options, worker: w, stop: stop}
 			if err := next.subscribe(running, r); err != nil {
 				return causeOr(running, err)
 			}
 			readers = append(readers, next)
+			next.watching.Go(func() { next.watchHandler(running) })
 			next.watching.Go(func() { next.watchUndelivered(running) })
 		}
 		return run(running, readers)
@@ -83,6 +84,17 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		return consumeError(stream, err)
 	}
 	return nil
+}
+
+// awaitRoutes is lookUp with the timeout of a running consumer.
+func (c *Client) awaitRoutes(ctx context.Context, stream, name string) (*routes, error) {
+	for {
+		r, err := c.lookUp(ctx, stream)
+		if !errors.Is(err, ErrNoBroker) || c.options.Patience > 0 {
+			return r, err
+		}
+		c.options.Log.Warn(logNoBroker, "stream", stream, "consumer", name, "error", err)
+	}
 }
 
 func consumeError(stream string, err error) error { return fmt.Errorf("consume %q: %w", stream, err) }
@@ -109,6 +121,14 @@ func serve(ctx context.Context, readers []*reader, work <-chan received, handle 
 			}
 		case chunk := <-work:
 			if err := chunk.reader.handleChunk(ctx, chunk, handle); err != nil {
+				return err
+			}
+			if len(work) > 0 { // more sends can share the wait for confirms
+				continue
+			}
+		}
+		for _, r := range readers {
+			if err := r.storeWhenConfirmed(ctx); err != nil {
 				return err
 			}
 		}

@@ -44,7 +44,7 @@ type Message struct {
 	//
 	// A Client's ids must rise within each stream, and all its messages there need one. Once one of them has
 	// failed, it refuses the later ones, because they would make the failed one a duplicate. Open a new Client
-	// then, and go on after Client.LastPublishingID.
+	// then, and go on after Client.LastPublishingID. Options.StableIDs makes that unnecessary.
 	PublishingID uint64
 
 	// Consume sets the remaining fields, and publishing ignores them.

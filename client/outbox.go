@@ -20,6 +20,7 @@ import (
 type outbox struct {
 	stream string
 	wake   chan struct{} // tells run that unsent has messages
+	stable *stableIDs    // nil without Options.StableIDs
 
 	mu     sync.Mutex // guards what follows
 	unsent []outgoing
@@ -47,7 +48,8 @@ type awaited struct {
 	confirmation *Confirmation // nil once the message is settled
 	bytes        int
 	id           uint64
-	packed       int // how many messages precede this one in the sub-batch that it ends
+	packed       int       // how many messages precede this one in the sub-batch that it ends
+	kept         *outgoing // for the next publisher; only with StableIDs
 }
 
 // These bound the unconfirmed messages of a stream. The publisher keeps a second copy of them.
@@ -68,7 +70,7 @@ func newOutbox(stream string) *outbox { return &outbox{stream: stream, wake: mak
 func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for !o.sealed && (len(o.waiting) >= outboxMessagesMax || o.bytes >= outboxBytesMax) {
+	for !o.sealed && o.mustWait(m.id) {
 		if err := o.await(ctx); err != nil {
 			return err
 		}
@@ -83,11 +85,26 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 		return err
 	}
 	o.waiting = append(o.waiting, awaited{confirmation: confirmation, bytes: len(m.encoded), id: m.id})
+	if o.stable != nil {
+		o.waiting[len(o.waiting)-1].kept = new(m)
+	}
 	o.bytes += len(m.encoded)
 	if o.unsent = append(o.unsent, m); len(o.unsent) == 1 {
 		o.wakeUp()
 	}
 	return nil
+}
+
+// mustWait reports whether the outbox is full, is about to restart, or must drain because an id goes back.
+func (o *outbox) mustWait(id uint64) bool {
+	if len(o.waiting) >= outboxMessagesMax || o.bytes >= outboxBytesMax {
+		return true
+	}
+	if o.stable == nil {
+		return false
+	}
+	draining := id <= o.lastID && len(o.waiting) > 0
+	return draining || o.err != nil
 }
 
 // number checks the caller's id, or assigns the next one.
@@ -98,6 +115,8 @@ func (o *outbox) number(m *outgoing) error {
 		return fmt.Errorf("%w: only some of the stream's messages have a PublishingID", ErrOrder)
 	case !own:
 		m.id = o.lastID + 1
+	case m.id <= o.lastID && o.stable != nil:
+		o.stable.redeclare = true
 	case m.id <= o.lastID:
 		return fmt.Errorf("%w: %d after %d", ErrOrder, m.id, o.lastID)
 	}
@@ -166,6 +185,9 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	if err != nil {
 		return err
 	}
+	if o.stable != nil {
+		defer o.follow(p)()
+	}
 	defer p.Close()
 	defer context.AfterFunc(ctx, p.Close)() // ends a write that is blocked
 	stored := p.Last()
@@ -182,6 +204,9 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 		batch, o.unsent = o.unsent, batch[:0]
 		ownIDs := o.ownIDs
 		err := o.err
+		if err == nil && o.stable != nil {
+			err = o.stable.admit(batch, stored)
+		}
 		o.mu.Unlock()
 		if err != nil {
 			return err
@@ -279,11 +304,7 @@ func (o *outbox) settle(base uint64, err error, ids ...uint64) {
 			continue
 		}
 		for i := last - o.waiting[last].packed; i <= last; i++ {
-			if err != nil {
-				o.waiting[i].confirmation.fail(publishError(o.stream, err))
-			}
-			o.waiting[i].confirmation.settle()
-			o.waiting[i].confirmation = nil
+			o.settleOne(&o.waiting[i], err)
 		}
 	}
 	if err != nil && o.ownIDs {
@@ -291,6 +312,18 @@ func (o *outbox) settle(base uint64, err error, ids ...uint64) {
 		o.wakeUp()
 	}
 	o.advance()
+}
+
+func (o *outbox) settleOne(w *awaited, err error) {
+	if err != nil {
+		w.confirmation.fail(publishError(o.stream, err))
+		if o.stable != nil {
+			o.stable.failed = append(o.stable.failed, w.id) // restart sorts them
+		}
+	}
+	w.confirmation.settle()
+	w.confirmation = nil
+	w.kept = nil
 }
 
 // index returns where a message is in waiting, or -1.

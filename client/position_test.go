@@ -57,7 +57,7 @@ func TestConsumeBatch_hasLagIfItsFirstBatchFails(t *testing.T) {
 	f := newFront(t, client.Options{})
 	for round := range 2 { // the stream begins at offset 0, and then at 51
 		f.must(f.Publish(f.ctx, "s", numbered(0, 51)...))
-		for i, options := range []client.BatchOptions{{}, {Start: wire.FromOffset(0)}, {Start: wire.FromTimestamp(1)}, resumeAt(client.Checkpoint{})} {
+		for i, options := range []client.BatchOptions{{}, {Start: wire.FromOffset(0)}, {Start: client.Since(time.Time{})}, resumeAt(client.Checkpoint{})} {
 			name := fmt.Sprint("app-", round, "-", i)
 			check := func() {
 				var row struct {

@@ -25,7 +25,7 @@ type reader struct {
 	client       *Client
 	stream, name string
 	options      BatchOptions
-	work         chan received
+	worker       *worker
 	stop         context.CancelCauseFunc // ends Consume
 
 	consumer   *ReliableConsumer
@@ -33,15 +33,26 @@ type reader struct {
 	active     atomic.Bool
 	jumps      jumps
 	lastQueued atomic.Pointer[received] // without its delivery; only for a named reader with a filter
-	watching   sync.WaitGroup           // for watchUndelivered
+	watching   sync.WaitGroup           // for watchHandler and watchUndelivered
+	steps      atomic.Uint64            // odd between beginWork and endWork
 	out        bool                     // an outage was logged
 
 	mu       sync.Mutex // held while the handler runs; guards what follows
 	position position.Position
+	// unconfirmed lists the messages after position that Consume has handled, but whose sends it has not awaited.
+	unconfirmed []handled
+	blocked     bool // one of those sends has failed, so position stays
 	// via is the subscription that delivered the last handled message. It is nil once the next member has the turn.
 	via *Consumer
 	// assigned is the session whose turn options.Rebalanced was told of, or nil.
 	assigned *session
+}
+
+// handled is a message, and what its handler has sent.
+type handled struct {
+	offset uint64
+	via    *Consumer
+	sends  []*Confirmation
 }
 
 // received is a chunk that waits for the handler.
@@ -68,6 +79,7 @@ func (c received) returnCredit() {
 const (
 	// readerCredit is how many chunks of a stream may be on their way or queued.
 	readerCredit = 10
+	logNoBroker  = "the consumer has no broker and keeps trying"
 	// forever is a timeout that never expires.
 	forever = 100 * 365 * 24 * time.Hour
 )
@@ -78,7 +90,9 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 		Expression: r.options.Filter, Properties: r.options.filterProperties(),
 		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop, Rewound: r.rewound,
 	}
+	how := Recovery{Patience: r.client.timeout(forever), startsInOutage: true}
 	if r.name != "" {
+		how.busy = r.worker.busy
 		cfg.Properties["single-active-consumer"] = "true"
 		cfg.Properties["name"] = r.name
 		if of.super {
@@ -93,7 +107,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 	}
 	r.jumps.expect(r.options.Start)
 	r.consumer = new(ReliableConsumer) // update needs it before begin returns
-	return r.consumer.begin(ctx, r.client.config(), Recovery{Patience: r.client.timeout(forever)}, cfg)
+	return r.consumer.begin(ctx, r.client.config(), how, cfg)
 }
 
 // rewound forgets what was handled, so that the next turn begins at the stored offset. It waits for a running handler.
@@ -109,6 +123,7 @@ func (r *reader) restart(from wire.OffsetSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.position.Started(from)
+	r.unconfirmed = nil
 	r.via = nil
 }
 
@@ -125,7 +140,7 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 	}
 	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from}
 	select {
-	case r.work <- received{reader: r, turn: turn, via: d.consumer, delivery: own}:
+	case r.worker.queue <- received{reader: r, turn: turn, via: d.consumer, delivery: own}:
 	case <-ctx.Done():
 	}
 }
@@ -135,6 +150,9 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 	r.active.Store(active)
 	r.turn.Add(1)
 	r.mu.Lock()
+	if err := r.awaitConfirms(ctx); err != nil {
+		r.stop(err)
+	}
 	if !active {
 		r.store() // the broker reads this before the answer
 		r.via = nil
@@ -259,7 +277,7 @@ func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) er
 			return context.Cause(ctx)
 		}
 		if current, err := r.handleRecord(ctx, c, record, handle); err != nil {
-			return fmt.Errorf("offset %d of %q: %w", record.Offset, r.stream, err)
+			return err
 		} else if !current {
 			break
 		}
@@ -273,19 +291,59 @@ func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) er
 
 // handleRecord calls the handler, unless the chunk is void.
 func (r *reader) handleRecord(ctx context.Context, c received, record Record, handle Handler) (current bool, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.beginWork()
+	defer r.endWork()
 	if r.isVoid(c) {
 		return false, nil
 	}
-	if err := handle(ctx, messageOf(r.stream, record)); err != nil || r.name == "" {
-		return true, err
+	offset := uint64(record.Offset)
+	call := newHandlerCall(ctx, r.stream, &r.worker.failure)
+	err = handle(call, messageOf(r.stream, record))
+	switch sends := call.end(); {
+	case err != nil:
+		markSeen(sends)
+		return true, r.errorAt(offset, err)
+	case r.name == "":
+		return true, nil
+	case len(sends) > 0 || len(r.unconfirmed) > 0:
+		r.unconfirmed = append(r.unconfirmed, handled{offset: offset, via: c.via, sends: sends})
+	default:
+		r.advance(c.via, offset)
 	}
-	r.advance(c, uint64(record.Offset))
 	if r.position.Due(time.Now().UnixMilli()) {
+		err = r.awaitConfirms(ctx)
 		r.store()
 	}
-	return true, nil
+	return true, err
+}
+
+func (r *reader) errorAt(offset uint64, err error) error {
+	return fmt.Errorf("offset %d of %q: %w", offset, r.stream, err)
+}
+
+// awaitConfirms advances past the unconfirmed messages, as far as their sends succeed. The caller holds mu.
+func (r *reader) awaitConfirms(ctx context.Context) error {
+	for ; len(r.unconfirmed) > 0 && !r.blocked; r.unconfirmed = r.unconfirmed[1:] {
+		h := r.unconfirmed[0]
+		if err := awaitSends(ctx, h.sends); err != nil {
+			if ctx.Err() != nil { // close tries again
+				return r.errorAt(h.offset, context.Cause(ctx))
+			}
+			r.blocked = true
+			markSeen(h.sends)
+			return r.errorAt(h.offset, err)
+		}
+		r.advance(h.via, h.offset)
+	}
+	return nil
+}
+
+// storeWhenConfirmed waits for what the handler has sent, and stores the offset.
+func (r *reader) storeWhenConfirmed(ctx context.Context) error {
+	r.beginWork()
+	defer r.endWork()
+	defer r.store()
+	return r.awaitConfirms(ctx)
 }
 
 // isVoid reports whether another member of the group may be reading a chunk.
@@ -295,10 +353,10 @@ func (r *reader) isVoid(c received) bool {
 }
 
 // advance notes that the messages up to an offset are done. The caller holds mu.
-func (r *reader) advance(c received, offset uint64) {
+func (r *reader) advance(via *Consumer, offset uint64) {
 	if r.name != "" {
 		r.position.Handled(offset + 1)
-		r.via = c.via
+		r.via = via
 	}
 }
 
@@ -313,6 +371,8 @@ func (r *reader) store() {
 	}
 }
 
+var errUnconfirmed = errors.New("the messages that its handler has sent are not confirmed")
+
 var errNotStored = errors.New("the broker has dropped it; check the user's permissions and the limit on stored offsets")
 
 // close makes sure that the offset is stored, and only then leaves the group.
@@ -320,6 +380,16 @@ func (r *reader) close(ctx context.Context) error {
 	defer r.consumer.Close()
 	r.watching.Wait()
 	r.explainJump(ctx)
+	confirming, cancel := context.WithTimeoutCause(ctx, r.client.config().Timeout, errUnconfirmed)
+	defer cancel()
+	r.mu.Lock()
+	err := r.awaitConfirms(confirming)
+	r.mu.Unlock()
+	return errors.Join(err, r.storeLast(ctx))
+}
+
+// storeLast ends the reader's turn, and waits until a broker has its position.
+func (r *reader) storeLast(ctx context.Context) error {
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
 	next, via := r.position.Next(), r.via
@@ -365,7 +435,7 @@ func (r *reader) noticeOutage() {
 	outage, log := r.consumer.Outage(), r.client.options.Log
 	switch {
 	case outage != nil && !r.out:
-		log.Warn("the consumer has no broker and keeps trying", "stream", r.stream, "consumer", r.name, "error", outage)
+		log.Warn(logNoBroker, "stream", r.stream, "consumer", r.name, "error", outage)
 	case outage == nil && r.out:
 		log.Info("the consumer has a broker again", "stream", r.stream, "consumer", r.name)
 	}

@@ -24,8 +24,8 @@ func TestReader_queuedChunks(t *testing.T) {
 		for range 2 {
 			server.stream("s").append([]byte{0, 0, 0, 1, 'x'}, 1)
 		}
-		work := make(chan received, 2)
-		r := &reader{stream: "s", name: c.name, work: work}
+		w := newWorker(2)
+		r := &reader{stream: "s", name: c.name, worker: w}
 		r.active.Store(true)
 		subscription, err := server.dial(nil).Subscribe(t.Context(), ConsumerConfig{
 			Stream: "s", Offset: wire.FromOffset(0), Deliver: func(d *Delivery) { r.enqueue(t.Context(), d) },
@@ -34,7 +34,7 @@ func TestReader_queuedChunks(t *testing.T) {
 			t.Fatal(err)
 		}
 		handled := 0
-		for _, queued := range []received{receive(t, work, "chunk"), receive(t, work, "chunk")} {
+		for _, queued := range []received{receive(t, w.queue, "chunk"), receive(t, w.queue, "chunk")} {
 			if queued.delivery.Header.BaseOffset == 1 {
 				c.event(r, subscription)
 			}

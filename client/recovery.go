@@ -16,6 +16,11 @@ type Recovery struct {
 	// Patience is the reconnect timeout: how long to try reconnecting before failing with ErrNoBroker;
 	// default 30 s.
 	Patience time.Duration
+
+	// startsInOutage treats a first attempt that fails like a lost session, unless the failure is permanent.
+	startsInOutage bool
+	// busy, if set, delays a reconnect while it holds a token; see worker.
+	busy chan struct{}
 }
 
 const (
@@ -41,6 +46,7 @@ const (
 type recovery struct {
 	seek    seeker
 	timeout time.Duration
+	busy    chan struct{}                         // see Recovery
 	attach  func(context.Context, *session) error // declares or subscribes
 	stalled func(context.Context, *Conn) bool     // polled every second; true: try another broker
 	onEnd   func(error)                           // called once, when recovery ends for good
@@ -72,8 +78,7 @@ func (s *session) lose(err error) {
 	}
 }
 
-// begin opens the first session within cfg.Timeout. It waits for a leader, but fails at once if no
-// broker is reachable.
+// begin opens the first session within cfg.Timeout, and then keeps one open.
 func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	if cfg.Heartbeat == 0 {
 		cfg.Heartbeat = heartbeatDefault
@@ -85,29 +90,59 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	}
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
-	conn, err := Dial(first, cfg)
-	if err != nil {
+	r.busy = how.busy
+	s, err := r.connectFirst(first, !how.startsInOutage)
+	switch {
+	case err == nil:
+		r.set(s, nil)
+	case how.startsInOutage && !isFinalAtStart(err) && ctx.Err() == nil:
+		r.set(nil, err)
+	default:
 		return err
-	}
-	var last error
-	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
-		s, err := r.connect(first, conn)
-		if err == nil {
-			r.present = s
-			break
-		}
-		if last == nil || first.Err() == nil {
-			last = err
-		}
-		if isPermanent(err) || refusal(err) == wire.CodePreconditionFailed || !pause(first, wait) {
-			return last
-		}
-		conn = nil
 	}
 	ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	r.done = make(chan struct{})
 	go r.keep(ctx)
 	return nil
+}
+
+// connectFirst fails at once if no broker is reachable. With retry, it waits for a leader until ctx ends.
+func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, error) {
+	conn, err := Dial(ctx, r.seek.cfg)
+	if err != nil {
+		return nil, err
+	}
+	var last error
+	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
+		s, err := r.connect(ctx, conn)
+		if err == nil {
+			return s, nil
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		if !retry || isFinalAtStart(err) || !pause(ctx, wait) {
+			return nil, last
+		}
+		conn = nil
+	}
+}
+
+// isFinalAtStart reports whether a first session is not worth another attempt.
+func isFinalAtStart(err error) bool {
+	return isPermanent(err) || refusal(err) == wire.CodePreconditionFailed
+}
+
+// awaitIdle waits for the handler's running call, or until ctx ends.
+func (r *recovery) awaitIdle(ctx context.Context) {
+	if r.busy == nil {
+		return
+	}
+	select {
+	case r.busy <- struct{}{}:
+		<-r.busy
+	case <-ctx.Done():
+	}
 }
 
 // connect opens a session at a broker that serves the stream.
@@ -139,6 +174,7 @@ func (r *recovery) keep(ctx context.Context) {
 			r.finish(cause)
 			return
 		}
+		r.awaitIdle(ctx)
 		backoff.begin(r.progress.Swap(false))
 		next, err := r.restore(ctx, present, cause, &backoff)
 		if err != nil {
@@ -159,6 +195,9 @@ func (r *recovery) set(present *session, outage error) {
 // to ask for the next broker.
 func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 	s := r.present
+	if s == nil {
+		return nil, r.outage
+	}
 	tick := time.NewTicker(stallCheckEvery)
 	defer tick.Stop()
 	for {

@@ -212,7 +212,7 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 	offset := c.cfg.Offset
 	if c.cfg.Start != nil {
 		switch offset, err = c.cfg.Start(ctx, conn); {
-		case err != nil && conn.Err() == nil && Code(err) != wire.CodeStreamNotAvailable:
+		case err != nil && conn.Err() == nil && ctx.Err() == nil && Code(err) != wire.CodeStreamNotAvailable:
 			return &callbackError{err}
 		case err != nil:
 			return err // another broker may serve it

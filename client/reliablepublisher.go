@@ -21,12 +21,15 @@ import (
 // Only one goroutine may call the sending methods. During an outage they buffer messages, and block
 // once the window is full.
 type ReliablePublisher struct {
-	link     recovery
-	cfg      PublisherConfig
-	frames   framer
-	last     uint64      // the last publishing id that was given
-	ownIDs   atomic.Bool // the caller chooses the publishing ids
-	timeline timeline    // that of the last declaration; zero without a reference
+	link   recovery
+	cfg    PublisherConfig
+	frames framer
+	last   uint64      // the last publishing id that was given
+	ownIDs atomic.Bool // the caller chooses the publishing ids
+	// stableIDs means that another publisher may send the same ids, so only the outbox can decide what to resend.
+	stableIDs  atomic.Bool
+	hasRefused atomic.Bool // a message was refused permanently
+	timeline   timeline    // that of the last declaration; zero without a reference
 
 	// reporting is held while Confirmed or Refused runs. A lost connection may still be reading its
 	// last frames when the next one begins.
@@ -197,6 +200,21 @@ func (p *ReliablePublisher) Err() error {
 // A callback must not call it.
 func (p *ReliablePublisher) Close() { p.link.end() }
 
+// mute ends the calls of Confirmed and Refused. A lost connection may still be reading its last frames after Close.
+func (p *ReliablePublisher) mute() {
+	p.reporting.Lock()
+	defer p.reporting.Unlock()
+	p.cfg.Confirmed = nil
+	p.cfg.Refused = nil
+}
+
+// lastStored returns the highest publishing id that a broker has confirmed or reported, and its timeline.
+func (p *ReliablePublisher) lastStored() (uint64, timeline) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.stored, p.timeline
+}
+
 // onEnd wakes blocked callers and tells the owner when recovery has ended for good.
 func (p *ReliablePublisher) onEnd(err error) {
 	p.wake()
@@ -265,6 +283,8 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 		p.begun, p.sent = true, to.last
 	case to.last > p.sent:
 		return ErrTakenOver // the broker would drop our messages as duplicates
+	case p.stableIDs.Load() && (to.last > p.stored || p.hasRefused.Load()):
+		return errRedeclare // a kept sub-batch may be stored in part, or would overtake the refused message
 	case to.last < p.stored && p.ownIDs.Load() && errors.Is(now.continues(p.timeline), errForked):
 		return ErrMessagesLost // after a higher id, the broker would drop the lost messages if they came again
 	}
@@ -345,6 +365,7 @@ func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) 
 		case wire.CodePreconditionFailed, wire.CodeAccessRefused:
 			if len(p.take([]uint64{r.ID})) > 0 {
 				permanent = append(permanent, r)
+				p.hasRefused.Store(true)
 			}
 		case wire.CodePublisherDoesNotExist:
 			s.displaced.Do(func() { time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) }) })

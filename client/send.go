@@ -1,12 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 )
 
 // Publish sends messages to a stream or a super stream, in order, and waits until the broker has
@@ -16,7 +16,7 @@ import (
 // Each call waits for the brokers' disks. For speed, pass many messages, call it from many
 // goroutines, or use Send.
 func (c *Client) Publish(ctx context.Context, stream string, messages ...Message) error {
-	confirmation, err := c.send(ctx, stream, messages, nil)
+	confirmation, err := c.send(ctx, stream, messages, false)
 	if err != nil {
 		return err
 	}
@@ -26,12 +26,18 @@ func (c *Client) Publish(ctx context.Context, stream string, messages ...Message
 // Send is Publish without the wait for confirms. The messages leave at once, and the caller may
 // reuse their memory. Send blocks while 10,000 messages or 32 MiB of a stream are unconfirmed.
 // The Confirmation may be ignored, because Flush and Close report failures too.
+//
+// In a handler, pass the handler's context. The consumer's offset then waits for the confirms. A failure that the
+// handler has not seen through Flush or Wait counts as the handler's error.
 func (c *Client) Send(ctx context.Context, stream string, messages ...Message) (*Confirmation, error) {
-	return c.send(ctx, stream, messages, c)
+	return c.send(ctx, stream, messages, true)
 }
 
-// Flush waits until all messages sent so far are confirmed or have failed. It returns the first
-// failure of a Send since the last Flush.
+// Flush waits until all messages sent so far are confirmed or have failed. It returns a failure of Send, and
+// keeps returning it until a later Send or Publish is confirmed. So one goroutine can send its messages again.
+//
+// With a handler's context, it reports what that call has sent, and what was sent outside of handlers. Other concurrent
+// code should use Publish or Confirmation.Wait, because one goroutine's retry may clear another's failure.
 func (c *Client) Flush(ctx context.Context) error {
 	c.mu.Lock()
 	outboxes := slices.Collect(maps.Values(c.outboxes))
@@ -41,39 +47,46 @@ func (c *Client) Flush(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.takeFailure()
-}
-
-func (c *Client) takeFailure() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := c.failure
-	c.failure = nil
-	return err
-}
-
-func (c *Client) noteFailure(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.failure == nil {
-		c.failure = err
+	elsewhere := &c.failures.elsewhere
+	if call := runningCall(ctx); call != nil {
+		return cmp.Or(call.flush(ctx), elsewhere.report(), elsewhere.since(&call.toldUntil))
 	}
+	return cmp.Or(elsewhere.report(), c.failures.inHandlers.report())
 }
 
-// send encodes and routes all messages before it queues any, so a bad one stops the whole call.
-func (c *Client) send(ctx context.Context, name string, messages []Message, report *Client) (*Confirmation, error) {
-	ownIDs := len(messages) > 0 && messages[0].PublishingID != 0 && c.options.Reference != ""
-	if ownIDs {
-		if err := c.unsent.admit(name, messages); err != nil {
+// admitIDs refuses messages that would overtake a call that has failed before it was queued.
+func (c *Client) admitIDs(ctx context.Context, name string, messages []Message) error {
+	err := c.unsent.admit(name, messages)
+	if err == nil || !c.options.StableIDs {
+		return err
+	}
+	if err := c.forgetStored(ctx, name); err != nil {
+		return err
+	}
+	return c.unsent.admit(name, messages)
+}
+
+// send encodes and routes all messages before it queues any, so a bad one stops the whole call. flushed says
+// whether Flush reports a later failure.
+func (c *Client) send(ctx context.Context, name string, messages []Message, flushed bool) (*Confirmation, error) {
+	call := runningCall(ctx)
+	if c.options.StableIDs {
+		if err := c.checkStable(name, call, messages); err != nil {
 			return nil, publishError(name, err)
 		}
 	}
+	ownIDs := len(messages) > 0 && messages[0].PublishingID != 0 && c.options.Reference != ""
 	queued := 0
 	fail := func(err error) (*Confirmation, error) {
 		if ownIDs && !errors.Is(err, ErrOrder) {
 			c.unsent.add(name, messages[queued:])
 		}
 		return nil, publishError(name, err)
+	}
+	if ownIDs {
+		if err := c.admitIDs(ctx, name, messages); err != nil {
+			return fail(err)
+		}
 	}
 	if err := ctx.Err(); err != nil {
 		return fail(err)
@@ -101,18 +114,25 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, repo
 			all = append(all, routed{index: i, stream: stream, outgoing: m})
 		}
 	}
-	confirmation := &Confirmation{done: make(chan struct{}), report: report}
-	confirmation.open.Store(int64(len(all)) + 1)
-	confirmation.settle() // a call without messages is done now
+	confirmation := &Confirmation{done: make(chan struct{}), failures: &c.failures, call: call, began: failureClock.Load(), flushed: flushed}
+	confirmation.open.Store(int64(len(all)))
+	if len(all) == 0 {
+		close(confirmation.done)
+	}
+	if call != nil && flushed {
+		call.add(confirmation)
+	}
 	var o *outbox
-	for _, m := range all {
+	for i, m := range all {
 		queued = m.index
 		if o == nil || o.stream != m.stream {
-			if o, err = c.outbox(m.stream); err != nil {
-				return fail(err)
-			}
+			o, err = c.outbox(m.stream)
 		}
-		if err := o.add(ctx, m.outgoing, confirmation); err != nil {
+		if err == nil {
+			err = o.add(ctx, m.outgoing, confirmation)
+		}
+		if err != nil {
+			confirmation.abandon(len(all)-i, err)
 			return fail(err)
 		}
 	}
@@ -142,18 +162,24 @@ func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, e
 	if err != nil {
 		return 0, publishError(stream, err)
 	}
-	ids := make([]uint64, len(r.Partitions))
-	if err := c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) (err error) {
-		for i, partition := range r.Partitions {
-			if ids[i], err = conn.QuerySequence(ctx, c.options.Reference, partition); err != nil {
+	ids, err := c.lastIDs(ctx, r)
+	if err != nil {
+		return 0, publishError(stream, err)
+	}
+	return slices.Min(slices.Collect(maps.Values(ids))), nil
+}
+
+// lastIDs returns the last publishing id of each partition.
+func (c *Client) lastIDs(ctx context.Context, r *routes) (map[string]uint64, error) {
+	ids := map[string]uint64{}
+	return ids, c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) (err error) {
+		for _, partition := range r.Partitions {
+			if ids[partition], err = conn.QuerySequence(ctx, c.options.Reference, partition); err != nil {
 				return err
 			}
 		}
 		return nil
-	}); err != nil {
-		return 0, publishError(stream, err)
-	}
-	return slices.Min(ids), nil
+	})
 }
 
 func publishError(stream string, err error) error {
@@ -170,57 +196,33 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	if o := c.outboxes[stream]; o != nil {
 		return o, nil
 	}
-	o, cfg := newOutbox(stream), c.cfg
+	o := newOutbox(stream)
+	if c.options.StableIDs {
+		o.stable = new(stableIDs)
+	}
 	c.outboxes[stream] = o
-	c.running.Go(func() {
-		err := o.run(c.life, cfg, c.options)
-		o.fail(err, func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			delete(c.outboxes, stream)
-			clear(c.routes)
-		})
-	})
+	c.running.Go(func() { c.runOutbox(o) })
 	return o, nil
 }
 
-// Confirmation is the outcome of one Send.
-type Confirmation struct {
-	open   atomic.Int64 // messages that are neither confirmed nor failed
-	err    atomic.Pointer[error]
-	done   chan struct{}
-	report *Client // whose Flush reports a failure; nil for Publish
-}
-
-// Done is closed when each message is confirmed or has failed.
-func (f *Confirmation) Done() <-chan struct{} { return f.done }
-
-// Wait returns nil once all messages are confirmed, or else the first failure. The end of ctx stops
-// the wait, but does not take the messages back.
-func (f *Confirmation) Wait(ctx context.Context) error {
-	select {
-	case <-f.done:
-	case <-ctx.Done():
-		if f.open.Load() > 0 {
-			return fmt.Errorf("no confirm yet: %w", ctx.Err())
+// runOutbox returns when the outbox has ended. With StableIDs, only Close ends it.
+func (c *Client) runOutbox(o *outbox) {
+	err := o.run(c.life, c.config(), c.options)
+	for o.stable != nil {
+		c.mu.Lock()
+		clear(c.routes)
+		c.mu.Unlock()
+		o.restart(err)
+		if !o.awaitUnsent(c.life) {
+			err = ErrClosed
+			break
 		}
+		err = o.run(c.life, c.config(), c.options)
 	}
-	if err := f.err.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// fail records why a message has failed. settle must follow.
-func (f *Confirmation) fail(err error) {
-	if f.err.CompareAndSwap(nil, &err) && f.report != nil {
-		f.report.noteFailure(err)
-	}
-}
-
-// settle counts one message as done.
-func (f *Confirmation) settle() {
-	if f.open.Add(-1) == 0 {
-		close(f.done)
-	}
+	o.fail(err, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.outboxes, o.stream)
+		clear(c.routes)
+	})
 }

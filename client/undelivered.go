@@ -107,9 +107,9 @@ func (r *reader) enqueueSkipped(ctx context.Context) {
 	}
 	skipped := *last
 	skipped.skippedTo = position.ReadTo(stats)
-	if len(r.work) == 0 { // so these take at most one place in the queue
+	if len(r.worker.queue) == 0 { // so these take at most one place in the queue
 		select {
-		case r.work <- skipped:
+		case r.worker.queue <- skipped:
 		default:
 		}
 	}

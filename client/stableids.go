@@ -1,0 +1,157 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// This file implements Options.StableIDs. An outbox then outlives its publishers. Each declaration returns the broker's
+// last id, and the messages up to it count as confirmed. That is true only as long as no id overtakes a message
+// that is not stored, because it has failed or because a restore has lost it.
+
+// errRedeclare ends a publisher whose messages need a new one, as after a take-over.
+var errRedeclare = fmt.Errorf("the publisher must be declared again: %w", ErrTakenOver)
+
+// stableIDs is what an outbox remembers from one publisher to the next. The outbox's lock guards it.
+type stableIDs struct {
+	redeclare bool     // the unsent messages need a new publisher
+	failed    []uint64 // ascending
+	// stored is the highest id that a broker has confirmed or reported on timeline.
+	stored   uint64
+	timeline timeline
+	lost     bool // a restore has taken the broker's last id below stored
+}
+
+// admit checks the messages that are about to be sent. last is the broker's last id.
+func (s *stableIDs) admit(messages []outgoing, last uint64) error {
+	if s.redeclare {
+		return errRedeclare
+	}
+	if s.lost && len(messages) > 0 {
+		if messages[0].id > last+1 {
+			return fmt.Errorf("%w; send all after id %d again, or open a new Client", ErrMessagesLost, last)
+		}
+		s.lost = false
+		s.failed = nil // the source may have lost them too
+	}
+	for len(s.failed) > 0 && s.failed[0] <= last {
+		s.failed = s.failed[1:]
+	}
+	for i := 0; i < len(messages) && len(s.failed) > 0; i++ {
+		switch id := messages[i].id; {
+		case id > s.failed[0]:
+			return overtakeError(id, s.failed[0])
+		case id == s.failed[0]:
+			s.failed = s.failed[1:]
+		}
+	}
+	return nil
+}
+
+// follow compares a new publisher's stream with that of the last one. Call the result when the publisher has ended.
+func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
+	s := o.stable
+	p.stableIDs.Store(true)
+	stored, now := p.lastStored()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.lost = stored < s.stored && errors.Is(now.continues(s.timeline), errForked)
+	return func() {
+		p.mute()
+		stored, now := p.lastStored()
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if !s.lost {
+			s.stored = stored
+			s.timeline = now
+		}
+	}
+}
+
+// restart prepares for the next publisher. After a take-over that one sends the unconfirmed messages. Otherwise they fail.
+func (o *outbox) restart(cause error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	cause = cmp.Or(o.err, cause)
+	resend := errors.Is(cause, ErrTakenOver)
+	o.err = nil
+	o.unsent = nil
+	for i := range o.waiting {
+		switch w := &o.waiting[i]; {
+		case w.confirmation == nil:
+		case resend:
+			w.packed = 0
+			o.unsent = append(o.unsent, *w.kept)
+		default:
+			o.settleOne(w, cause)
+		}
+	}
+	s := o.stable
+	s.redeclare = false
+	slices.Sort(s.failed)
+	s.failed = slices.Compact(s.failed)
+	s.failed = s.failed[:min(len(s.failed), outboxMessagesMax)] // a caller may ignore its errors for ever
+	if !resend {
+		o.lastID = 0
+	}
+	o.advance()
+}
+
+// awaitUnsent returns false if ctx ends first. An idle outbox must not take the name from the client that has work.
+func (o *outbox) awaitUnsent(ctx context.Context) bool {
+	for ctx.Err() == nil {
+		o.mu.Lock()
+		found := len(o.unsent) > 0
+		o.mu.Unlock()
+		if found {
+			o.wakeUp()
+			return true
+		}
+		select {
+		case <-o.wake:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// checkStable refuses a call whose messages the broker would take for duplicates.
+func (c *Client) checkStable(name string, call *handlerCall, messages []Message) error {
+	var last uint64
+	for i := range messages {
+		id := messages[i].PublishingID
+		if id <= last {
+			return fmt.Errorf("%w: with StableIDs, message %d of the call needs a PublishingID above %d", ErrOrder, i+1, last)
+		}
+		last = id
+	}
+	if call == nil || len(messages) == 0 {
+		return nil
+	}
+	if first, _ := c.sources.LoadOrStore(name, call.partition); first != call.partition {
+		return fmt.Errorf("%w: the ids from %q would collide with those from %q; give each partition a Client with its own Reference", ErrOrder, call.partition, first)
+	}
+	return nil
+}
+
+// forgetStored drops the unsent ids that another client has stored meanwhile.
+func (c *Client) forgetStored(ctx context.Context, name string) error {
+	r, err := c.routesOf(ctx, name)
+	if err != nil {
+		return err
+	}
+	last, err := c.lastIDs(ctx, r)
+	if err != nil {
+		return err
+	}
+	stored := map[unsentID]bool{}
+	for _, u := range c.unsent.list(name) {
+		streams, err := c.route(ctx, r, u.routingKey)
+		stored[u] = err == nil && !slices.ContainsFunc(streams, func(stream string) bool { return last[stream] < u.id })
+	}
+	c.unsent.remove(name, stored)
+	return nil
+}

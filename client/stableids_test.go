@@ -1,0 +1,84 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+var stable = client.Options{Reference: "r", StableIDs: true, Compression: chunk.CompressionZstd}
+
+func TestStableIDs_retriedBatch(t *testing.T) {
+	f := newFront(t, stable)
+	for n := 5; n <= 20; n += 5 {
+		_, err := f.Send(f.ctx, "s", identified(0, n)...)
+		f.must(err)
+	}
+	f.must(f.Flush(f.ctx))
+	f.expect(f.take("s", "", 20), 0, 20)
+}
+
+func TestStableIDs_nameReturns(t *testing.T) {
+	f := newFront(t, stable)
+	f.must(f.Publish(f.ctx, "s", identified(0, 5)...))
+	f.must(f.open(stable).Publish(f.ctx, "s", identified(3, 7)...))
+	f.must(f.Publish(f.ctx, "s", identified(8, 7)...))
+	f.expect(f.take("s", "", 15), 0, 15)
+}
+
+// A call fails before or after it is queued. Its ids block higher ones until this client or another has stored them.
+func TestStableIDs_nothingOvertakesAFailedCall(t *testing.T) {
+	f := newFront(t, stable)
+	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
+	for _, stream := range []string{"s", "all"} {
+		next := 0
+		publish := func(c *client.Client, i int, m client.Message) error {
+			m.ID = numbered(i, 1)[0].ID
+			m.PublishingID = uint64(i + 1)
+			m.RoutingKey = "k"
+			return c.Publish(f.ctx, stream, m)
+		}
+		for _, bad := range []client.Message{tooLarge, {Subject: "\xff"}} {
+			for _, byOther := range []bool{false, true} {
+				c := f.open(stable)
+				if publish(c, next, bad) == nil {
+					t.Fatal("a bad message is confirmed")
+				}
+				if err := publish(c, next+1, client.Message{}); !errors.Is(err, client.ErrOrder) {
+					t.Fatalf("%s, message %d: %v", stream, next+1, err)
+				}
+				mender := c
+				if byOther {
+					mender = f.open(stable)
+				}
+				f.must(publish(mender, next, client.Message{}))
+				f.must(publish(c, next+1, client.Message{}))
+				next += 2
+			}
+		}
+		f.expect(f.take(stream, "", next), 0, next)
+	}
+}
+
+// The broker would confirm these messages, and drop them.
+func TestStableIDs_mistakes(t *testing.T) {
+	f := newFront(t, stable)
+	if _, err := client.Open(f.ctx, client.Config{Addr: f.node.Addr}, client.Options{StableIDs: true}); err == nil {
+		t.Error("the option is accepted without a reference")
+	}
+	for _, messages := range [][]client.Message{{{}}, {{PublishingID: 2}, {PublishingID: 2}}} {
+		if err := f.Publish(f.ctx, "s", messages...); !errors.Is(err, client.ErrOrder) {
+			t.Errorf("%d messages: %v", len(messages), err)
+		}
+	}
+	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
+	f.must(f.Publish(f.ctx, "all", identified(0, 10)...))
+	if err := f.Consume(f.ctx, "all", "app", func(ctx context.Context, m client.Message) error {
+		return f.Publish(ctx, "s", client.Message{PublishingID: m.Offset + 1})
+	}); !errors.Is(err, client.ErrOrder) {
+		t.Errorf("two partitions under one name: %v", err)
+	}
+}
