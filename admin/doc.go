@@ -4,7 +4,7 @@
 //   - The server takes a request through login and rights, and on to the node that must answer
 //     (server.go, request.go, logins.go, session.go, rights.go, peers.go).
 //   - The API under /api/v1 shows and changes streams, users and the cluster.
-//   - The metrics serve Prometheus (metrics.go, metrics_streams.go, lag.go).
+//   - The metrics serve Prometheus (metrics.go, metrics_streams.go).
 //   - Health decides what /readyz and `millrace status` say (health.go, problems.go).
 //   - Inspection reads a stream's files, also those of a stopped node (inspect.go).
 //

@@ -13,8 +13,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
 )
 
@@ -113,13 +113,13 @@ var streamMetrics = []streamMetric{
 	}},
 	{"consumer_lag_messages", "Consumer lag: unread messages that the stream still has, whether or not their consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
-			p.series(s).reference(c.Reference).value(c.Messages)
+			p.series(s).reference(c.Name).value(c.Messages)
 		}
 	}},
 	{"consumer_lag_seconds", "Age of the consumer's oldest unread message; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			if c.AgeKnown {
-				p.series(s).reference(c.Reference).seconds(c.AgeMS)
+				p.series(s).reference(c.Name).seconds(c.AgeMS)
 			}
 		}
 	}},
@@ -127,7 +127,7 @@ var streamMetrics = []streamMetric{
 	{"consumer_headroom_bytes", "How much the stream can grow before max-length-bytes deletes the first unread message. Absent without lag or without max-length-bytes.", ofBacklog(func(b *retention.Backlog) uint64 { return b.Headroom })},
 	{"consumer_expired_messages_total", "Messages that were deleted before the consumer had read them. A new leader starts with those after the stored offset.", func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
-			p.series(s).reference(c.Reference).value(c.Expired)
+			p.series(s).reference(c.Name).value(c.ExpiredTotal)
 		}
 	}},
 }
@@ -136,7 +136,7 @@ func ofBacklog(value func(*retention.Backlog) uint64) writeSeries {
 	return func(p *metricsText, s *streamStats) {
 		for _, c := range s.consumers {
 			if c.Backlog != nil {
-				p.series(s).reference(c.Reference).value(value(c.Backlog))
+				p.series(s).reference(c.Name).value(value(c.Backlog))
 			}
 		}
 	}
@@ -154,7 +154,7 @@ type streamStats struct {
 	LogStats
 	stream    *catalog.Stream
 	labels    string // vhost and stream, escaped once
-	consumers []lagConsumer
+	consumers []lag.Consumer
 }
 
 func streamLabels(stream *catalog.Stream) string {
@@ -172,12 +172,9 @@ const (
 
 // streamScraper serves /metrics/streams.
 type streamScraper struct {
-	local       *LocalReplicas
-	stats       shared[[]streamStats] // sorted by labels
-	lags        latest[lagReport]     // runs one round of the meter at a time
-	meter       lagMeter
-	expected    expectedReaders // used by the meter's rounds
-	subscribers *Subscribers
+	local *LocalReplicas
+	stats shared[[]streamStats] // sorted by labels
+	lags  *Lags
 }
 
 // serve answers with the metrics of the local replicas that the user may see.
@@ -192,41 +189,17 @@ func (a *streamScraper) serve(r *Request) (any, error) {
 
 func (a *streamScraper) gather(view *catalog.State) []streamStats {
 	list := make([]streamStats, 0, view.StreamCount())
-	var led []lagStream
-	stores := map[chunk.Incarnation]bool{}
 	for stream := range view.Streams() {
-		replica, ok := a.local.Running.Replica(stream.Incarnation)
-		if !ok {
-			continue
-		}
 		f, err := a.local.Stats(stream.Incarnation)
 		if err != nil {
 			continue
 		}
 		list = append(list, streamStats{LogStats: f, stream: stream, labels: streamLabels(stream)})
-		if f.Leads {
-			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
-			led = append(led, lagStream{
-				ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset),
-				Holes: f.NextOffset - min(f.FirstOffset, f.NextOffset) - f.Messages, Skips: stream.Holes,
-			})
-			if limit, ok := stream.InForce().MaxLength(); ok && limit > 0 {
-				led[len(led)-1].Sizes = replica.Sizes(uint64(limit), uint64(stream.InForce().SegmentSize()))
-			}
-		}
 	}
-	lags := a.lags.get(lagTimeout, func() lagReport {
-		expected := a.expected.ask(view)
-		subscribed := a.subscribers.Refresh(view)
-		for i := range led {
-			led[i].Subscribed = subscribed[led[i].ID]
-			led[i].Expected = expected[led[i].ID]
-		}
-		return a.meter.Measure(slices.DeleteFunc(led, func(s lagStream) bool { return !stores[s.ID] && len(s.Expected)+len(s.Subscribed) == 0 }))
-	})
+	lags := a.lags.Report(lagTimeout)
 	for i := range list {
 		if s := &list[i]; s.Leads {
-			s.consumers = lags[s.stream.Incarnation]
+			s.consumers = lags[s.stream.Incarnation].Consumers
 		}
 	}
 	slices.SortFunc(list, func(a, b streamStats) int { return strings.Compare(a.labels, b.labels) })

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -65,8 +66,8 @@ func manyStreams(n int) []streamStats {
 	for i := range list {
 		stream := &catalog.Stream{VHost: "/", Name: fmt.Sprintf("stream-%05d", i), Arguments: catalog.Arguments{MaxAge: "7D"}}
 		stats := LogStats{NextOffset: 1 << 32, Messages: 1 << 30, Bytes: Bytes{User: 1 << 36, Disk: 1 << 36}, WindowMS: 5250, Followers: []Follower{{Node: "n2"}, {Node: "n3"}}}
-		list[i] = streamStats{stats, stream, streamLabels(stream), []lagConsumer{
-			{Reference: "billing", Messages: 123_456, AgeMS: 98_765, AgeKnown: true}, {Reference: "shipping", Messages: 12, AgeMS: 345, AgeKnown: true},
+		list[i] = streamStats{stats, stream, streamLabels(stream), []lag.Consumer{
+			{Name: "billing", Messages: 123_456, AgeMS: 98_765, AgeKnown: true}, {Name: "shipping", Messages: 12, AgeMS: 345, AgeKnown: true},
 		}}
 	}
 	return list

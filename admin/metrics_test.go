@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/retention"
@@ -98,9 +99,9 @@ func TestMetrics_streams(t *testing.T) {
 	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
 	var list []streamStats
 	for stream := range h.view().StreamsOf("/") {
-		list = append(list, streamStats{stats, stream, streamLabels(stream), []lagConsumer{
-			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true, Expired: 4, Backlog: &retention.Backlog{Bytes: 900, Headroom: 4000}},
-			{Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
+		list = append(list, streamStats{stats, stream, streamLabels(stream), []lag.Consumer{
+			{Name: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true, ExpiredTotal: 4, Backlog: &retention.Backlog{Bytes: 900, Headroom: 4000}},
+			{Name: "age unknown", Messages: 1}, {Name: "\xff", AgeKnown: true},
 		}})
 	}
 	var text strings.Builder

@@ -910,7 +910,7 @@ paths:
       description: Answered by the stream's leader; 503 while there is none.
       parameters:
         - {name: kind, in: query, description: only these, schema: {type: string, enum: [offset, writer]}}
-        - {name: subscribed, in: query, description: also list the named subscriptions that have stored nothing, schema: {type: boolean, default: false}}
+        - {name: subscribed, in: query, description: 'also list the named subscriptions that have stored nothing, and the consumers that have offsets only in other partitions; both may be a second old', schema: {type: boolean, default: false}}
       responses:
         '200':
           description: The stored offsets and sequences.
@@ -2173,6 +2173,7 @@ components:
         expired_messages: {type: integer, description: deleted messages after the stored offset}
         expired_messages_total: {type: integer, description: 'also those that the consumer has moved past, since the election of the leader'}
         subscribed: {type: boolean, description: 'the consumer has stored nothing, and is known only by its subscription'}
+        elsewhere: {type: boolean, description: 'the consumer has neither an offset nor a subscription in this stream, so every message is unread'}
         position: {type: integer, description: 'where the lag counts from, if a subscription or its filter decides that'}
         stale: {type: boolean, description: retention has taken messages that were not read}
         ahead: {type: boolean, description: the stored offset is beyond the log's end}

@@ -45,6 +45,7 @@ type Server struct {
 	Health      *HealthView
 	Sessions    *Sessions
 	Subscribers *Subscribers
+	Lags        *Lags
 
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
@@ -65,10 +66,10 @@ func New(p Parts) *Server {
 	s.Policies = &Policies{p.Cluster, p.Replicas, s.Peers}
 	s.Clients = &Clients{p.Broker, s.Peers, p.Replicas}
 	s.Subscribers = &Subscribers{broker: p.Broker, peers: s.Peers, local: p.Replicas}
+	s.Lags = &Lags{self: p.Config.NodeName, view: p.Cluster.View, local: p.Replicas, subscribers: s.Subscribers, supers: expectedReaders{peers: s.Peers}}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
 	metrics := newMetricsAPI(p, s.Health)
-	metrics.streams.expected.peers = s.Peers
-	metrics.streams.subscribers = s.Subscribers
+	metrics.streams.lags = s.Lags
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
 	s.ExtendPeers(settingsRoute(p.Config), s.Subscribers.route(), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	return s
@@ -84,7 +85,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),
-		trackingAPI{p.Replicas, s.Subscribers}.routes(),
+		trackingAPI{p.Replicas, s.Subscribers, s.Lags}.routes(),
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
 		exchangesAPI{p.Cluster}.routes(),

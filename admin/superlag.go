@@ -2,59 +2,33 @@ package admin
 
 import (
 	"context"
-	"iter"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// SuperConsumers are the names of a super stream's consumers, in order.
-//
-// This is the one rule for their lag, which the API, the metrics, the console and the commands
-// follow. A consumer with a stored offset in one partition is expected to read all of them. Where
-// it has neither an offset nor a subscription, every message is unread. A stored start at offset 0 counts as an offset.
-type SuperConsumers []string
-
-// ConsumersOf takes the references (consumer names) that have a stored offset in each partition.
-func ConsumersOf(stored ...[]string) SuperConsumers {
-	all := slices.Concat(stored...)
-	slices.Sort(all)
-	return slices.Compact(all)
-}
-
-// Unstored yields the consumers whose lag is a whole partition. stored has the references with
-// an offset there.
-func (c SuperConsumers) Unstored(stored []string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		known := make(map[string]bool, len(stored))
-		for _, name := range stored {
-			known[name] = true
-		}
-		for _, name := range c {
-			if !known[name] && !yield(name) {
-				return
-			}
-		}
-	}
-}
-
-// inMetrics returns the consumers that get a series in every partition.
-func (c SuperConsumers) inMetrics() SuperConsumers { return c[:min(len(c), superReadersMax)] }
-
-// Other nodes may lead the other partitions, so a scrape asks each node which references it knows.
+// This file finds the consumers of super streams. Other nodes may lead the other partitions, so it asks them all.
 
 const (
 	superReadersPath = "/peer/super-stream-readers"
 	// superReadersTimeout bounds a node's wait for its replicas. The asking node waits twice as long for the answer.
-	// That leaves most of a scrape's time (lagTimeout) for measuring the lags.
 	superReadersTimeout = 400 * time.Millisecond
-	// superReadersMax bounds the references that are expected in each partition, because each
-	// adds series to every partition.
-	superReadersMax = 100
+	// Each expected consumer adds a row, and series of metrics, to every partition. A super stream has at most
+	// superRowsMax such rows, unless that allows fewer than superReadersMin consumers.
+	superRowsMax    = 10_000
+	superReadersMin = 100
 )
+
+// boundedConsumers returns the consumers that are expected in each of so many partitions.
+func boundedConsumers(names []string, partitions int) lag.SuperConsumers {
+	all := lag.ConsumersOf(names)
+	return all[:min(len(all), max(superRowsMax/max(partitions, 1), superReadersMin))]
+}
 
 // superReaders are references with a stored offset in a super stream.
 type superReaders struct {
@@ -92,7 +66,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 			}
 		}
 		readers := superReaders{VHost: super.VHost, Name: super.Name}
-		for _, name := range ConsumersOf(names).inMetrics() {
+		for _, name := range boundedConsumers(names, len(streams)) {
 			readers.References = append(readers.References, []byte(name))
 		}
 		if len(names) > 0 {
@@ -109,17 +83,43 @@ func allSuperStreams(view *catalog.State) (list []*catalog.SuperStream) {
 	return list
 }
 
-// expectedReaders finds the references that each partition should have. It is not safe for
-// concurrent use.
+// expectedReaders finds the references that each partition should have.
 type expectedReaders struct {
-	peers *Peers
+	peers  *Peers
+	rounds latest[map[chunk.Incarnation]lag.SuperConsumers] // runs one ask at a time
 	// last has each node's last answer. It is reused if a node is late or down. Otherwise that node's consumers would
 	// vanish from the metrics, and the waiting period of an alert on their lag would start again.
 	last map[string][]superReaders
+
+	mu     sync.Mutex // guards the fields below
+	recent map[chunk.Incarnation]lag.SuperConsumers
+	asked  time.Time
+	served map[chunk.Incarnation]bool // the partitions that have used recent
+}
+
+// current returns the result of ask, or the previous one while a node is late.
+func (e *expectedReaders) current(view *catalog.State) map[chunk.Incarnation]lag.SuperConsumers {
+	return e.rounds.get(superReadersTimeout, func() map[chunk.Incarnation]lag.SuperConsumers { return e.ask(view) })
+}
+
+// of returns one partition's consumers. Callers ask for each partition in turn, so one result serves each
+// partition once, for up to a second.
+func (e *expectedReaders) of(view *catalog.State, partition chunk.Incarnation) lag.SuperConsumers {
+	called := time.Now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	repeated := e.served[partition] && called.After(e.asked) // callers that have waited share the result
+	if repeated || called.Sub(e.asked) >= sharedFor {
+		e.recent = e.current(view)
+		e.asked = time.Now()
+		e.served = map[chunk.Incarnation]bool{}
+	}
+	e.served[partition] = true
+	return e.recent[partition]
 }
 
 // ask returns the references by partition. Nodes that don't know the call add none.
-func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]SuperConsumers {
+func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]lag.SuperConsumers {
 	if len(allSuperStreams(view)) == 0 {
 		e.last = nil
 		return nil
@@ -147,12 +147,12 @@ func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]SuperCo
 		}
 	}
 	e.last = answers
-	expected := map[chunk.Incarnation]SuperConsumers{}
+	expected := map[chunk.Incarnation]lag.SuperConsumers{}
 	for super, all := range names {
-		consumers := ConsumersOf(all).inMetrics()
 		_, streams := partitionsOf(view, super)
+		consumers := boundedConsumers(all, len(streams))
 		for _, stream := range streams {
-			expected[stream.Incarnation] = ConsumersOf(expected[stream.Incarnation], consumers)
+			expected[stream.Incarnation] = lag.ConsumersOf(expected[stream.Incarnation], consumers)
 		}
 	}
 	return expected

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -158,8 +157,6 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	out := a.describe(r, super)[0]
 	_, streams := partitionsOf(r.View, super)
 	silent := map[string]bool{} // a leader that has failed once is not waited for again
-	stored := map[*Partition][]string{}
-	listed := maps.Clone(stored) // also has the consumers that have only a subscription
 	for i, sample := range a.streams.sampleSync(r, streams) {
 		p, leader := &out.Partitions[i], sample.last.Leader
 		if leader == "" || sample.last.StatsOf != leader {
@@ -174,28 +171,9 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 		if !silent[leader] {
 			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+LagQuery)
 			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
-			if err == nil {
-				listed[p] = exactNames(offsets)
-				stored[p] = exactNames(slices.DeleteFunc(offsets, func(o Reference) bool { return o.Subscribed }))
-			}
-		}
-	}
-	consumers := ConsumersOf(slices.Collect(maps.Values(stored))...)
-	for p, names := range listed {
-		for range consumers.Unstored(names) {
-			if all := p.Stream.Messages; all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
-				p.WorstLag = &all
-			}
 		}
 	}
 	return out, nil
-}
-
-func exactNames(offsets []Reference) (names []string) {
-	for _, o := range offsets {
-		names = append(names, Exact(o.Reference, o.ReferenceBase64))
-	}
-	return names
 }
 
 func largestLag(offsets []Reference) (largest *uint64) {

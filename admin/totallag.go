@@ -11,7 +11,7 @@ type TotalLag struct {
 	Messages   uint64 `json:"lag_messages"`
 }
 
-// totalLag counts by the rule of SuperConsumers, also for a name that has stored nothing anywhere.
+// totalLag counts by the rule of lag.SuperConsumers, also for a name that has stored nothing anywhere.
 // So a service that is scaled to zero starts when its first message arrives.
 func (s *Streams) totalLag(r *Request) (any, error) {
 	reference := r.PathValue("reference")

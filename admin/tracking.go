@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication"
@@ -26,7 +27,7 @@ const (
 )
 
 // StateUnstored is the state of a reference that has no stored offset. A list has such references for
-// consumers that begin at offset 0, and on request for those that are Subscribed.
+// consumers that begin at offset 0, and on request for those that are Subscribed or Elsewhere.
 const StateUnstored = "unstored"
 
 // LagQuery follows a stream's path. It lists all consumers that have a lag, with a stored offset or without.
@@ -55,6 +56,9 @@ type Reference struct {
 	ExpiredTotal uint64 `json:"expired_messages_total,omitempty"`
 	// Subscribed marks a consumer that has stored nothing, and is known only by its subscription.
 	Subscribed bool `json:"subscribed,omitempty"`
+	// Elsewhere marks a consumer that has neither an offset nor a subscription here. A list has it because it has
+	// an offset in another partition of a super stream.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 	// Position is where the lag counts from, if a subscription or its filter decides that.
 	Position uint64 `json:"position,omitempty"`
 
@@ -129,6 +133,7 @@ const (
 type trackingAPI struct {
 	local       *LocalReplicas
 	subscribers *Subscribers
+	lags        *Lags
 }
 
 func (a trackingAPI) routes() []Route {
@@ -154,7 +159,12 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 	if err := checkKind(r.Query("kind")); err != nil {
 		return nil, err
 	}
-	return references(r, replica, referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r)})
+	q := referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r)}
+	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" && isPartition(r) {
+		q.expected = a.lags.supers.of(r.View, stream.Incarnation)
+	}
+	list, err := references(r, replica, q)
+	return slices.DeleteFunc(list, func(o Reference) bool { return o.Elsewhere && *o.Lag == 0 }), err
 }
 
 func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
@@ -164,7 +174,7 @@ func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error)
 	}
 	q := referenceQuery{kind: kind, name: name, subscribed: a.subscribed(r)}
 	if r.Query("unstored") == "true" {
-		q.expected = SuperConsumers{name}
+		q.expected = lag.SuperConsumers{name}
 	}
 	return findReference(r, replica, q)
 }
@@ -390,7 +400,7 @@ type referenceQuery struct {
 	kind, name string
 	// These consumers are listed even without a stored offset.
 	subscribed Positions
-	expected   SuperConsumers
+	expected   lag.SuperConsumers
 }
 
 func findReference(r *Request, replica *replication.Replica, q referenceQuery) (Reference, error) {
@@ -411,12 +421,14 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]R
 	}
 	list := []Reference{}
 	if q.kind != KindWriter {
-		list = append(list, describeConsumers(ctx, replica, tracked, q)...)
-	}
-	if replica.Mirrored() { // its log has only the times of copied messages
-		for i := range list {
-			list[i].Updated = nil
-			list[i].AgeMS = nil
+		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected}
+		for _, c := range stream.Measure(tracked, q.name) {
+			out := ReferenceOf(&c)
+			if c.Stored != nil && !replica.Mirrored() { // a mirror's log has only the times of copied messages
+				out.Updated = new(timeOf(c.Stored.Updated))
+				out.AgeMS = new(max(int64(tracked.Time-c.Stored.Updated), 0))
+			}
+			list = append(list, out)
 		}
 	}
 	for _, s := range tracked.Sequences {

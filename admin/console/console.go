@@ -66,7 +66,7 @@ func (c *Console) Run(ctx context.Context) {
 		}
 	})
 	defer unsubscribe()
-	go c.recordLags(ctx)
+	go c.server.Lags.Run(ctx, c.lags.record) // a hung disk must delay neither alarms nor a stop
 	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-ctx.Done():
@@ -74,24 +74,6 @@ func (c *Console) Run(ctx context.Context) {
 		case <-tick:
 			c.sampler.sample(time.Now())
 			c.events.Alarms(c.alarms())
-		}
-	}
-}
-
-// filterSearchRounds is how often recordLags asks whether a filter explains some lag. Once one does, every round asks.
-const filterSearchRounds = 15
-
-// recordLags has its own goroutine, so that a hung disk delays neither alarms nor a stop.
-func (c *Console) recordLags(ctx context.Context) {
-	for tick := time.Tick(time.Second); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
-			if search := c.lags.rounds%filterSearchRounds == 0 && c.lags.lagging(); search || c.server.Subscribers.Filtered() {
-				c.server.Subscribers.Refresh(c.parts.Cluster.View())
-			}
-			c.lags.round(time.Now(), c.sampler.led())
 		}
 	}
 }

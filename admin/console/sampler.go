@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -42,10 +43,8 @@ type sampler struct {
 }
 
 type streamRate struct {
-	next    chunk.Offset // the end of the stream at the previous sample
-	started bool         // next is valid
-	rate    float64      // messages per second
-	busy    float64      // a decaying sum of rates
+	rate    lag.PublishRate
+	busy    float64 // a decaying sum of rates
 	watched time.Time
 	history *series // nil unless the stream is among the recorded ones
 }
@@ -65,14 +64,14 @@ func (s *sampler) sample(now time.Time) {
 	var active []*streamRate
 	for id, stream := range s.streams {
 		if replica, ok := s.parts.Replicas.Running.Replica(id); ok {
-			stream.sample(replica, now, seconds)
+			stream.sample(replica, now)
 		}
 		if stream.busy > 0 || !stream.watched.IsZero() || stream.history != nil {
 			active = append(active, stream)
 		}
 	}
 	for _, stream := range chooseRecorded(active) {
-		stream.history.Add(now.Unix(), stream.rate)
+		stream.history.Add(now.Unix(), stream.rate.PerSecond)
 	}
 }
 
@@ -96,7 +95,7 @@ func chooseRecorded(streams []*streamRate) []*streamRate {
 	slices.SortFunc(streams, func(a, b *streamRate) int { return cmp.Or(b.watched.Compare(a.watched), cmp.Compare(b.busy, a.busy)) })
 	for i, stream := range streams {
 		if i >= recordedMax {
-			stream.history, stream.busy = nil, stream.rate
+			stream.history, stream.busy = nil, stream.rate.PerSecond
 		} else if stream.history == nil {
 			stream.history = &series{}
 		}
@@ -104,28 +103,12 @@ func chooseRecorded(streams []*streamRate) []*streamRate {
 	return streams[:min(len(streams), recordedMax)]
 }
 
-func (r *streamRate) sample(replica *replication.Replica, now time.Time, seconds float64) {
-	commit, next := replica.Committed()
-	if r.rate = 0; r.started && next > r.next {
-		r.rate = float64(replica.Count(r.next, next)) / seconds
-	}
-	r.next, r.started, r.busy = next, commit > 0, r.busy*busyDecay+r.rate
+func (r *streamRate) sample(replica *replication.Replica, now time.Time) {
+	r.rate = r.rate.Sample(replica, now)
+	r.busy = r.busy*busyDecay + r.rate.PerSecond
 	if now.Sub(r.watched) > watchedFor {
 		r.watched = time.Time{}
 	}
-}
-
-// led returns the running replicas of the streams that this node leads.
-func (s *sampler) led() map[chunk.Incarnation]lagSource {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sources := make(map[chunk.Incarnation]lagSource, len(s.streams))
-	for id := range s.streams {
-		if replica, ok := s.parts.Replicas.Running.Replica(id); ok {
-			sources[id] = replica
-		}
-	}
-	return sources
 }
 
 // rate returns the messages per second that a stream has committed recently.
@@ -133,7 +116,7 @@ func (s *sampler) rate(id chunk.Incarnation) float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if stream := s.streams[id]; stream != nil {
-		return stream.rate
+		return stream.rate.PerSecond
 	}
 	return 0
 }

@@ -2,7 +2,6 @@ package console
 
 import (
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -22,34 +21,15 @@ type streamRow struct {
 
 // leaderStats are a leader's report on one stream.
 type leaderStats struct {
-	ID            uint64   `json:"id,omitempty"` // the incarnation; only between nodes
-	Following     int      `json:"following"`    // the leader and the followers that it is sending chunks to
-	Messages      uint64   `json:"messages"`
-	Bytes         int64    `json:"bytes"`                // on the leader's disk
-	UserBytes     *uint64  `json:"user_bytes,omitempty"` // as max-bytes counts them
-	Rate          float32  `json:"rate"`
-	OldestMS      int64    `json:"oldest_ms,omitempty"`
-	StoredOffsets int      `json:"stored_offsets,omitempty"`
-	Readers       []reader `json:"readers,omitempty"` // the stored offsets with the most lag first
-}
-
-// reader is one consumer's stored offset with its lag. Its fields mean the same as in the HTTP API's list of stored
-// offsets (admin.Reference).
-type reader struct {
-	Reference       string `json:"reference"`
-	ReferenceBase64 []byte `json:"reference_base64,omitempty"`
-	Value           uint64 `json:"value"`
-	State           string `json:"state"`
-	Lag             uint64 `json:"lag_messages"`
-	LagMS           *int64 `json:"lag_ms,omitempty"`
-	Stale           bool   `json:"stale,omitempty"`
-	Ahead           bool   `json:"ahead,omitempty"`
-	Expired         uint64 `json:"expired_messages,omitempty"`
-	ExpiredTotal    uint64 `json:"expired_messages_total,omitempty"`
-	Subscribed      bool   `json:"subscribed,omitempty"`
-	Position        uint64 `json:"position,omitempty"`
-	// Elsewhere is set if the consumer has offsets only in other partitions of a super stream.
-	Elsewhere bool `json:"elsewhere,omitempty"`
+	ID            uint64            `json:"id,omitempty"` // the incarnation; only between nodes
+	Following     int               `json:"following"`    // the leader and the followers that it is sending chunks to
+	Messages      uint64            `json:"messages"`
+	Bytes         int64             `json:"bytes"`                // on the leader's disk
+	UserBytes     *uint64           `json:"user_bytes,omitempty"` // as max-bytes counts them
+	Rate          float32           `json:"rate"`
+	OldestMS      int64             `json:"oldest_ms,omitempty"`
+	StoredOffsets int               `json:"stored_offsets,omitempty"`
+	Readers       []admin.Reference `json:"readers,omitempty"` // the stored offsets with the most lag first
 }
 
 // list returns the streams that the user may see.
@@ -73,7 +53,6 @@ func (s *survey) list(r *admin.Request) (any, error) {
 			f.UserBytes = new(uint64(f.Bytes))
 		}
 	}
-	addUnstored(partitionStats(r.View, vhosts, byID), time.Now())
 	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {

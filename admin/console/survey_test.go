@@ -1,16 +1,15 @@
 package console
 
-import "testing"
+import (
+	"testing"
 
-func TestDetails_outdatedWhenDroppedReadersFit(t *testing.T) {
-	for _, row := range []struct {
-		share, nextShare int
-		want             bool
-	}{{2, 1, false}, {2, 2, false}, {2, 3, true}, {3, 4, false}} {
-		d := details{readers: make([]reader, 3)}
-		d.worstReaders(row.share)
-		if got := d.outdated(d.version, row.nextShare); got != row.want {
-			t.Errorf("%+v: got %v", row, got)
-		}
+	"github.com/millrace/millrace/admin/lag"
+)
+
+func TestAddReaders_countsWhatDoesNotFit(t *testing.T) {
+	f := leaderStats{StoredOffsets: 1}
+	f.addReaders([]lag.Consumer{{Name: "a", Messages: 2}, {Name: "b", Messages: 7, Elsewhere: true}}, 1)
+	if len(f.Readers) != 1 || f.Readers[0].Reference != "b" || f.StoredOffsets != 2 {
+		t.Errorf("the stream lists %+v of %d consumers", f.Readers, f.StoredOffsets)
 	}
 }

@@ -39,9 +39,9 @@ func (c counts) deliveries(r *admin.Request) (admin.Across[streamCount], error) 
 	for stream, messages := range c.Broker.Delivered() {
 		own = append(own, streamCount{Stream: stream, Messages: messages, DeliverRate: sample.deliverRates[stream]})
 	}
-	for stream, rate := range sample.publishRates {
-		if s, ok := r.View.Incarnation(stream); ok && string(s.Leader.Node) == c.Config.NodeName {
-			own = append(own, streamCount{Stream: stream, PublishRate: rate})
+	for stream, rate := range sample.published {
+		if s, ok := r.View.Incarnation(stream); ok && rate.PerSecond > 0 && string(s.Leader.Node) == c.Config.NodeName {
+			own = append(own, streamCount{Stream: stream, PublishRate: rate.PerSecond})
 		}
 	}
 	return admin.AskAll(c.Server.Peers, r, deliveriesPath, own)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -24,10 +25,10 @@ type rateMeter struct {
 // A rateSample holds the counters at one time, and the rates since the previous sample. It never changes.
 type rateSample struct {
 	at        time.Time
-	committed map[chunk.Incarnation]chunk.Offset
+	published map[chunk.Incarnation]lag.PublishRate
 	delivered map[chunk.Incarnation]uint64
 
-	publishRates, deliverRates map[chunk.Incarnation]float64 // without the zeros
+	deliverRates map[chunk.Incarnation]float64 // without the zeros
 }
 
 func newRateMeter(parts admin.Parts) *rateMeter {
@@ -44,8 +45,8 @@ func (m *rateMeter) run(ctx context.Context) {
 
 func (m *rateMeter) sample(before *rateSample) *rateSample {
 	now := &rateSample{
-		at: time.Now(), committed: make(map[chunk.Incarnation]chunk.Offset, len(before.committed)), delivered: maps.Collect(m.parts.Broker.Delivered()),
-		publishRates: map[chunk.Incarnation]float64{}, deliverRates: map[chunk.Incarnation]float64{},
+		at: time.Now(), published: make(map[chunk.Incarnation]lag.PublishRate, len(before.published)), delivered: maps.Collect(m.parts.Broker.Delivered()),
+		deliverRates: map[chunk.Incarnation]float64{},
 	}
 	seconds := now.at.Sub(before.at).Seconds()
 	for id, count := range now.delivered {
@@ -59,14 +60,7 @@ func (m *rateMeter) sample(before *rateSample) *rateSample {
 		if !ok || stream.Restoring() {
 			continue
 		}
-		commit, next := replica.Committed()
-		if commit == 0 { // a replica that has just started does not know its end yet
-			continue
-		}
-		now.committed[id] = next
-		if from, known := before.committed[id]; known && next > from {
-			now.publishRates[id] = float64(replica.Count(from, next)) / seconds
-		}
+		now.published[id] = before.published[id].Sample(replica, now.at)
 	}
 	return now
 }

@@ -23,7 +23,6 @@ type readerLag struct {
 	VHost       string `json:"vhost"`
 	SuperStream string `json:"super_stream,omitempty"` // of which Stream is a partition
 	admin.Reference
-	added bool // the row comes from withUnstored: the consumer has no offset in this stream
 }
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {
@@ -147,7 +146,9 @@ func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (lis
 			return nil, nil, err
 		}
 		for _, r := range references {
-			list = append(list, readerLag{Stream: s.Name, VHost: s.VHost, Reference: r})
+			if !r.Elsewhere { // see withUnstored
+				list = append(list, readerLag{Stream: s.Name, VHost: s.VHost, Reference: r})
+			}
 		}
 	}
 	return list, leaderless, nil

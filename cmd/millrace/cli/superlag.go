@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
@@ -39,8 +40,8 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 }
 
 // withUnstored names the super stream in the rows of its partitions. It adds a row for each partition in which
-// one of its consumers has no offset, by the rule of admin.SuperConsumers. The rule runs here, so it holds
-// with older nodes too. It skips empty partitions, and those whose leader was not asked or did not answer.
+// one of its consumers has no offset, by the rule of lag.SuperConsumers. Leaders list such rows too, but
+// older ones don't, and theirs may be a second old. It skips empty partitions, and those whose leader was not asked or did not answer.
 func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
 	partitions := partitionsOf(super)
 	stored := map[string][]string{}
@@ -55,17 +56,21 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		}
 		l.SuperStream = cmp.Or(l.SuperStream, super.Name)
 		listed[l.Stream] = append(listed[l.Stream], l.Reference.Reference)
-		if !l.added && !l.Subscribed {
+		if !l.Elsewhere && !l.Subscribed {
 			stored[l.Stream] = append(stored[l.Stream], l.Reference.Reference)
 		}
 	}
-	consumers := admin.ConsumersOf(slices.Collect(maps.Values(stored))...)
+	consumers := lag.ConsumersOf(slices.Collect(maps.Values(stored))...)
 	for _, p := range partitions {
 		if p.Messages == 0 && p.StatsOf != "" || !answered(&p) {
 			continue
 		}
 		var r admin.Reference // all consumers without an offset have the same lag, so one is asked for
-		for name := range consumers.Unstored(listed[p.Name]) {
+		slices.Sort(listed[p.Name])
+		for _, name := range consumers {
+			if _, ok := slices.BinarySearch(listed[p.Name], name); ok {
+				continue
+			}
 			if r.State != admin.StateUnstored {
 				r = admin.Reference{}
 				err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(name)+"?unstored=true", nil, &r)
@@ -75,7 +80,8 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 					return nil, err
 				}
 			}
-			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r.Named(name), added: true})
+			r.Elsewhere = r.State == admin.StateUnstored
+			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r.Named(name)})
 		}
 	}
 	return list, nil

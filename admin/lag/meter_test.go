@@ -1,6 +1,7 @@
-package admin
+package lag
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -13,9 +14,12 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A log counts its reads. Each chunk has ten messages, and its first offset is its timestamp.
-// The tests of package admin try the lagMeter with real replicas too.
-type lagLog struct {
+// A fakeLog counts its reads. Each chunk has ten messages, and its first offset is its timestamp.
+// The tests of package lag try the Meter with real replicas too.
+type fakeLog struct {
+	Replica
+	first, next      chunk.Offset
+	gapOffsets       uint64
 	now              chunk.Timestamp
 	offsets          []chunk.Offset
 	reads, questions int
@@ -24,7 +28,11 @@ type lagLog struct {
 	readTakes        time.Duration
 }
 
-func (l *lagLog) BeginTracked(answer func(*replication.Tracked, error)) {
+func (l *fakeLog) Stats() replication.Stats {
+	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets)}
+}
+
+func (l *fakeLog) BeginTracked(answer func(*replication.Tracked, error)) {
 	l.questions++
 	t := &replication.Tracked{Time: l.now}
 	for i, o := range l.offsets {
@@ -38,22 +46,22 @@ func (l *lagLog) BeginTracked(answer func(*replication.Tracked, error)) {
 	}
 }
 
-func (l *lagLog) TimestampAt(o chunk.Offset) (chunk.Timestamp, chunk.Offset, bool, error) {
+func (l *fakeLog) AwaitTimestampAt(_ context.Context, o chunk.Offset) (chunk.Timestamp, chunk.Offset, bool, error) {
 	l.reads++
 	time.Sleep(l.readTakes)
 	return chunk.Timestamp(o - o%10), o - o%10 + 10, true, l.readErr
 }
 
 // Count pretends that the offsets 50 to 59 are a hole.
-func (l *lagLog) Count(from, to chunk.Offset) uint64 {
+func (l *fakeLog) Count(from, to chunk.Offset) uint64 {
 	l.reads++
 	return uint64(to-from) - uint64(min(max(to, 50), 60)-min(max(from, 50), 60))
 }
 
 func TestMeter_leavesHolesOut(t *testing.T) {
-	l := &lagLog{now: 1000}
-	s := lagStream{ID: 1, Replica: l, Next: 100, Holes: 10, Expected: []string{"new"}}
-	var m lagMeter
+	l := &fakeLog{now: 1000, gapOffsets: 10}
+	s := Stream{ID: 1, Replica: l, Expected: []string{"new"}}
+	var m Meter
 	for _, step := range []struct {
 		stored, next chunk.Offset
 		want         string
@@ -65,8 +73,8 @@ func TestMeter_leavesHolesOut(t *testing.T) {
 		{105, 110, "4/900 100/1000 ", 2},
 		{109, 110, "0/0 100/1000 ", 0},
 	} {
-		l.offsets, s.Next, l.reads = []chunk.Offset{step.stored}, step.next, 0
-		if got := describeLag(m.Measure([]lagStream{s})[1]); got != step.want || l.reads != step.reads {
+		l.offsets, l.next, l.reads = []chunk.Offset{step.stored}, step.next, 0
+		if got := describeLag(m.Measure([]Stream{s})[1]); got != step.want || l.reads != step.reads {
 			t.Errorf("at %d of %d: %q with %d reads, want %q with %d", step.stored, step.next, got, l.reads, step.want, step.reads)
 		}
 	}
@@ -75,22 +83,22 @@ func TestMeter_leavesHolesOut(t *testing.T) {
 // No read is needed, so a round that has used up its reads shows no lag of 10^12 either.
 func TestMeter_leavesSkipsOutWithoutReading(t *testing.T) {
 	skips := chunk.Holes{{From: 50, To: 1e12}}
-	l := &lagLog{offsets: []chunk.Offset{39, 70, 1e12, math.MaxUint64}}
+	l := &fakeLog{offsets: []chunk.Offset{39, 70, 1e12, math.MaxUint64}}
 	for first, holes := range map[chunk.Offset]uint64{0: 1e12 - 50, 1e12 + 3: 0} {
-		s := lagState{lagStream: lagStream{First: first, Next: 1e12 + 5, Holes: holes, Skips: skips}}
-		l.BeginTracked(func(tracked *replication.Tracked, _ error) { s.update(tracked, nil) })
+		s := measurement{Stream: Stream{Replica: l}, extent: extent{first: first, next: 1e12 + 5, gapOffsets: holes, gaps: skips}}
+		l.BeginTracked(func(tracked *replication.Tracked, _ error) { s.update(s.positions(tracked), 0) })
 		want := "15/? 5/? 4/? 0/0 "
 		if first > 0 {
 			want = "2/? 2/? 2/? 0/0 "
 		}
-		if got := describeLag(s.consumers); got != want {
+		if got := describeLag(s.Result); got != want {
 			t.Errorf("from offset %d on: %q, want %q", first, got, want)
 		}
 	}
 }
 
-func describeLag(consumers []lagConsumer) (text string) {
-	for _, c := range consumers {
+func describeLag(r Result) (text string) {
+	for _, c := range r.Consumers {
 		if c.AgeKnown {
 			text += fmt.Sprintf("%d/%d ", c.Messages, c.AgeMS)
 		} else {
@@ -101,9 +109,9 @@ func describeLag(consumers []lagConsumer) (text string) {
 }
 
 func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
-	l := &lagLog{now: 1000, offsets: []chunk.Offset{14, 12, 99, math.MaxUint64}}
-	s := lagStream{ID: 1, Replica: l, Next: 100}
-	var m lagMeter
+	l := &fakeLog{now: 1000, next: 100, offsets: []chunk.Offset{14, 12, 99, math.MaxUint64}}
+	s := Stream{ID: 1, Replica: l}
+	var m Meter
 	for _, step := range []struct {
 		name   string
 		change func()
@@ -115,7 +123,7 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 		{"a move within the chunk", func() { l.offsets[0] = 18 }, "81/1990 87/1990 0/0 0/0 ", 0},
 		{"a move to the next chunk", func() { l.offsets[0] = 19 }, "80/1980 87/1990 0/0 0/0 ", 1},
 		{"a move back", func() { l.offsets[0] = 0 }, "99/2000 87/1990 0/0 0/0 ", 1},
-		{"retention passes both", func() { s.First = 50 }, "50/1950 50/1950 0/0 0/0 ", 1},
+		{"retention passes both", func() { l.first = 50 }, "50/1950 50/1950 0/0 0/0 ", 1},
 		{"a read fails", func() { l.offsets, l.readErr = []chunk.Offset{70}, io.ErrUnexpectedEOF }, "29/? ", 1},
 		{"it works again", func() { l.readErr = nil }, "29/1930 ", 1},
 		{"the clock is behind", func() { l.now = 5 }, "29/0 ", 0},
@@ -124,7 +132,7 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 	} {
 		l.reads = 0
 		step.change()
-		if got := describeLag(m.Measure([]lagStream{s})[1]); got != step.want || l.reads != step.reads {
+		if got := describeLag(m.Measure([]Stream{s})[1]); got != step.want || l.reads != step.reads {
 			t.Errorf("%s: %q after %d reads, want %q after %d", step.name, got, l.reads, step.want, step.reads)
 		}
 	}
@@ -135,12 +143,12 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 
 func TestMeter_20000MovingConsumersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, streams := &lagLog{now: 1000}, make([]lagStream, 10_000)
+		l, streams := &fakeLog{now: 1000, next: 1000}, make([]Stream, 10_000)
 		for i := range streams {
-			streams[i] = lagStream{ID: chunk.Incarnation(i), Replica: l, Next: 1000}
+			streams[i] = Stream{ID: chunk.Incarnation(i), Replica: l}
 		}
-		var m lagMeter
-		var report lagReport
+		var m Meter
+		var report Report
 		for round := range chunk.Offset(10) {
 			l.reads, l.offsets = 0, []chunk.Offset{10 * round, 500 + 10*round}
 			if report = m.Measure(streams); l.reads != 2000 {
@@ -148,8 +156,8 @@ func TestMeter_20000MovingConsumersTakeTurns(t *testing.T) {
 			}
 		}
 		for _, s := range streams {
-			if c := report[s.ID]; !c[0].AgeKnown || !c[1].AgeKnown || c[0].Messages != 909 {
-				t.Fatalf("after ten rounds, stream %d has %s", s.ID, describeLag(c))
+			if c := report[s.ID].Consumers; !c[0].AgeKnown || !c[1].AgeKnown || c[0].Messages != 909 {
+				t.Fatalf("after ten rounds, stream %d has %s", s.ID, describeLag(report[s.ID]))
 			}
 		}
 	})
@@ -157,10 +165,10 @@ func TestMeter_20000MovingConsumersTakeTurns(t *testing.T) {
 
 func TestMeter_slowReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stuck := &lagLog{now: 100, offsets: []chunk.Offset{9}}
-		slow := &lagLog{now: 100, offsets: []chunk.Offset{19, 29, 39}, readTakes: time.Second}
-		streams := []lagStream{{ID: 1, Replica: stuck, Next: 50}, {ID: 2, Replica: slow, Next: 50}}
-		var m lagMeter
+		stuck := &fakeLog{now: 100, next: 50, offsets: []chunk.Offset{9}}
+		slow := &fakeLog{now: 100, next: 50, offsets: []chunk.Offset{19, 29, 39}, readTakes: time.Second}
+		streams := []Stream{{ID: 1, Replica: stuck}, {ID: 2, Replica: slow}}
+		var m Meter
 		for _, want := range []string{"30/80 20/? 10/? ", "30/80 20/70 10/? ", "30/80 20/70 10/60 "} {
 			if r := m.Measure(streams); describeLag(r[1]) != "40/90 " || describeLag(r[2]) != want {
 				t.Errorf("got %q and %q, want the second to be %q", describeLag(r[1]), describeLag(r[2]), want)
@@ -171,4 +179,47 @@ func TestMeter_slowReplicas(t *testing.T) {
 			t.Errorf("the stuck replica got %d questions", stuck.questions)
 		}
 	})
+}
+
+func TestMeter_samplesAskOnlyWhatHasChanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &fakeLog{next: 10}
+		s := Stream{ID: 1, Replica: l}
+		var m Meter
+		for _, step := range []struct {
+			name      string
+			change    func()
+			want      string
+			questions int
+		}{
+			{"no consumer", func() {}, "", 0},
+			{"an offset", func() { l.next, l.offsets = 20, []chunk.Offset{1} }, "18/? ", 1},
+			{"no change", func() {}, "18/? ", 0},
+			{"another partition has a consumer", func() { s.Expected = []string{"a"} }, "18/? 20/? ", 1},
+			{"it subscribes", func() { s.Subscribed = map[string]chunk.Offset{"a": 15} }, "18/? 5/? ", 1},
+			{"the replica hangs", func() { l.next, l.stuck = 21, true }, "18/? 5/? ", 1},
+			{"it still hangs", func() { l.next = 22 }, "18/? 5/? ", 0},
+		} {
+			l.questions = 0
+			step.change()
+			got := m.Sample([]Stream{s})[1]
+			if describeLag(got) != step.want || l.questions != step.questions || l.reads > 0 || got.Overdue != l.stuck {
+				t.Errorf("%s: %q after %d questions and %d reads, overdue %v", step.name, describeLag(got), l.questions, l.reads, got.Overdue)
+			}
+		}
+	})
+}
+
+func TestMeter_samplesTakeTurns(t *testing.T) {
+	l, streams := &fakeLog{offsets: []chunk.Offset{0}}, make([]Stream, 2*looksMax)
+	for i := range streams {
+		streams[i] = Stream{ID: chunk.Incarnation(i), Replica: l}
+	}
+	var m Meter
+	for _, want := range []int{looksMax, 2 * looksMax} {
+		l.next++
+		if got := len(m.Sample(streams)); got != want || l.questions != want {
+			t.Errorf("%d streams are known after %d questions, want %d", got, l.questions, want)
+		}
+	}
 }

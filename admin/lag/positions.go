@@ -1,0 +1,54 @@
+package lag
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/tracking"
+)
+
+// positions lists each consumer once, by name and without its lag. Its stored offset counts first, then its
+// subscription. An expected consumer without either has the whole stream to read.
+func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
+	stored := slices.Concat(tracked.Offsets, tracked.Starts)
+	slices.SortFunc(stored, func(a, b tracking.Reference) int { return cmp.Compare(a.Ref, b.Ref) })
+	list := make([]Consumer, len(stored))
+	for i, o := range stored {
+		progress := tracked.Progress[o.Ref]
+		at := progress.Position(o.Offset)
+		list[i] = Consumer{
+			Name: o.Ref, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
+			Ahead: o.Offset != tracking.AtStart && o.Offset >= max(m.next, m.gaps.End()),
+		}
+	}
+	withOffset := Result{Consumers: list}
+	for name, at := range m.Subscribed {
+		if _, ok := withOffset.Find(name); !ok {
+			expired := tracking.Expired(at, m.first, m.gaps)
+			list = append(list, Consumer{Name: name, Position: at, Subscribed: true, Expired: expired, ExpiredTotal: expired})
+		}
+	}
+	for _, name := range m.Expected {
+		_, subscribed := m.Subscribed[name]
+		if _, ok := withOffset.Find(name); !ok && !subscribed {
+			list = append(list, Consumer{Name: name, Position: m.first, Elsewhere: true})
+		}
+	}
+	slices.SortFunc(list, func(a, b Consumer) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+// SuperConsumers are the names of a super stream's consumers, in order.
+//
+// This is the one rule for their lag, which the API, the metrics, the console and the commands
+// follow. A consumer with a stored offset in one partition is expected to read all of them. Where
+// it has neither an offset nor a subscription, every message is unread. A stored start at offset 0 counts as an offset.
+type SuperConsumers []string
+
+// ConsumersOf takes the consumer names that have a stored offset in each partition.
+func ConsumersOf(stored ...[]string) SuperConsumers {
+	all := slices.Concat(stored...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}

@@ -1,0 +1,50 @@
+package lag
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
+	"github.com/millrace/millrace/tracking"
+)
+
+// A Report has the streams that have consumers. Nobody changes it.
+type Report map[chunk.Incarnation]Result
+
+// A Result is the lag on one stream.
+type Result struct {
+	Consumers []Consumer // sorted by name
+	// Overdue means that the replica has not answered, so Consumers is from an earlier round.
+	Overdue bool
+}
+
+// Find returns the consumer with a name.
+func (r Result) Find(name string) (_ Consumer, ok bool) {
+	at, ok := slices.BinarySearchFunc(r.Consumers, name, func(c Consumer, name string) int { return cmp.Compare(c.Name, name) })
+	if !ok {
+		return Consumer{}, false
+	}
+	return r.Consumers[at], true
+}
+
+// A Consumer is the lag of one consumer name on one stream.
+type Consumer struct {
+	Name       string
+	Position   chunk.Offset        // the first offset that it may still want
+	Stored     *tracking.Reference // nil if nothing is stored
+	Subscribed bool                // nothing is stored, and Position is that of its subscription
+	Elsewhere  bool                // it is listed only because Stream.Expected has it
+	Ahead      bool                // the stored offset is beyond the stream's end
+
+	Messages uint64             // unread, and still in the stream
+	Backlog  *retention.Backlog // nil without a limit on size, or without lag
+	// Expired counts the deleted messages from Position on. ExpiredTotal also counts those that the
+	// consumer has moved past, since the leader's election.
+	Expired, ExpiredTotal uint64
+	AgeMS                 uint64 // of the first unread message that the stream still has
+	AgeKnown              bool
+
+	unread chunk.Offset // that message, if Messages is above 0
+	cache
+}

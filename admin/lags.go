@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin/lag"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// samplesPerSearch is how often Lags.Run asks all nodes for their consumers. It asks for subscriptions in
+// every sample while one of them decides a lag.
+const samplesPerSearch = 15
+
+// Lags runs this node's one lag.Meter, and collects its inputs from all nodes.
+type Lags struct {
+	self        string
+	view        func() *catalog.State
+	local       *LocalReplicas
+	subscribers *Subscribers
+	supers      expectedReaders
+	reports     latest[lag.Report] // runs one full round at a time
+
+	mu         sync.Mutex // guards the fields below; its holder may wait for the disk
+	meter      lag.Meter
+	subscribed map[chunk.Incarnation]Positions
+	expected   map[chunk.Incarnation]lag.SuperConsumers
+}
+
+// Report measures the streams that this node leads. After the timeout it returns the previous report.
+func (l *Lags) Report(timeout time.Duration) lag.Report {
+	return l.reports.get(timeout, func() lag.Report {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		view := l.view()
+		l.search(view)
+		return l.meter.Measure(l.ledStreams(view))
+	})
+}
+
+// Run passes a sample to record every second, until ctx ends. A hung disk blocks it.
+func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
+	var report lag.Report
+	for n, tick := 1, time.Tick(time.Second); ; n++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		l.mu.Lock()
+		view := l.view()
+		if n%samplesPerSearch == 0 {
+			l.search(view)
+		} else if l.subscribers.Filtered() || hasSubscribed(report) {
+			l.subscribed = l.subscribers.Refresh(view)
+		}
+		report = l.meter.Sample(l.ledStreams(view))
+		l.mu.Unlock()
+		record(time.Now(), report)
+	}
+}
+
+func hasSubscribed(report lag.Report) bool {
+	for _, result := range report {
+		if slices.ContainsFunc(result.Consumers, func(c lag.Consumer) bool { return c.Subscribed }) {
+			return true
+		}
+	}
+	return false
+}
+
+// search asks all nodes for the consumers that a stream's stored offsets don't show.
+func (l *Lags) search(view *catalog.State) {
+	var both sync.WaitGroup
+	both.Go(func() { l.expected = l.supers.current(view) })
+	l.subscribed = l.subscribers.Refresh(view)
+	both.Wait()
+}
+
+func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
+	for stream := range view.Streams() {
+		id := stream.Incarnation
+		replica, ok := l.local.Running.Replica(id)
+		if !ok || string(stream.Leader.Node) != l.self {
+			continue
+		}
+		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Expected: l.expected[id]}
+		if limit, ok := stream.InForce().MaxLength(); ok {
+			s.BytesMax = uint64(limit)
+			s.SegmentBytes = uint64(stream.InForce().SegmentSize())
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// ReferenceOf formats a consumer's lag for the API, without the time of its last store.
+func ReferenceOf(c *lag.Consumer) Reference {
+	out := Reference{
+		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere,
+		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal,
+	}.Named(c.Name)
+	if c.AgeKnown {
+		out.LagMS = new(int64(c.AgeMS))
+	}
+	o := c.Stored
+	if scanned := o != nil && c.Position > tracking.After(o.Offset); scanned || c.Subscribed {
+		out.Position = uint64(c.Position)
+	}
+	if o != nil && o.Offset != tracking.AtStart {
+		out.Value = uint64(o.Offset)
+		out.State = cmp.Or(when(o.Pending, "pending"), "written")
+	}
+	return out
+}
