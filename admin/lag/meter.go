@@ -45,7 +45,9 @@ type version struct {
 
 // Measure runs a full round.
 func (m *Meter) Measure(streams []Stream) Report {
-	read(ask(m.begin(streams), true), readBudget(), true)
+	lookups := ask(m.begin(streams), true)
+	read(lookups, readBudget(), true)
+	awaitBucket(lookups)
 	return m.report()
 }
 

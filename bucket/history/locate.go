@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// This file finds the time and the part of a consumer's next message, for its lag. A scrape must not wait
+// This file finds the time and the part of a consumer's next message, for its lag. A scrape waits only briefly
 // for the bucket, so lookups run in the background, one at a time on a node, and their results are cached.
 
 const (

@@ -148,3 +148,20 @@ func TestAlerts_unreadMessages(t *testing.T) {
 	}
 	r.evaluate(t, checks)
 }
+
+// A restart must not reset the alert on a consumer whose next message is only in the bucket.
+func TestAlerts_firstScrapeHasTheTieredAge(t *testing.T) {
+	t.Parallel()
+	s := startSaver(t, folderStore(t), smallDisk...)
+	s.create("orders")
+	s.Publish("orders", 2)
+	published := time.Now()
+	s.Node.Run(t, "tracking", "set", "orders", "away", "0").Want(0)
+	s.fillSmall("orders", 3)
+	s.awaitHistory(s.Node, "orders")
+	s.Restart(s.Node.Kill)
+	least := time.Since(published).Truncate(time.Millisecond).Seconds()
+	if age, err := s.Node.Metric("/metrics/streams", `millrace_consumer_lag_seconds{vhost="/",stream="orders",reference="away"}`); age < least/2 {
+		t.Errorf("the age is %v s, want about %v: %v", age, least, err)
+	}
+}
