@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin/lag"
@@ -25,6 +26,7 @@ type Lags struct {
 	subscribers *Subscribers
 	supers      expectedReaders
 	reports     latest[lag.Report] // runs one full round at a time
+	sample      atomic.Pointer[lag.Report]
 
 	mu         sync.Mutex // guards the fields below; its holder may wait for the disk
 	meter      lag.Meter
@@ -45,7 +47,6 @@ func (l *Lags) Report(timeout time.Duration) lag.Report {
 
 // Run passes a sample to record every second, until ctx ends. A hung disk blocks it.
 func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
-	var report lag.Report
 	for n, tick := 1, time.Tick(time.Second); ; n++ {
 		select {
 		case <-ctx.Done():
@@ -56,14 +57,18 @@ func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
 		view := l.view()
 		if n%samplesPerSearch == 0 {
 			l.search(view)
-		} else if l.subscribers.Filtered() || hasSubscribed(report) {
+		} else if l.subscribers.Filtered() || hasSubscribed(l.lastSample()) {
 			l.subscribed = l.subscribers.Refresh(view)
 		}
-		report = l.meter.Sample(l.ledStreams(view))
+		report := l.meter.Sample(l.ledStreams(view))
 		l.mu.Unlock()
+		l.sample.Store(&report)
 		record(time.Now(), report)
 	}
 }
+
+// lastSample never waits.
+func (l *Lags) lastSample() lag.Report { return *cmp.Or(l.sample.Load(), new(lag.Report)) }
 
 func hasSubscribed(report lag.Report) bool {
 	for _, result := range report {

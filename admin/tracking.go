@@ -159,7 +159,7 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 	if err := checkKind(r.Query("kind")); err != nil {
 		return nil, err
 	}
-	q := referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r)}
+	q := referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r), seen: a.sightings(r)}
 	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" && isPartition(r) {
 		q.expected = a.lags.supers.of(r.View, stream.Incarnation)
 	}
@@ -172,7 +172,7 @@ func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error)
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	q := referenceQuery{kind: kind, name: name, subscribed: a.subscribed(r)}
+	q := referenceQuery{kind: kind, name: name, subscribed: a.subscribed(r), seen: a.sightings(r)}
 	if r.Query("unstored") == "true" {
 		q.expected = lag.SuperConsumers{name}
 	}
@@ -185,6 +185,13 @@ func (a trackingAPI) subscribed(r *Request) Positions {
 	all := a.subscribers.Refresh(r.View)
 	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" {
 		return all[stream.Incarnation]
+	}
+	return nil
+}
+
+func (a trackingAPI) sightings(r *Request) lag.Sightings {
+	if stream, err := r.Stream(); err == nil {
+		return a.lags.lastSample()[stream.Incarnation].Sightings
 	}
 	return nil
 }
@@ -398,6 +405,7 @@ func changeReferences(r *Request, replica *replication.Replica, changes ...repli
 // referenceQuery selects references. An empty kind or name matches all.
 type referenceQuery struct {
 	kind, name string
+	seen       lag.Sightings
 	// These consumers are listed even without a stored offset.
 	subscribed Positions
 	expected   lag.SuperConsumers
@@ -422,7 +430,7 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]R
 	list := []Reference{}
 	if q.kind != KindWriter {
 		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected}
-		for _, c := range stream.Measure(tracked, q.name) {
+		for _, c := range stream.Measure(tracked, q.name, q.seen) {
 			out := ReferenceOf(&c)
 			if c.Stored != nil && !replica.Mirrored() { // a mirror's log has only the times of copied messages
 				out.Updated = new(timeOf(c.Stored.Updated))

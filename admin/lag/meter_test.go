@@ -223,3 +223,27 @@ func TestMeter_samplesTakeTurns(t *testing.T) {
 		}
 	}
 }
+
+// After a clock was ahead, messages have timestamps in the future. Their age counts from when the meter first saw them.
+func TestMeter_timestampsInTheFuture(t *testing.T) {
+	const first = 1e6 // and so are the timestamps
+	l := &fakeLog{first: first, next: first, offsets: []chunk.Offset{0, 0}}
+	s := Stream{ID: 1, Replica: l}
+	var m Meter
+	for range 1000 {
+		l.now++
+		l.next += 10
+		l.offsets[1] = l.next - 31
+		m.Sample([]Stream{s})
+	}
+	const want = "10000/999 30/2 "
+	result := m.Measure([]Stream{s})[1]
+	if got := describeLag(result); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	l.BeginTracked(func(tracked *replication.Tracked, _ error) {
+		if got := describeLag(Result{Consumers: s.Measure(tracked, "", result.Sightings)}); got != want || len(result.Sightings) > sightingsMax {
+			t.Errorf("on demand: got %q from %d sightings, want %q", got, len(result.Sightings), want)
+		}
+	})
+}

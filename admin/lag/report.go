@@ -16,7 +16,8 @@ type Report map[chunk.Incarnation]Result
 type Result struct {
 	Consumers []Consumer // sorted by name
 	// Overdue means that the replica has not answered, so Consumers is from an earlier round.
-	Overdue bool
+	Overdue   bool
+	Sightings Sightings
 }
 
 // Find returns the consumer with a name.

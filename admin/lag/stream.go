@@ -30,8 +30,9 @@ type Stream struct {
 }
 
 // Measure returns the lag of the consumer with a name, or of all for "". It reads as much as that takes.
-func (s Stream) Measure(tracked *replication.Tracked, name string) []Consumer {
-	m := measurement{Stream: s, extent: extentOf(new(s.Replica.Stats()))}
+// seen comes from a recent Report, and may be nil.
+func (s Stream) Measure(tracked *replication.Tracked, name string, seen Sightings) []Consumer {
+	m := measurement{Stream: s, extent: extentOf(new(s.Replica.Stats())), Result: Result{Sightings: seen}}
 	consumers := slices.DeleteFunc(m.positions(tracked), func(c Consumer) bool { return name != "" && c.Name != name })
 	lookups := m.update(consumers, tracked.Time)
 	read(lookups, func() bool { return true }, true)
@@ -66,6 +67,7 @@ type measurement struct {
 // update replaces the consumers and fills in their lag. It returns those for which memory is not enough.
 func (m *measurement) update(consumers []Consumer, now chunk.Timestamp) (lookups []lookup) {
 	m.now = now
+	m.Sightings = m.Sightings.with(m.next, now)
 	var sizes *retention.Sizes
 	if m.BytesMax > 0 {
 		sizes = m.Replica.Sizes(m.BytesMax, m.SegmentBytes)
@@ -122,6 +124,6 @@ func (m *measurement) setAge(c *Consumer, from span) {
 	c.AgeKnown = c.Messages == 0 || from.holds(c.unread) || from.bound
 	c.AgeMS = 0
 	if c.AgeKnown && c.Messages > 0 {
-		c.AgeMS = uint64(max(m.now-from.at, 0))
+		c.AgeMS = uint64(max(m.now-m.Sightings.correct(c.unread, from.at), 0))
 	}
 }
