@@ -113,6 +113,7 @@ type HealthView struct {
 	cluster *cluster.Cluster
 	broker  *broker.Broker
 	peers   *Peers
+	lags    *Lags
 	own     func() Health
 	status  func() Status
 
@@ -131,7 +132,7 @@ func (v *HealthView) routes() []Route {
 
 func (v *HealthView) showStatus(r *Request) (any, error) {
 	if r.fromPeer { // the peer asks the other nodes itself, and can't wait for a hung disk
-		health := withConsumers(v.own(), v.broker)
+		health := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker))
 		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
 	}
 	status := v.Own()
@@ -184,7 +185,7 @@ func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse
 // collect asks the metadata's leader and all other nodes in parallel. Other requests reuse
 // the result, so no request's context may cancel it.
 func (v *HealthView) collect() *Seen {
-	own, view := withConsumers(v.own(), v.broker), v.cluster.View()
+	own, view := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker)), v.cluster.View()
 	seen := &Seen{Nodes: []Health{own}}
 	var leader sync.WaitGroup
 	leader.Go(func() {

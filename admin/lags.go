@@ -3,6 +3,8 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -94,7 +96,7 @@ func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
 		if !ok || string(stream.Leader.Node) != l.self {
 			continue
 		}
-		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Expected: l.expected[id]}
+		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Expected: l.expected[id], Copying: isCopying(stream)}
 		if limit, ok := stream.InForce().MaxLength(); ok {
 			s.BytesMax = uint64(limit)
 			s.SegmentBytes = uint64(stream.InForce().SegmentSize())
@@ -102,6 +104,26 @@ func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
 		list = append(list, s)
 	}
 	return list
+}
+
+func isCopying(s *catalog.Stream) bool { return s.Mirrored() || s.Restoring() }
+
+// withOffsetsAhead adds the stored offsets that are beyond their stream's end to this node's report.
+func (l *Lags) withOffsetsAhead(h Health) Health {
+	view, report := l.view(), l.lastSample()
+	for _, id := range slices.Sorted(maps.Keys(report)) {
+		stream, exists := view.Incarnation(id)
+		for _, c := range report[id].Consumers {
+			if !c.Ahead || !exists {
+				continue
+			}
+			h.OffsetsAhead++
+			if len(h.Ahead) < namedMax {
+				h.Ahead = append(h.Ahead, fmt.Sprintf("%q on %q in %q (offset %d)", c.Name, stream.Name, stream.VHost, c.Stored.Offset))
+			}
+		}
+	}
+	return h
 }
 
 // ReferenceOf formats a consumer's lag for the API, without the time of its last store.

@@ -1656,6 +1656,8 @@ components:
                 names: {type: array, items: {type: string}, description: some of them}
                 stops_eviction: {type: boolean}
             upkeep: {type: string, description: 'why the claim, the definitions or the sweep fail'}
+        offsets_ahead: {type: integer, description: stored offsets beyond the end of a stream that the node leads}
+        ahead: {type: array, items: {type: string}, description: some of them}
         resuming:
           type: array
           description: the consumers that the tag resume has named; only nodes get it
@@ -2176,7 +2178,7 @@ components:
         elsewhere: {type: boolean, description: 'the consumer has neither an offset nor a subscription in this stream, so every message is unread'}
         position: {type: integer, description: 'where the lag counts from, if a subscription or its filter decides that'}
         stale: {type: boolean, description: retention has taken messages that were not read}
-        ahead: {type: boolean, description: the stored offset is beyond the log's end}
+        ahead: {type: boolean, description: 'the stored offset is above that of the next message, and the stream is neither a mirror nor being restored'}
         lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}
         sessions: {type: integer, description: the publishers that use the name now}
     SetOffset:

@@ -56,6 +56,9 @@ type Health struct {
 	// Resuming has the consumers that the tag resume has named.
 	Resuming []broker.Resuming `json:"resuming,omitempty"`
 
+	OffsetsAhead int      `json:"offsets_ahead,omitempty"` // stored offsets beyond the end of a stream that the node leads
+	Ahead        []string `json:"ahead,omitempty"`         // some of them
+
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
 
@@ -198,6 +201,12 @@ var nodeConditions = []condition[Health]{{
 		return when(h.StuckStreams > 0, "no quorum confirms the messages of "+some(h.Stuck, h.StuckStreams))
 	},
 	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
+}, {
+	kind: "offset_ahead", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("consumers will skip new messages, because their stored offsets are beyond the stream's end", some(h.Ahead, h.OffsetsAhead))
+	},
+	remedy: "stop the consumer, run millrace tracking set STREAM CONSUMER first, and start it again",
 }, {
 	kind: "consumer_stuck", level: LevelAdvice,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,

@@ -67,7 +67,7 @@ func New(p Parts) *Server {
 	s.Clients = &Clients{p.Broker, s.Peers, p.Replicas}
 	s.Subscribers = &Subscribers{broker: p.Broker, peers: s.Peers, local: p.Replicas}
 	s.Lags = &Lags{self: p.Config.NodeName, view: p.Cluster.View, local: p.Replicas, subscribers: s.Subscribers, supers: expectedReaders{peers: s.Peers}}
-	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
+	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, lags: s.Lags, own: p.Health, status: p.Status}
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.lags = s.Lags
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)

@@ -49,7 +49,7 @@ type Reference struct {
 	Updated *time.Time `json:"updated,omitempty"`
 	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update; a mirror knows neither
 	Stale   bool       `json:"stale,omitempty"`  // retention has deleted unread messages
-	Ahead   bool       `json:"ahead,omitempty"`  // the offset is beyond the end of the log
+	Ahead   bool       `json:"ahead,omitempty"`  // see lag.Consumer
 	// Expired counts the deleted messages after the offset. ExpiredTotal also counts those that the
 	// consumer has moved past, since the leader's election.
 	Expired      uint64 `json:"expired_messages,omitempty"`
@@ -430,6 +430,9 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]R
 	list := []Reference{}
 	if q.kind != KindWriter {
 		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected}
+		if s, err := r.Stream(); err == nil {
+			stream.Copying = isCopying(s)
+		}
 		for _, c := range stream.Measure(tracked, q.name, q.seen) {
 			out := ReferenceOf(&c)
 			if c.Stored != nil && !replica.Mirrored() { // a mirror's log has only the times of copied messages

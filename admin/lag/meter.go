@@ -38,9 +38,9 @@ type meteredStream struct {
 
 // A version changes whenever a replica's answer may have changed.
 type version struct {
-	commit        chunk.LSN
-	first         chunk.Offset
-	stores, scans uint64
+	commit         chunk.LSN
+	first, gapsEnd chunk.Offset
+	stores, scans  uint64
 }
 
 // Measure runs a full round.
@@ -81,7 +81,7 @@ func (m *Meter) begin(streams []Stream) []*meteredStream {
 			s = &meteredStream{}
 			m.streams[stream.ID] = s
 		}
-		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) {
+		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) || s.Copying != stream.Copying {
 			s.version = version{}
 		}
 		s.Stream = stream
@@ -120,7 +120,7 @@ func (s *meteredStream) request(evenUnchanged bool) bool {
 		return false
 	}
 	stats := s.Replica.Stats()
-	current := version{commit: stats.Commit, first: stats.First, stores: stats.Stores, scans: stats.Scans}
+	current := version{commit: stats.Commit, first: stats.First, gapsEnd: stats.Holes.End(), stores: stats.Stores, scans: stats.Scans}
 	if current == s.version && !s.Overdue && !evenUnchanged {
 		return false
 	}

@@ -24,16 +24,19 @@ type fakeLog struct {
 	offsets          []chunk.Offset
 	reads, questions int
 	stuck, deposed   bool
+	gaps             chunk.Holes
+	growth           chunk.Offset // during each question
 	readErr          error
 	readTakes        time.Duration
 }
 
 func (l *fakeLog) Stats() replication.Stats {
-	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets)}
+	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets), Holes: l.gaps}
 }
 
 func (l *fakeLog) BeginTracked(answer func(*replication.Tracked, error)) {
 	l.questions++
+	l.next += l.growth
 	t := &replication.Tracked{Time: l.now}
 	for i, o := range l.offsets {
 		t.Offsets = append(t.Offsets, tracking.Reference{Ref: fmt.Sprint(i), Offset: o})
@@ -246,4 +249,23 @@ func TestMeter_timestampsInTheFuture(t *testing.T) {
 			t.Errorf("on demand: got %q from %d sightings, want %q", got, len(result.Sightings), want)
 		}
 	})
+}
+
+func TestMeter_offsetAhead(t *testing.T) {
+	for _, row := range []struct {
+		name          string
+		log           fakeLog
+		copying, want bool
+	}{
+		{name: "beyond the end", log: fakeLog{next: 498}, want: true},
+		{name: "at the end", log: fakeLog{next: 499}},
+		{name: "in a restore's gap", log: fakeLog{next: 22, gaps: chunk.Holes{{From: 22, To: 1e12}}}},
+		{name: "on a mirror", log: fakeLog{next: 22}, copying: true},
+		{name: "read during the round", log: fakeLog{next: 22, growth: 478}},
+	} {
+		row.log.offsets = []chunk.Offset{499}
+		if got := new(Meter).Sample([]Stream{{Replica: &row.log, Copying: row.copying}})[0].Consumers[0].Ahead; got != row.want {
+			t.Errorf("%s: ahead is %v", row.name, got)
+		}
+	}
 }

@@ -3,8 +3,10 @@ package lag
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -14,12 +16,13 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	stored := slices.Concat(tracked.Offsets, tracked.Starts)
 	slices.SortFunc(stored, func(a, b tracking.Reference) int { return cmp.Compare(a.Ref, b.Ref) })
 	list := make([]Consumer, len(stored))
+	end := sync.OnceValue(m.end)
 	for i, o := range stored {
 		progress := tracked.Progress[o.Ref]
 		at := progress.Position(o.Offset)
 		list[i] = Consumer{
 			Name: o.Ref, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
-			Ahead: o.Offset != tracking.AtStart && o.Offset >= max(m.next, m.gaps.End()),
+			Ahead: o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end(),
 		}
 	}
 	withOffset := Result{Consumers: list}
@@ -37,6 +40,13 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	}
 	slices.SortFunc(list, func(a, b Consumer) int { return cmp.Compare(a.Name, b.Name) })
 	return list
+}
+
+// end returns the offset of the stream's next message. It asks again, because a consumer may have read and
+// stored past m.next meanwhile. It includes the uncommitted messages, because a new leader may not know their commit yet.
+func (m *measurement) end() chunk.Offset {
+	stats := m.Replica.Stats()
+	return max(stats.Next, stats.Log.Next, stats.Holes.End())
 }
 
 // SuperConsumers are the names of a super stream's consumers, in order.

@@ -36,7 +36,9 @@ type Consumer struct {
 	Stored     *tracking.Reference // nil if nothing is stored
 	Subscribed bool                // nothing is stored, and Position is that of its subscription
 	Elsewhere  bool                // it is listed only because Stream.Expected has it
-	Ahead      bool                // the stored offset is beyond the stream's end
+	// Ahead means that the stored offset is beyond the stream's end, so the consumer will skip new messages. An
+	// offset that equals the end is not ahead, because some clients store the offset to read next.
+	Ahead bool
 
 	Messages uint64             // unread, and still in the stream
 	Backlog  *retention.Backlog // nil without a limit on size, or without lag

@@ -27,6 +27,8 @@ type Stream struct {
 	// Expected are the consumers of the super streams that have the stream as a partition.
 	Expected               SuperConsumers
 	BytesMax, SegmentBytes uint64 // 0 without a limit on size
+	// Copying is set for a mirror and during a restore, where offsets may arrive before their messages.
+	Copying bool
 }
 
 // Measure returns the lag of the consumer with a name, or of all for "". It reads as much as that takes.

@@ -28,7 +28,8 @@ is critical, the result is unknown if no consumer matches, if a stream has no
 leader, or if an age has a threshold and can't be read.
 
 Messages that expired unread give a warning until their consumer has moved past them.
-They are critical if they and the lag together reach --critical.
+They are critical if they and the lag together reach --critical. A stored offset beyond
+the stream's end gives a warning.
 
 A consumer of a super stream is checked in each partition. Where it has neither an
 offset nor a subscription, all messages count as unread.`,
@@ -93,6 +94,9 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 		}
 		if level > 0 {
 			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), ageText)
+		}
+		if l.Ahead {
+			f.because(checkWarning, "%s will skip new messages on %s, because its offset %d is beyond the end; move it with millrace tracking set", l.Reference.Reference, l.Stream, l.Value)
 		}
 		expired += l.Expired
 		judgeExpired(f, &l, limits)

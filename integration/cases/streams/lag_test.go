@@ -160,3 +160,30 @@ func TestLag_stuckMember(t *testing.T) {
 	harness.Must(t, r.Conn.StoreOffset("app", "orders", 2))
 	wantLag(t, r.Node, shownLag{})
 }
+
+// A client stores its old offset in a stream that was deleted and created again. It would skip the new messages.
+func TestLag_offsetBeyondTheEnd(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	r := createOrdersOn(t, c.Nodes[0])
+	r.Publish("orders", 22)
+	asked := c.Others(c.Leader("orders"))[0]
+	rig.WantCommand(t, asked, "tracking set orders level 22", 0, "") // some clients store the offset to read next
+	rig.WantCommand(t, asked, "check lag", 0, "")
+	harness.Must(t, r.Conn.StoreOffset("app", "orders", 499))
+
+	remedy := rig.AwaitProblem(t, asked, "offset_ahead")
+	rig.WantCommand(t, asked, "status", 8, `"app"`)
+	rig.WantCommand(t, asked, "check lag", 1, "tracking set")
+	rig.WantCommand(t, asked, "check lag --group level", 0, "")
+	if count, err := asked.Metric("/metrics", `millrace_problems{kind="offset_ahead"}`); count != 1 {
+		t.Errorf("the alert's metric is %v: %v", count, err)
+	}
+	rows := rig.GetJSON[admin.Across[struct{ Readers []admin.Reference }]](t, asked, "/console/streams").Items[0].Readers
+	if len(rows) != 2 || !rows[0].Ahead || rows[1].Ahead {
+		t.Errorf("the console has %+v", rows)
+	}
+	remedy.Run("tracking set orders app first --yes", "")
+	remedy.Ends()
+	rig.WantCommand(t, asked, "check lag", 0, "")
+}

@@ -54,8 +54,9 @@ export function Consumer({ user, at, params }) {
   const summary = (r) => html`
     <div class="toolbar">
       <span>
-        ${hasOffset ? stateBadge(paceOf(r)) : badge("plain", "no stored offset")} ${hasOffset && !r.stale && trend(r.lag_messages, recent?.series.lag)}
+        ${hasOffset ? stateBadge(paceOf(r)) : badge("plain", "no stored offset")} ${hasOffset && !r.stale && !r.ahead && trend(r.lag_messages, recent?.series.lag)}
         ${r.stale && " Retention has deleted messages that it has not read."}
+        ${r.ahead && " It will skip new messages. Stop it, and set its offset here or with millrace tracking set."}
       </span>
       ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: nextOf(r), count: 10 })}>Its next messages</a>`}
     </div>

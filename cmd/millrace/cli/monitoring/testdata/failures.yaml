@@ -24,6 +24,17 @@ tests:
           - {labels: '{alertname="MillraceUnderReplicated", cluster="y"}', value: 1}
           - {labels: '{alertname="MillraceReplicaStalled", cluster="y", node="c"}', value: 1}
 
+  - name: a stored offset is briefly beyond the end
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="offset_ahead"}', values: 0 1 0x8}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MillraceOffsetAhead"}', value: 1}
+
   - name: a dead node does not hide a second failed scrape
     interval: 1m
     input_series:
