@@ -34,7 +34,7 @@ type shortID struct {
 // at returns the short ids that apply to the payload of h.
 func (t shortIDs) at(h *chunk.Header, gap bool) shortIDs {
 	if h.Has(chunk.FlagSegmentStart) {
-		return shortIDs{refs: t.refs[:0], valid: true, segment: t.segment + 1}
+		return shortIDs{valid: true, segment: t.segment + 1}
 	}
 	if gap {
 		t.refs, t.valid = t.refs[:0], false

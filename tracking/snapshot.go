@@ -26,6 +26,8 @@ type SnapshotOptions struct {
 	Epoch chunk.Epoch     // the epoch of all its parts
 	// Evicted are the references whose offsets the snapshot omits; see Expiry.
 	Evicted map[string]bool
+	// ForgottenPublishers are the publishers that it omits.
+	ForgottenPublishers map[string]bool
 	// PartBytesMax bounds each part; 0 means chunk.TrailerLengthMax.
 	PartBytesMax int
 	// Restored adds the sequences of a backup, except for publishers that the state knows. They
@@ -46,7 +48,9 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	}
 	w.start()
 	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
-		w.publisher(e)
+		if !o.ForgottenPublishers[e.ref] {
+			w.publisher(e)
+		}
 	}
 	restored := slices.Clone(o.Restored)
 	slices.SortFunc(restored, func(a, b SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })

@@ -164,6 +164,8 @@ type Stats struct {
 	OffsetsEvicted, PublishersEvicted uint64
 	// SnapshotBytesMax is an upper bound for the total payload of a snapshot.
 	SnapshotBytesMax int64
+	// PublisherMemory estimates the bytes that the publishers take in memory.
+	PublisherMemory int64
 }
 
 // Stats returns the current figures.
@@ -177,6 +179,7 @@ func (s *State) Stats() Stats {
 		ShortIDs:          len(s.shorts.refs),
 		OffsetsEvicted:    s.offsetsEvicted,
 		PublishersEvicted: s.publishersEvicted,
+		PublisherMemory:   s.publisherMemory(),
 		SnapshotBytesMax: int64(s.offsets.refBytes) + int64(s.offsets.len())*storedLengthMax +
 			int64(s.publishers.refBytes) + int64(s.publishers.len())*publisherLengthMax + partHeaderLength,
 	}
