@@ -10,6 +10,7 @@
 // follower holds copies for the next election (F5). Pacer decides when to write them, within a byte
 // budget. Outbox holds the stores that no leader has taken yet, on the node of their client (F8).
 // Expiry counts the messages that expire unread, and decides when a stale offset is evicted.
+// Pending.Protect keeps the cap away from the names that are in use (F10).
 //
 // No type here is safe for concurrent use, reads a clock or does I/O. Callers pass the time in.
 // Ordering depends only on LSN, epoch and version, and equal states encode to equal bytes.

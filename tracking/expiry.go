@@ -44,8 +44,9 @@ func (p Progress) Position(stored chunk.Offset) chunk.Offset { return max(After(
 // Expiry counts the messages that expire unread, and times the grace period of stale offsets. It lives
 // in a leader's memory, so each leader counts anew. The zero value is ready.
 type Expiry struct {
-	first chunk.Offset
-	holes chunk.Holes
+	first    chunk.Offset
+	holes    chunk.Holes
+	anyStale bool
 	// consumers has only those that have been stale, or have a Scan.
 	consumers map[string]*consumerExpiry
 }
@@ -86,6 +87,7 @@ func (e *Expiry) Observe(all []Reference, first chunk.Offset, holes chunk.Holes,
 			c.since = now
 		}
 		c.last = r
+		e.anyStale = e.anyStale || Expired(c.position(), first, holes) > 0
 		missed := Expired(max(c.position(), c.countedTo), first, holes)
 		c.Expired += missed
 		c.revocable += missed
@@ -127,7 +129,19 @@ func (e *Expiry) Progress(ref string) Progress {
 	return Progress{}
 }
 
-// Due reports whether an offset has been stale for grace milliseconds, and was not stored meanwhile.
+// Renew restarts the grace period of each offset that is in use.
+func (e *Expiry) Renew(all []Reference, use func(name string) Use, now chunk.Timestamp) {
+	for _, r := range all {
+		if c := e.consumers[r.Ref]; c != nil && use(r.Ref) != Unused {
+			c.since = now
+		}
+	}
+}
+
+// AnyStale reports whether the last Observe has found a stale offset.
+func (e *Expiry) AnyStale() bool { return e.anyStale }
+
+// Due reports whether an offset has been stale for grace milliseconds, and was not stored or renewed meanwhile.
 // Call Observe first.
 func (e *Expiry) Due(ref string, now chunk.Timestamp, grace int64) bool {
 	c := e.consumers[ref]

@@ -133,9 +133,15 @@ func value(e *entry[update], known *entry[stored]) (offset chunk.Offset, has boo
 	return 0, false
 }
 
-// set records a reference's newest update. It reuses the state's string for the reference, so that
-// the steady state allocates nothing.
+// set records a reference's newest update, within the cap.
 func (p *Pending) set(e *entry[update], known *entry[stored], ref []byte, u update) {
+	p.put(e, known, ref, u)
+	p.trim()
+}
+
+// put is set without the cap. It reuses the state's string for the reference, so that the steady state
+// allocates nothing.
+func (p *Pending) put(e *entry[update], known *entry[stored], ref []byte, u update) {
 	p.version++
 	switch {
 	case e != nil:
@@ -148,7 +154,6 @@ func (p *Pending) set(e *entry[update], known *entry[stored], ref []byte, u upda
 	}
 	e.value = u
 	p.bytes += updateBytes(e)
-	p.trim()
 }
 
 // updateBytes estimates an update's bytes, with 2 for the version's step.

@@ -1,0 +1,115 @@
+package tracking
+
+import (
+	"iter"
+	"math"
+)
+
+// Use says how strongly connected clients depend on a consumer name. The values travel between nodes.
+type Use uint8
+
+const (
+	// Unused means that no open connection has mentioned the name.
+	Unused Use = iota
+	// Accessed means that an open connection has stored or queried the name. Many clients do that on
+	// another connection than their subscription's.
+	Accessed
+	// Subscribed means that a subscription has the name.
+	Subscribed
+)
+
+// Uses holds the consumer names of one stream that are in use.
+type Uses map[string]Use
+
+// Add records a use, unless a stronger one is known.
+func (u Uses) Add(name string, use Use) { u[name] = max(u[name], min(use, Subscribed)) }
+
+// Room returns how many new names can surely be stored before the cap evicts one. It may be negative.
+func (p *Pending) Room(s *State) int { return p.most - (s.offsets.len() - s.forgotten) - p.Len() }
+
+// Protect runs a leader's stores, and then makes sure that the cap evicts unused names first.
+//
+// Every replica evicts the least recently written name, because it knows only the log. So Protect
+// stores each name in use again, with its present value, if the pending updates would evict it. Those
+// stores reach the followers and the log together with the new names, so they also survive an election.
+func (p *Pending) Protect(s *State, use func(name string) Use, stores func()) {
+	most := p.most
+	before := p.Len()
+	p.most = math.MaxInt // the set must not drop an update before the victims are chosen
+	stores()
+	p.most = most
+	if p.Len() > before {
+		p.Rescue(s, use)
+	}
+}
+
+// Rescue is the second half of Protect. Call it when a name has come into use.
+func (p *Pending) Rescue(s *State, use func(name string) Use) {
+	if p.Room(s) >= 0 {
+		return
+	}
+	for _, name := range p.endangered(s, use) {
+		p.rewrite(s, name)
+	}
+	p.trim()
+}
+
+// endangered returns the names that the cap would evict before a name with a weaker use.
+func (p *Pending) endangered(s *State, use func(string) Use) (names []string) {
+	excess := s.offsets.len() - s.forgotten - p.most
+	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
+		if in := s.offsets.byRef[e.ref]; in == nil || in.value.forgotten {
+			excess++
+		}
+	}
+	if excess <= 0 {
+		return nil
+	}
+	var victims [Subscribed + 1]int // how many of each use are evicted
+	for name := range p.evictionOrder(s) {
+		victims[use(name)]++
+		if victims[Unused] == excess {
+			break
+		}
+	}
+	left := 0
+	for i := range victims {
+		victims[i] = min(victims[i], excess-left)
+		left += victims[i]
+	}
+	for name := range p.evictionOrder(s) {
+		if left == 0 {
+			break
+		}
+		if count := &victims[use(name)]; *count > 0 {
+			*count--
+			left--
+		} else {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// evictionOrder yields the names of a leader's stored and pending offsets, the least recently written first.
+func (p *Pending) evictionOrder(s *State) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for name := range s.Offsets() {
+			if p.updates.byRef[name] == nil && !yield(name) {
+				return
+			}
+		}
+		for e := p.updates.front(); e != nil; e = p.updates.after(e) {
+			if !e.value.forget && !yield(e.ref) {
+				return
+			}
+		}
+	}
+}
+
+// rewrite makes a name's present offset the newest update.
+func (p *Pending) rewrite(s *State, name string) {
+	now, _ := p.Reference(s, []byte(name))
+	e, known := p.find(s, []byte(name))
+	p.put(e, known, nil, update{offset: now.Offset, time: now.Updated})
+}
