@@ -41,7 +41,7 @@ type TrackedSequence struct {
 // BeginTracked answers with all stored offsets and sequences. It leaves sorting to the
 // caller, to keep the turn short. Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed.
 func (r *Replica) BeginTracked(answer func(*Tracked, error)) {
-	r.inbox.call(func(err error) {
+	r.callAfterStores(nil, func(err error) {
 		if err != nil {
 			answer(nil, err)
 			return
@@ -123,7 +123,7 @@ func (r *Replica) BeginChangeTracking(changes []TrackingChange, done func(change
 			return
 		}
 	}
-	r.inbox.call(func(err error) {
+	r.callAfterStores(changes, func(err error) {
 		if err == nil {
 			err = r.editor.changeTracking(changes, done)
 		}
@@ -155,25 +155,29 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	e.pacing.flush()
 	tail := e.core.run.protocol.Tail()
 	atOnce := min(changesAtOnce, e.core.stream.Settings.offsetsMax())
+	if len(changes) == 1 && !changes[0].Forget { // the cap must not undo the change at once
+		e.pacing.usage.touch(changes[0].Reference)
+	}
 	var changed []string
 	var writers []tracking.SequenceUpdate
-	for i := range changes {
-		c := &changes[i]
-		switch {
-		case c.Publisher:
-			if _, ok := e.core.run.log.Tracking().Sequence([]byte(c.Reference)); !ok {
-				continue
+	for part := range slices.Chunk(changes, atOnce) {
+		if !e.pacing.accepts() {
+			return ErrUnavailable
+		}
+		e.pacing.protect(func() {
+			for _, c := range part {
+				if c.Publisher {
+					if _, ok := e.core.run.log.Tracking().Sequence([]byte(c.Reference)); ok {
+						writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
+						changed = append(changed, c.Reference)
+					}
+				} else if !reservedForMirror(c.Reference) && e.pacing.change(&c) {
+					changed = append(changed, c.Reference)
+				}
 			}
-			writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
-		case reservedForMirror(c.Reference), !e.pacing.change(c):
-			continue
-		}
-		changed = append(changed, c.Reference)
-		if len(changed)%atOnce == 0 {
-			e.pacing.flush()
-		}
+		})
+		e.pacing.flush()
 	}
-	e.pacing.flush()
 	if e.pacing.expiry.First() > 0 { // a new value may be stale at once
 		e.pacing.observeExpiry()
 	}

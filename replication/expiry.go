@@ -15,6 +15,9 @@ func (p *pacing) observeExpiry() []tracking.Reference {
 	all := slices.DeleteFunc(p.pending.References(c.run.log.Tracking()), func(r tracking.Reference) bool { return reservedForMirror(r.Ref) })
 	if p.accepts() && !c.stream.Settings.Restoring { // a restore lists the offset gaps only when it finishes
 		p.expiry.Observe(all, c.first(c.run.log), c.stream.Settings.Holes, c.monotonic)
+		if p.expiry.AnyStale() && p.usage.polls() && !c.stream.Settings.Mirror {
+			p.usage.watched.Store(true)
+		}
 	}
 	return all
 }
@@ -34,16 +37,31 @@ func (p *pacing) recountExpiry(before, now chunk.Holes) {
 	}
 }
 
-// evictStale returns the stale offsets whose grace period is over, and reports them. The caller leaves them out
+// watchUsage polls the names in use while the stream has stale offsets, or too many names.
+func (p *pacing) watchUsage() {
+	if p.accepts() && p.usage.watched.Swap(false) {
+		p.usage.poll()
+	}
+}
+
+// renewGrace runs after each poll. A grace period counts from the last time that the offset was in use.
+func (p *pacing) renewGrace() {
+	if p.accepts() && p.expiry.AnyStale() {
+		p.expiry.Renew(p.observeExpiry(), p.usage.of, p.core.monotonic)
+	}
+}
+
+// evictStale returns the unused stale offsets whose grace period is over, and reports them. The caller leaves them out
 // of a snapshot. A mirror keeps them, because it follows its source.
 func (p *pacing) evictStale() map[string]bool {
 	c := p.core
 	if c.stream.Settings.Mirror {
 		return nil
 	}
+	asOf, known := p.usage.knownAsOf()
 	evicted := map[string]bool{}
 	for _, r := range p.observeExpiry() {
-		if !p.expiry.Due(r.Ref, c.monotonic, c.stream.Settings.grace()) {
+		if !known || p.usage.of(r.Ref) != tracking.Unused || !p.expiry.Due(r.Ref, asOf, c.stream.Settings.grace()) {
 			continue
 		}
 		evicted[r.Ref] = true

@@ -63,7 +63,7 @@ func (r *Replica) Mirrored() bool { return r.mirrored.Load() }
 //
 // Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed, a *RefusedError.
 func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
-	r.inbox.call(func(err error) {
+	r.callAfterStores(nil, func(err error) {
 		var tracked *Tracked
 		if err == nil {
 			tracked, err = r.editor.tracked()
@@ -123,7 +123,7 @@ func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 		done(fmt.Errorf("%w: %w", ErrMirrorBatch, err))
 		return
 	}
-	r.inbox.call(func(err error) {
+	r.callAfterStores(batch.changes(), func(err error) {
 		if err == nil {
 			err = copier{&r.core, &r.pacing, &r.assembly, &r.editor}.apply(batch)
 		}
@@ -133,6 +133,23 @@ func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 		}
 		r.requests.awaitTail(done)
 	})
+}
+
+// changes returns all that the batch changes in the stored offsets.
+func (b *MirrorBatch) changes() (all []TrackingChange) {
+	for _, entry := range b.Checkpoint {
+		entry.Reference = checkpointPrefix + entry.Reference
+		all = append(all, entry)
+	}
+	for _, c := range b.Offsets {
+		if !reservedForMirror(c.Reference) {
+			all = append(all, c)
+		}
+	}
+	if b.Position != 0 {
+		all = append(all, TrackingChange{Reference: positionReference, Offset: b.Position})
+	}
+	return all
 }
 
 func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 }
@@ -225,18 +242,13 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 	p := m.pacing
 	p.takeStores() // clients' earlier stores go first
 	before := p.pending.Version()
-	for _, entry := range batch.Checkpoint {
-		entry.Reference = checkpointPrefix + entry.Reference
-		p.change(&entry)
-	}
-	for i := range batch.Offsets {
-		if !reservedForMirror(batch.Offsets[i].Reference) {
-			p.change(&batch.Offsets[i])
+	p.protect(func() {
+		for _, c := range batch.changes() {
+			if readsHere := p.usage.names[c.Reference] == tracking.Subscribed; !c.Forget || !readsHere {
+				p.change(&c)
+			}
 		}
-	}
-	if batch.Position != 0 {
-		p.change(&TrackingChange{Reference: positionReference, Offset: batch.Position})
-	}
+	})
 	if p.pending.Version() != before {
 		m.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
 	}

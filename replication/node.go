@@ -82,6 +82,9 @@ type Config struct {
 	// StaleEvicted is called for each stored offset that a leader evicts after Settings.Grace. expired
 	// counts the messages that its consumer has missed.
 	StaleEvicted func(stream chunk.Incarnation, reference string, expired uint64)
+	// PollUsage asks all nodes which consumer names of a stream are in use, and must answer later. If it
+	// is nil, no name is in use.
+	PollUsage func(stream chunk.Incarnation, answer func(Usage))
 }
 
 const retainEveryDefault = 10 * time.Second
@@ -98,6 +101,8 @@ type Node struct {
 	failures   *diskFailures
 	parked     atomic.Int64  // bytes of chunks that wait for space on the disk
 	stopped    chan struct{} // see Stopped
+
+	publisherGrowth atomic.Int64 // see PublisherMemoryGrowth
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica
@@ -275,7 +280,7 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 func (n *Node) sweep() {
 	n.config.Store.CloseUnused()
 	n.Replicas(func(r *Replica) {
-		if r.retention.limited.Load() {
+		if r.retention.limited.Load() || r.usage.watched.Load() {
 			r.inbox.post(event{kind: eventRetain})
 		}
 	})

@@ -19,12 +19,14 @@ type pacing struct {
 	core      *core
 	retention *retainer
 	stores    *stores
+	usage     *usage
 
 	pending  *tracking.Pending
 	pacer    *tracking.Pacer // nil unless the replica leads
 	expiry   tracking.Expiry // zero unless the replica leads
 	urgent   bool            // the pending offsets must not wait for a user chunk
 	lastUser chunk.Timestamp // monotonic time of this leader's last user chunk
+	ledSince chunk.Timestamp // monotonic
 	// heard is the reading of the node's monotonic clock at which this replica last learned
 	// something from another leader, or was opened. If the replica becomes the leader, it takes
 	// this as the latest time at which an inherited offset may have changed, and checks delayed
@@ -33,6 +35,10 @@ type pacing struct {
 
 	evictions         uint64 // the count at the last call of Config.Evicted
 	evictionsReported time.Time
+	publisherMemory   int64 // at the last updateStats
+
+	// storesPoll is the last poll for which takeStores has held a store back.
+	storesPoll uint64
 
 	// These buffers are reused between calls.
 	stored  []storedOffset
@@ -87,6 +93,7 @@ func (p *pacing) lead() bool {
 		before.epoch = max(before.epoch, updates[i].Epoch)
 	}
 	p.pending.Lead(c.epoch)
+	p.ledSince = c.monotonic
 	p.lastUser = c.monotonic - trailerWait
 	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.monotonic)
 	p.trailer = tracking.EncodeBarrier(p.trailer[:0], updates)
@@ -102,29 +109,34 @@ func (p *pacing) stepDown() {
 	p.stores.stepDown()
 	p.pacer = nil
 	p.expiry = tracking.Expiry{}
+	p.usage.stepDown()
 }
 
 // accepts reports whether stored offsets may change now.
 func (p *pacing) accepts() bool { return p.core.leads() && p.pacer != nil }
 
-// takeStores passes the offsets that clients have stored to the pacer.
-func (p *pacing) takeStores() {
+// takeAllStores passes the offsets that clients have stored to the pacer, for a leader that can't wait for a poll.
+func (p *pacing) takeAllStores() { p.takeStoresExcept(nil) }
+
+func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 	c := p.core
 	if !p.accepts() {
 		return
 	}
-	p.stored = p.stores.take(p.stored[:0], c.now, 2*c.stream.Settings.offsetsMax())
+	p.stored = p.stores.take(p.stored[:0], c.now, 2*c.stream.Settings.offsetsMax(), hold)
 	if len(p.stored) == 0 {
 		return
 	}
 	p.observeStart()
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
-	for _, s := range p.stored {
-		if !reservedForMirror(s.reference) && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
-			p.urgent = true
+	p.protect(func() {
+		for _, s := range p.stored {
+			if !reservedForMirror(s.reference) && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
+				p.urgent = true
+			}
 		}
-	}
+	})
 	if p.pending.Version() == before {
 		p.pending.Skip() // no value is new, but the followers must hear that clients have stored (F8)
 	}
@@ -241,14 +253,20 @@ func (p *pacing) roll(next plan.Appending) bool {
 
 // startSegment writes the snapshot that starts a segment, and adds restored sequences to it.
 func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUpdate) bool {
+	return p.writeSnapshot(kind, tracking.SnapshotOptions{Restored: restored})
+}
+
+// writeSnapshot is startSegment with any change of the publishers.
+func (p *pacing) writeSnapshot(kind plan.RollKind, o tracking.SnapshotOptions) bool {
 	c, log := p.core, p.core.run.log
 	start := chunk.FlagSegmentStart
 	if kind.StartsUnit() {
 		start |= chunk.FlagUnitStart
 	}
-	parts := log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: c.stamp, Epoch: c.epoch, Evicted: p.evictStale(), Restored: restored,
-	}, p.pending)
+	o.Now = c.stamp
+	o.Epoch = c.epoch
+	o.Evicted = p.evictStale()
+	parts := log.Tracking().EncodeSnapshot(o, p.pending)
 	for i, part := range parts {
 		flags := chunk.Flags(0)
 		if i == 0 {
@@ -321,6 +339,10 @@ func (p *pacing) updateStats() {
 	stats := c.run.log.Tracking().Stats()
 	stats.Offsets -= p.reservedOffsets()
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
+	if grown := stats.PublisherMemory - p.publisherMemory; grown > 0 {
+		c.node.publisherGrowth.Add(grown)
+	}
+	p.publisherMemory = stats.PublisherMemory
 	evictions := stats.OffsetsEvicted + stats.PublishersEvicted
 	if evictions < p.evictions {
 		p.evictions = 0 // a reopened log counts from 0

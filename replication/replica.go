@@ -34,6 +34,7 @@ type Replica struct {
 	core      core
 	retention retainer
 	damage    damage
+	usage     usage
 	pacing    pacing
 	assembly  assembly
 	editor    editor
@@ -60,7 +61,8 @@ func newReplica(n *Node, s Stream) *Replica {
 	}
 	r.retention = retainer{core: c}
 	r.damage = damage{core: c, retention: &r.retention}
-	r.pacing = pacing{core: c, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
+	r.usage = usage{core: c, stores: &r.stores, polled: r.pacing.renewGrace}
+	r.pacing = pacing{core: c, usage: &r.usage, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
 	r.pacing.heard = n.position(n.config.Clock.Now())
 	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers}
 	r.editor = editor{core: c, pacing: &r.pacing, publishers: &r.publishers}
@@ -269,7 +271,7 @@ type Settings struct {
 	// Pacing paces the writing of stored offsets.
 	Pacing tracking.Pacing
 	// Grace is how long a stored offset is kept after retention has deleted its message.
-	// The default is 24 h. A negative value means no grace.
+	// The default is seven days. A negative value means no grace.
 	Grace time.Duration
 	// Restoring means that the stream is being filled from a backup. It refuses publishers, and
 	// LocalBytes and LocalAge are its only retention limits.

@@ -60,7 +60,7 @@ func (r *requests) submit(e *event) {
 	e.input.ID = r.lastID
 	r.open[r.lastID] = request{e.report, e.done, e.input.Kind == protocol.InTransfer}
 	if e.input.Kind == protocol.InFence {
-		r.pacing.takeStores() // the report must include every offset that QueryOffset returned
+		r.pacing.takeAllStores() // the report must include every offset that QueryOffset returned
 	}
 	if e.input.Kind == protocol.InAssign {
 		e.input.Known = c.run.log.Tracking().Known()
@@ -102,7 +102,7 @@ func (r *requests) querySequence(name string, answer func(uint64, bool, error)) 
 		s, ok := c.run.log.Tracking().Sequence([]byte(name))
 		q.sequence, q.ok, lsn = s.Last, ok, s.LSN
 	}
-	if log := c.run.log; !q.ok && log.Tracking().Stats().PublishersEvicted > 0 {
+	if log := c.run.log; !q.ok && log.Tracking().Stats().PublishersEvicted+c.counters.publishersForgotten.Load() > 0 {
 		lsn = log.Tail().LSN // the chunk that evicted the publisher may not be committed yet
 	}
 	r.lastID++

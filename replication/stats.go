@@ -57,7 +57,8 @@ type Stats struct {
 	Retained  uint64 // times that the log start was moved
 	Scans     uint64 // times that NoteScans moved a consumer
 
-	StaleEvicted uint64 // stored offsets that this replica evicted after their grace period
+	StaleEvicted        uint64 // stored offsets that this replica evicted after their grace period
+	PublishersForgotten uint64 // by ForgetIdlePublishers
 
 	// First is where the stream begins. Only tiered storage has the messages from there up to the
 	// start of the local log. HistoryBytes is estimated by subtracting the log's size from the
@@ -94,7 +95,7 @@ type Follower struct {
 type counters struct {
 	published, bytes, confirmed, duplicates, refused                 atomic.Uint64
 	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
-	scans, staleEvicted                                              atomic.Uint64
+	scans, staleEvicted, publishersForgotten                         atomic.Uint64
 
 	mu        sync.Mutex // guards the fields below
 	role      Role
@@ -187,6 +188,7 @@ func (r *Replica) Stats() Stats {
 		Duplicate: c.duplicates.Load(), Refused: c.refused.Load(), Chunks: c.chunks.Load(), Controls: c.controls.Load(),
 		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Turns: c.turns.Load(), QueuedBytes: r.assembly.queued.Load(), Publishers: r.publishers.count(),
 		Stores: r.stores.stored(), Retained: c.retained.Load(), Scans: c.scans.Load(), StaleEvicted: c.staleEvicted.Load(),
+		PublishersForgotten: c.publishersForgotten.Load(),
 	}
 	st.Commit, st.Next = r.committed.get()
 	st.Holes = *r.holes.Load()

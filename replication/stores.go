@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,9 @@ import (
 // event loop) takes them. Only the last value of each reference remains. A leader's crash
 // can lose these offsets and those still in transit to the followers.
 const storesEvery = 20 * time.Millisecond
+
+// heldStoresMax bounds the new names that wait for a poll. Further ones are judged by the previous poll.
+const heldStoresMax = 65_536
 
 // stores lets clients store and query offsets without waiting for a turn. It holds the newest value
 // of each reference (consumer name) that was stored in this epoch, and judges late stores. Those
@@ -33,6 +37,8 @@ type stores struct {
 	previous epochState
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
+	// held counts those among them that the last turn has left there, because they wait for a poll.
+	held int
 	// moving counts the values that a turn has taken but not yet added to the statistics.
 	moving int
 	taken  time.Time // when a turn last took values
@@ -71,7 +77,8 @@ type latestStore struct {
 	offset    chunk.Offset
 	cached    bool // offset is the reference's value
 	changed   bool
-	late      bool // a node had buffered the value; see putLate
+	poll      uint64 // the poll of the names in use that the value waits for, or 0
+	late      bool   // a node had buffered the value; see putLate
 	// node is the node whose client stored the value, and at is the latest position at which
 	// it may have done so. foreign is the same for the last change through any other node.
 	node        string
@@ -107,7 +114,7 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 	}
 	// A store that lowers the offset is urgent, because the consumer would skip messages if it were
 	// lost (F6). Without a cached value to compare with, every store is treated as urgent.
-	urgent, first := e == nil || !e.cached || offset < e.offset, len(s.changed) == 0
+	urgent, first := e == nil || !e.cached || offset < e.offset, len(s.changed) <= s.held
 	s.set(s.record(e, reference, from.Node, now, 0), offset, false)
 	switch {
 	case urgent:
@@ -198,24 +205,31 @@ type storedOffset struct {
 	offset    chunk.Offset
 }
 
-// take appends the values that changed since the last call. If more than most references
-// are cached, it empties the cache; queries then go through a turn.
-func (s *stores) take(dst []storedOffset, now time.Time, most int) []storedOffset {
+// take appends the values that changed since the last call, except those that hold leaves for later. If more than
+// most references are cached, it empties the cache; queries then go through a turn.
+func (s *stores) take(dst []storedOffset, now time.Time, most int, hold func(*latestStore) bool) []storedOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.changed) == 0 {
 		return dst
 	}
-	for i, e := range s.changed {
+	held := s.changed[:0]
+	for _, e := range s.changed {
+		if hold != nil && len(held) < heldStoresMax && hold(e) {
+			held = append(held, e)
+			continue
+		}
 		dst = append(dst, storedOffset{e.reference, e.offset})
 		e.changed = false
-		s.changed[i] = nil
+		e.poll = 0
+		s.moving++
 	}
-	s.moving += len(s.changed)
-	s.changed = s.changed[:0]
+	clear(s.changed[len(held):])
+	s.changed = held
+	s.held = len(held)
 	s.taken = now
-	if len(s.latest) > most {
-		clear(s.latest)
+	if len(s.latest) > most+s.held {
+		maps.DeleteFunc(s.latest, func(_ string, e *latestStore) bool { return !e.changed })
 		s.forgotten = s.order
 	}
 	return dst

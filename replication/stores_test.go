@@ -47,7 +47,7 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 	}
 	for i, c := range steps {
 		if c.take {
-			s.take(nil, now, 100)
+			s.take(nil, now, 100, nil)
 		}
 		now = now.Add(c.after)
 		if c.take && c.after > 0 {
@@ -72,12 +72,12 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got := s.take(nil, now, 100)
+	got := s.take(nil, now, 100, nil)
 	if len(got) != 2 || string(got[0].reference) != "a" || got[0].offset != 98 ||
 		string(got[1].reference) != "b" || got[1].offset != 99 {
 		t.Fatalf("took %+v", got)
 	}
-	if got := s.take(nil, now, 100); len(got) != 0 {
+	if got := s.take(nil, now, 100, nil); len(got) != 0 {
 		t.Fatalf("took %v again", got)
 	}
 	if _, _, _, err := s.put(Origin{}, "b", 100, 0); err != nil {
@@ -210,9 +210,9 @@ func TestStores_sentOnceMore(t *testing.T) {
 		"the leader's":                    {func(s *stores) { put(s, "", 0, 6) }, false},
 		"another's and then its own":      {func(s *stores) { put(s, "b", 0, 6); put(s, "a", 0, 7) }, false},
 		"its own between others' and now": {func(s *stores) { put(s, "a", 0, 6); put(s, "b", 0, 6); put(s, "c", 0, 6) }, false},
-		"an operator's":                   {func(s *stores) { s.take(nil, time.Time{}, 9); s.edited("r", 0) }, false},
-		"what a roll forgot":              {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 9); s.forget() }, false},
-		"what was too much":               {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 0) }, false},
+		"an operator's":                   {func(s *stores) { s.take(nil, time.Time{}, 9, nil); s.edited("r", 0) }, false},
+		"what a roll forgot":              {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 9, nil); s.forget() }, false},
+		"what was too much":               {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 0, nil) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var s stores

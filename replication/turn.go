@@ -66,6 +66,7 @@ func (r *Replica) Turn() (again bool) {
 	r.retention.apply()
 	if checksLimits {
 		r.pacing.observeStart()
+		r.pacing.watchUsage()
 	}
 	r.lifecycle.checkClosing()
 	r.lifecycle.scheduleNextTurn()
@@ -92,7 +93,7 @@ func (r *Replica) handle(e *event) {
 	case eventSequence:
 		r.requests.querySequence(e.name, e.sequence)
 	case eventOffset:
-		e.offset(r.pacing.lookup(e.name))
+		e.offset(r.pacing.query(e.name))
 	case eventCall:
 		e.done(nil)
 	case eventSettings:
@@ -121,7 +122,7 @@ func (r *Replica) appendDue() {
 	}
 	flush := r.flushWanted || c.closing
 	if flush {
-		r.pacing.takeStores()
+		r.pacing.takeAllStores()
 		r.pacing.expedite()
 	}
 	r.assembly.finishIfDue(flush)

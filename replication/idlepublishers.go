@@ -1,0 +1,42 @@
+package replication
+
+import (
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/tracking"
+)
+
+// redeclareWait is how many milliseconds a new leader gives publishers to declare themselves again. Until
+// then it can't tell which of them are connected.
+const redeclareWait = 5000
+
+// ForgetIdlePublishers frees memory on all replicas: the leader forgets the sequences of unconnected publishers,
+// except for the newest keep. It does not wait, and does nothing on a follower.
+//
+// The leader leaves them out of a snapshot. A delta that deletes them would free much less, because
+// tables keep their capacity, and short ids their names, until a snapshot replaces them.
+func (r *Replica) ForgetIdlePublishers(keep int) {
+	r.inbox.call(func(err error) {
+		c := &r.core
+		if err != nil || !r.editor.accepts() || !r.stores.open() || c.monotonic < r.pacing.ledSince+redeclareWait {
+			return
+		}
+		idle := c.run.log.Tracking().IdlePublishers(keep, func(name string) bool { return r.publishers.find(name) != nil })
+		if len(idle) == 0 || len(idle) < keep/4 { // not worth a segment
+			return
+		}
+		if r.pacing.writeSnapshot(plan.RollControl, tracking.SnapshotOptions{ForgottenPublishers: idle}) {
+			c.counters.publishersForgotten.Add(uint64(len(idle)))
+		}
+	})
+}
+
+// TrackingStats returns Stats.Tracking. It never waits for the disk.
+func (r *Replica) TrackingStats() tracking.Stats {
+	r.counters.mu.Lock()
+	defer r.counters.mu.Unlock()
+	return r.counters.tracking
+}
+
+// PublisherMemoryGrowth sums all increases of the replicas' tracking.Stats.PublisherMemory. It tells
+// a caller when it is worth adding them up again.
+func (n *Node) PublisherMemoryGrowth() int64 { return n.publisherGrowth.Load() }

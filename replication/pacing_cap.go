@@ -1,0 +1,94 @@
+package replication
+
+import (
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file lets new consumer names into a stream that is near its cap. Type usage explains why they wait.
+
+// takeStores passes the offsets that clients have stored to the pacer. The first offset of a name that may
+// evict another one waits for a poll, and queries get it from the cache meanwhile.
+func (p *pacing) takeStores() {
+	if !p.accepts() || !p.usage.polls() {
+		p.takeAllStores()
+		return
+	}
+	state := p.core.run.log.Tracking()
+	room := p.pending.Room(state)
+	next := p.usage.nextPoll()
+	needsPoll := false
+	p.takeStoresExcept(func(e *latestStore) bool {
+		if e.poll == 0 {
+			if _, has := p.pending.Current(state, e.reference); has {
+				return false
+			}
+			if room <= 0 {
+				e.poll = next
+				needsPoll = true
+			} else {
+				p.usage.touch(string(e.reference)) // a running poll may have missed it
+			}
+		}
+		room--
+		return e.poll > p.usage.answered
+	})
+	if needsPoll && p.storesPoll != next {
+		p.storesPoll = next
+		p.usage.inOrder(true, p.takeStores)
+	}
+}
+
+// protect runs stores so that the cap evicts unused names first.
+func (p *pacing) protect(stores func()) {
+	p.pending.Protect(p.core.run.log.Tracking(), p.usage.of, stores)
+}
+
+// query is lookup for a client, which thereby uses the name.
+func (p *pacing) query(name string) (chunk.Offset, bool, error) {
+	offset, ok, err := p.lookup(name)
+	if ok && p.accepts() && p.usage.touch(name) {
+		before := p.pending.Version()
+		p.pending.Rescue(p.core.run.log.Tracking(), p.usage.of)
+		if p.pending.Version() != before {
+			p.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
+		}
+	}
+	return offset, ok, err
+}
+
+// mayEvict reports whether changes may remove the offset of a name that they don't choose on purpose. That
+// includes a mirror's deletions, because the source does not know the mirror's consumers.
+func (p *pacing) mayEvict(changes []TrackingChange) bool {
+	if !p.accepts() {
+		return false
+	}
+	state := p.core.run.log.Tracking()
+	room := p.pending.Room(state)
+	for _, c := range changes {
+		_, has := p.pending.Current(state, []byte(c.Reference))
+		switch {
+		case c.Publisher:
+		case c.Forget && has && p.core.stream.Settings.Mirror && !reservedForMirror(c.Reference):
+			return true
+		case !c.Forget && !has:
+			room--
+			if room < 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// callAfterStores is inbox.call for work that must follow the clients' earlier stores, and that will make the given changes.
+func (r *Replica) callAfterStores(changes []TrackingChange, run func(error)) {
+	r.inbox.call(func(err error) {
+		if err != nil {
+			run(err)
+			return
+		}
+		r.pacing.takeStores()
+		r.usage.inOrder(r.pacing.mayEvict(changes), func() { run(nil) })
+	})
+}
