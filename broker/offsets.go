@@ -42,7 +42,10 @@ func (o *offsetStore) store(payload []byte) error {
 	q.Reference = cmp.Or(q.Reference, emptyReference)
 	if o.view == nil || o.view != o.access.directory.View() || o.leader.Stream.Name != q.Stream {
 		o.storeUncached(q)
-	} else if o.leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {
+		return nil
+	}
+	o.uses.accessed(o.leader.Stream.Incarnation, q.Reference)
+	if o.leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {
 		o.view = nil
 	}
 	return nil
@@ -62,6 +65,7 @@ func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 	if leader.Stream.Timeline().Forked && errors.Is(o.uses.fence(leader.Stream), errTimeline) {
 		return // the connection is about to be closed
 	}
+	o.uses.accessed(leader.Stream.Incarnation, q.Reference)
 	if leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {
 		return
 	}

@@ -36,6 +36,7 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
 	reference := cmp.Or(q.Reference, emptyReference)
+	s.uses.accessed(leader.Stream.Incarnation, reference)
 	offset, known, err := leader.QueryOffset(reference)
 	var hidden string
 	if offset == tracking.AtStart && !s.handshake.extended {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // The protocols of a Connection.
@@ -120,10 +121,11 @@ func (s *session) Describe(c *Connection) {
 	h := &s.handshake
 	c.Protocol, c.Mechanism, c.Properties = ProtocolStream, h.mechanism, maps.Clone(h.properties)
 	c.FrameMax, c.Heartbeat = h.frameMax, time.Duration(h.heartbeatSeconds)*time.Second
-	c.Publishers, c.Consumers = s.uses.describe()
+	c.Publishers, c.Consumers = s.uses.describe(!h.extended) // Millrace's client sends the name if it has one
 }
 
-func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) {
+// describe lists the table. With inferNames, a subscription without a name gets the one that the connection implies.
+func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consumers []Consumer) {
 	var relays []*route.Relay
 	us.mu.Lock()
 	for _, p := range us.publishers {
@@ -132,8 +134,14 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
 		})
 	}
+	var implied map[chunk.Incarnation]string
+	if inferNames && len(us.subscriptions) > 0 {
+		implied = us.impliedNamesLocked()
+	}
 	for _, sub := range us.subscriptions {
-		consumers = append(consumers, sub.describe())
+		c := sub.describe()
+		c.Reference = cmp.Or(c.Reference, implied[sub.use.stream.Incarnation])
+		consumers = append(consumers, c)
 		relays = append(relays, sub.relay)
 	}
 	us.mu.Unlock()

@@ -49,7 +49,8 @@ type streamUses struct {
 	byStream      map[chunk.Incarnation]*streamUse
 	publishers    map[uint8]*publisher
 	subscriptions map[uint8]*subscription
-	account       *admission.Account // is charged for all three
+	names         accessedNames
+	account       *admission.Account // is charged for all four
 }
 
 // The memory that each entry of the table counts as.
@@ -66,7 +67,7 @@ func (us *streamUses) setAccount(account *admission.Account) {
 }
 
 func (us *streamUses) chargeLocked() {
-	bytes := useBytes*len(us.byStream) + publisherBytes*len(us.publishers)
+	bytes := useBytes*len(us.byStream) + publisherBytes*len(us.publishers) + us.names.bytes
 	for _, sub := range us.subscriptions {
 		bytes += sub.bytes
 	}

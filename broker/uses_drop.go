@@ -52,6 +52,7 @@ func (us *streamUses) dropAll() {
 	var pubs []*publisher
 	var subs []*subscription
 	us.mu.Lock()
+	us.names = accessedNames{}
 	for _, use := range us.byStream {
 		morePubs, moreSubs, _ := us.takeLocked(use, everything)
 		pubs, subs = append(pubs, morePubs...), append(subs, moreSubs...)

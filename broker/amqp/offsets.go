@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // scanStoreDelay is how long a position waits to be stored if only skipped chunks have moved it. A filter
@@ -88,4 +89,11 @@ func (o *offsetStore) await() {
 	defer o.flushing.Unlock()
 	o.client.AwaitStores(slices.Collect(maps.Keys(o.streams))...)
 	clear(o.streams)
+}
+
+// VisitNames implements broker.Session.
+func (s *session) VisitNames(visit func(chunk.Incarnation, string, tracking.Use)) {
+	for _, c := range s.out.consumersOf(nil) {
+		visit(c.stream.Incarnation, c.reference, tracking.Subscribed)
+	}
 }
