@@ -35,6 +35,7 @@ var (
 	ErrNoBucket     = errors.New("nothing is uploaded to a bucket")
 	ErrBucket       = errors.New("the bucket can't be used")
 	ErrSilent       = errors.New("the node does not answer")
+	errUsageUnknown = errors.New("it is unknown which offsets are in use")
 )
 
 var (
@@ -138,6 +139,7 @@ var statuses = []struct {
 	{ErrNotLed, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{cluster.ErrNoLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{errNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more"},
+	{errUsageUnknown, http.StatusConflict, "usage_unknown", "try again when all nodes in millrace cluster members are up, or delete single offsets with millrace tracking delete"},
 	{ErrSilent, http.StatusGatewayTimeout, "node_silent", "see millrace cluster members; another replica of the stream answers with --node"},
 	{hosting.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
 	{ErrNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},

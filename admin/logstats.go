@@ -41,6 +41,8 @@ type LogStats struct {
 	StoredOffsetsPending int    `json:"stored_offsets_pending"` // to be written within the window
 	// StaleOffsetsEvicted counts the offsets that this replica has evicted as leader, after tracking.grace.
 	StaleOffsetsEvicted uint64 `json:"stale_offsets_evicted,omitempty"`
+	// PublishersForgotten counts the publishers that it has forgotten as leader, to free memory.
+	PublishersForgotten uint64 `json:"publishers_forgotten,omitempty"`
 	// TrackingBytes is the disk space of stored offsets, including the 96-byte barrier that
 	// each new leader writes. TrackingBound is its limit: 5 % of the user bytes, or nine
 	// snapshots and 4 MiB. SequenceBytes counts publishers' sequences separately.
@@ -167,7 +169,7 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
 		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds, StaleOffsetsEvicted: s.StaleEvicted,
-		Sequences: tracked.Publishers, SequencesMax: tracked.PublishersMax, SequencesEvicted: tracked.PublishersEvicted,
+		Sequences: tracked.Publishers, SequencesMax: tracked.PublishersMax, SequencesEvicted: tracked.PublishersEvicted, PublishersForgotten: s.PublishersForgotten,
 		Bytes: Bytes{
 			User: uint64(log.UserBytes), Trailer: uint64(log.TrailerBytes), Delta: uint64(log.DeltaBytes), Snapshot: uint64(log.SnapshotBytes),
 			Filter: uint64(log.FilterBytes), Index: uint64(log.IndexBytes), Disk: uint64(log.DiskBytes),

@@ -1667,6 +1667,8 @@ components:
               vhost: {type: string}
               stream: {type: string}
               user: {type: string}
+        crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
+        crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
         stuck_members:
           type: array
@@ -2025,6 +2027,7 @@ components:
         window_ms: {type: integer, description: how far back a stored offset may fall if all nodes lose power}
         stored_offsets_max: {type: integer, description: above this limit the least recently stored is evicted}
         stored_offsets_evicted: {type: integer, description: because of that, since the start}
+        publishers_forgotten: {type: integer, description: 'by this replica as leader, to free memory'}
         stale_offsets_evicted: {type: integer, description: 'by this replica as leader, after tracking.grace'}
         stored_offsets_pending: {type: integer, description: 'not written so far, at most for window_ms'}
         publisher_sequences_max: {type: integer}

@@ -58,6 +58,9 @@ type Health struct {
 
 	OffsetsAhead int      `json:"offsets_ahead,omitempty"` // stored offsets beyond the end of a stream that the node leads
 	Ahead        []string `json:"ahead,omitempty"`         // some of them
+	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
+	CrowdedStreams int      `json:"crowded_streams,omitempty"`
+	Crowded        []string `json:"crowded,omitempty"`
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -195,6 +198,12 @@ var nodeConditions = []condition[Health]{{
 		return when(h.MissingFolders > 0, "streams wait for their folders: "+some(h.Missing, h.MissingFolders))
 	},
 	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, millrace stream recover STREAM continues without its messages",
+}, {
+	kind: "too_many_consumers", level: LevelCritical,
+	text: func(h *Health) string {
+		return because("connected consumers lose their offsets, because more names are in use than a stream may store", some(h.Crowded, h.CrowdedStreams))
+	},
+	remedy: "raise tracking.stored_offsets on all nodes, or stop the application that keeps inventing names; millrace tracking list STREAM shows them",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {

@@ -46,6 +46,7 @@ type Server struct {
 	Sessions    *Sessions
 	Subscribers *Subscribers
 	Lags        *Lags
+	Publishers  *PublisherBudget
 
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
@@ -68,10 +69,12 @@ func New(p Parts) *Server {
 	s.Subscribers = &Subscribers{broker: p.Broker, peers: s.Peers, local: p.Replicas}
 	s.Lags = &Lags{self: p.Config.NodeName, view: p.Cluster.View, local: p.Replicas, subscribers: s.Subscribers, supers: expectedReaders{peers: s.Peers}}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, lags: s.Lags, own: p.Health, status: p.Status}
+	s.Publishers = &PublisherBudget{view: s.view, peers: s.Peers, local: p.Replicas}
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.lags = s.Lags
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
 	s.ExtendPeers(settingsRoute(p.Config), s.Subscribers.route(), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
+	s.ExtendPeers(usageRoute(p.Broker), s.Publishers.route())
 	return s
 }
 

@@ -350,8 +350,8 @@ func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error)
 	return nil, err
 }
 
-// expire deletes the stored offsets whose last update is too old, and lists them.
-func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error) {
+// expire deletes the stored offsets whose last update is too old, unless they are in use, and lists them.
+func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, error) {
 	var body ExpireOffsets
 	if err := r.ReadJSON(&body); err != nil {
 		return nil, err
@@ -361,8 +361,16 @@ func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error)
 	}
 	old, err := references(r, replica, referenceQuery{kind: KindOffset})
 	old = slices.DeleteFunc(old, func(o Reference) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
-	if err != nil || body.DryRun || len(old) == 0 {
+	if err != nil || len(old) == 0 {
 		return old, err
+	}
+	used, err := a.subscribers.peers.namesInUse(r.Context(), r.View, replica.Incarnation())
+	if err != nil {
+		return nil, err
+	}
+	old = slices.DeleteFunc(old, func(o Reference) bool { return used[replica.Incarnation()][o.Reference] != tracking.Unused })
+	if body.DryRun || len(old) == 0 {
+		return old, nil
 	}
 	changes := make([]replication.TrackingChange, len(old))
 	for i, o := range old {

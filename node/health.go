@@ -65,6 +65,9 @@ func (n *Node) Health() admin.Health {
 			h.DiskLevel = disk.Level.String()
 		}
 		h.DiskFailure = admin.ErrorText(r.DiskFailure())
+		if c := n.startup.cluster.Load(); c != nil {
+			h.SetCrowded(r, c.View())
+		}
 	}
 	return h
 }

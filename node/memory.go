@@ -43,6 +43,9 @@ func (m *memoryAlarm) setLimit(bytes int64) {
 	debug.SetMemoryLimit(bytes)
 }
 
+// publisherBudget returns the bytes that the publisher names of all streams may take.
+func (m *memoryAlarm) publisherBudget() int64 { return m.limit.Load() / 8 }
+
 // follow keeps the limit at the node's share of what the machine has, until ctx ends.
 func (m *memoryAlarm) follow(ctx context.Context, root fs.FS, log hclog.Logger) {
 	for wait.Sleep(ctx, machineCheckEvery) {

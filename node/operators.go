@@ -73,6 +73,8 @@ func (n *Node) serveOperators(context.Context) error {
 	n.tasks.run(measureRates)
 	n.http.management.Open(managementAPI)
 	n.http.main.Open(server.Handler())
+	n.tasks.run(func(ctx context.Context) { n.storage.poller.Run(ctx, server) })
+	n.tasks.run(func(ctx context.Context) { server.Publishers.Enforce(ctx, n.memory.publisherBudget) })
 	n.inspector.open(server.Streams)
 	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)
 	n.tasks.run(n.stopping.Resume)

@@ -47,6 +47,7 @@ type storage struct {
 	beganEmpty bool // the data directory held no node at the start
 	replicas   *replication.Node
 	hosting    *hosting.Host
+	poller     *admin.UsagePoller
 	history    *history.Service // set before open
 	stopped    hosting.Stopped
 	keeper     atomic.Pointer[hosting.Keeper] // nil before follow
@@ -101,12 +102,13 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		s.log.Warn("the newest messages of some streams could not be written to their folders: these streams wait, and lose nothing", "streams", waiting)
 	}
 	closeToOthers(c.DataDir, s.log)
+	s.poller = admin.NewUsagePoller()
 	s.replicas = replication.NewNode(replication.Config{
 		ID: protocol.NodeID(c.NodeName), Store: store, Transport: transport, Limits: protocol.Limits{RetryAfter: retryAfterMS},
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
-		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, PollUsage: s.poller.Poll,
 		History: func(i chunk.Incarnation) replication.History {
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)

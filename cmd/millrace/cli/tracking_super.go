@@ -199,11 +199,11 @@ func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
 	idle := func() ([]readerLag, error) {
 		list, err := c.superReferences(ctx, super, admin.KindOffset)
-		active := map[string]bool{}
-		for _, l := range list {
-			active[l.Reference.Reference] = active[l.Reference.Reference] || l.AgeMS == nil || *l.AgeMS < age.Milliseconds()
+		if err != nil {
+			return nil, err
 		}
-		return slices.DeleteFunc(list, func(l readerLag) bool { return active[l.Reference.Reference] }), err
+		kept, err := c.keptByExpire(ctx, list, age)
+		return slices.DeleteFunc(list, func(l readerLag) bool { return kept[l.Reference.Reference] > 0 }), err
 	}
 	list, err := idle()
 	if err == nil {
@@ -228,4 +228,26 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "consumer"))
 	}
 	return c.printReferenceRows(list, true)
+}
+
+// keptByExpire counts for each listed name the partitions whose leaders would not expire it.
+func (c *confirmedCall) keptByExpire(ctx context.Context, list []readerLag, age time.Duration) (map[string]int, error) {
+	kept := map[string]int{}
+	asked := map[string]bool{}
+	for _, l := range list {
+		kept[l.Reference.Reference]++
+		if asked[l.Stream] {
+			continue
+		}
+		asked[l.Stream] = true
+		var expired []admin.Reference
+		request := admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: true}
+		if err := c.change(ctx, "POST", remote.StreamPath(c.vhost, l.Stream)+"/tracking/expire", request, &expired); err != nil {
+			return nil, err
+		}
+		for _, o := range expired {
+			kept[admin.Exact(o.Reference, o.ReferenceBase64)]--
+		}
+	}
+	return kept, nil
 }

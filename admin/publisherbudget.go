@@ -1,0 +1,124 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	forgetPublishersPath = "/peer/forget-publishers"
+	publisherBudgetEvery = 250 * time.Millisecond
+	// publishersKeptMin is how many publishers every stream may remember, whatever the other streams do.
+	publishersKeptMin = 64
+	// forgetAtOnce bounds the streams of one round, because each writes a snapshot.
+	forgetAtOnce = 100
+)
+
+// PublisherBudget bounds the memory that publisher names take on this node, over all its replicas.
+// Replicas must agree on the names, so the node asks the streams' leaders to forget some.
+type PublisherBudget struct {
+	view  func() *catalog.State
+	peers *Peers
+	local *LocalReplicas
+}
+
+// forgetRequest names the size to shrink to, so a follower that lags can repeat it without harm.
+type forgetRequest struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Keep   int               `json:"keep"`
+}
+
+// publisherTable describes the publishers that one replica remembers.
+type publisherTable struct {
+	stream chunk.Incarnation
+	names  int
+	bytes  int64
+}
+
+// route is for peers only.
+func (b *PublisherBudget) route() Route {
+	return NewRoute("POST", forgetPublishersPath, Administrator, func(r *Request) (any, error) {
+		var requests []forgetRequest
+		if err := r.ReadJSON(&requests); err != nil {
+			return nil, err
+		}
+		for _, q := range requests {
+			if replica, ok := b.local.Running.Replica(q.Stream); ok {
+				replica.ForgetIdlePublishers(max(q.Keep, publishersKeptMin))
+			}
+		}
+		return nil, nil
+	})
+}
+
+// Enforce keeps the names within budget, in bytes, until ctx ends. A budget of 0 means no limit.
+func (b *PublisherBudget) Enforce(ctx context.Context, budget func() int64) {
+	var freed int64 // the growth that was gone again at the last count
+	for wait.Sleep(ctx, publisherBudgetEvery) {
+		most := budget()
+		growth := b.local.Running.PublisherMemoryGrowth()
+		if most == 0 || growth-freed <= most {
+			continue
+		}
+		tables, total := b.tables()
+		freed = growth - total
+		b.send(ctx, halveLargest(tables, total-most))
+	}
+}
+
+// tables returns the tables that may shrink, and the memory of all.
+func (b *PublisherBudget) tables() (tables []publisherTable, total int64) {
+	b.local.Running.Replicas(func(r *replication.Replica) {
+		stats := r.TrackingStats()
+		total += stats.PublisherMemory
+		if stats.Publishers >= 2*publishersKeptMin {
+			tables = append(tables, publisherTable{stream: r.Incarnation(), names: stats.Publishers, bytes: stats.PublisherMemory})
+		}
+	})
+	return tables, total
+}
+
+// halveLargest chooses tables until their older halves make up for the excess.
+func halveLargest(tables []publisherTable, excess int64) (requests []forgetRequest) {
+	slices.SortFunc(tables, func(x, y publisherTable) int { return cmp.Compare(y.bytes, x.bytes) })
+	for _, table := range tables {
+		if excess <= 0 || len(requests) == forgetAtOnce {
+			break
+		}
+		requests = append(requests, forgetRequest{Stream: table.stream, Keep: table.names / 2})
+		excess -= table.bytes / 2
+	}
+	return requests
+}
+
+// send ignores failures, because the next round asks again.
+func (b *PublisherBudget) send(ctx context.Context, requests []forgetRequest) {
+	var leaders []string
+	byLeader := map[string][]forgetRequest{}
+	for _, q := range requests {
+		stream, ok := b.view().Incarnation(q.Stream)
+		if !ok || !stream.Led() {
+			continue
+		}
+		leader := string(stream.Leader.Node)
+		if byLeader[leader] == nil {
+			leaders = append(leaders, leader)
+		}
+		byLeader[leader] = append(byLeader[leader], q)
+	}
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
+	defer cancel()
+	inParallel(leaders, func(node string) (PeerResponse, error) {
+		body, _ := json.Marshal(byLeader[node]) // numbers always encode
+		return b.peers.send(ctx, node, &PeerRequest{Method: http.MethodPost, Target: forgetPublishersPath, Body: body})
+	})
+}

@@ -1,0 +1,138 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+const (
+	usagePath = "/peer/names-in-use"
+	// usagePause follows each round of polls, because a round visits every connection of the cluster.
+	usagePause = 50 * time.Millisecond
+	// usageStreamsMax bounds the streams of one request.
+	usageStreamsMax = 1000
+)
+
+// usedName is a consumer name that a node's connections use.
+type usedName struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Name   []byte            `json:"name"` // may not be UTF-8
+	Use    tracking.Use      `json:"use"`
+}
+
+// usageRoute is for peers only. It lists the names that this node's connections use in the given streams.
+func usageRoute(b *broker.Broker) Route {
+	return NewRoute("POST", usagePath, Administrator, func(r *Request) (any, error) {
+		var streams []chunk.Incarnation
+		if err := r.ReadJSON(&streams); err != nil {
+			return nil, err
+		}
+		list := []usedName{}
+		for stream, uses := range b.NamesInUse(streams) {
+			for name, use := range uses {
+				list = append(list, usedName{Stream: stream, Name: []byte(name), Use: use})
+			}
+		}
+		return list, nil
+	})
+}
+
+// namesInUse asks all nodes. If one gives no answer, it returns the others' names and an errUsageUnknown.
+func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...chunk.Incarnation) (_ map[chunk.Incarnation]tracking.Uses, silent error) {
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
+	defer cancel()
+	all := map[chunk.Incarnation]tracking.Uses{}
+	for _, stream := range streams {
+		all[stream] = tracking.Uses{}
+	}
+	body, _ := json.Marshal(streams) // numbers always encode
+	for _, part := range inParallel(append(p.others(view), p.self), func(node string) ([]usedName, error) {
+		if err := p.checkUp(node); err != nil {
+			return nil, err
+		}
+		return Ask[[]usedName](ctx, p, node, &PeerRequest{Method: http.MethodPost, Target: usagePath, Body: body})
+	}) {
+		if part.err != nil {
+			silent = fmt.Errorf("%w: %s is down, slow or not upgraded yet, and its consumers may be using these offsets", errUsageUnknown, part.node)
+		}
+		for _, used := range part.value {
+			if uses := all[used.Stream]; uses != nil {
+				uses.Add(string(used.Name), used.Use)
+			}
+		}
+	}
+	return all, silent
+}
+
+// UsagePoller finds out for this node's leaders which consumer names are in use. One request to each
+// node serves all streams that are waiting.
+type UsagePoller struct {
+	wake chan struct{}
+
+	mu      sync.Mutex
+	waiting map[chunk.Incarnation]func(replication.Usage) // only a stream's newest poll counts
+}
+
+// NewUsagePoller returns a poller whose polls wait for Run.
+func NewUsagePoller() *UsagePoller {
+	return &UsagePoller{wake: make(chan struct{}, 1), waiting: map[chunk.Incarnation]func(replication.Usage){}}
+}
+
+// Poll is for replication.Config.PollUsage.
+func (u *UsagePoller) Poll(stream chunk.Incarnation, answer func(replication.Usage)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.waiting[stream] = answer
+	wait.Signal(u.wake)
+}
+
+// Run answers polls until ctx ends.
+func (u *UsagePoller) Run(ctx context.Context, s *Server) {
+	for wait.Sleep(ctx, usagePause) {
+		select {
+		case <-u.wake:
+		case <-ctx.Done():
+			return
+		}
+		polls := u.take()
+		for streams := range slices.Chunk(slices.Collect(maps.Keys(polls)), usageStreamsMax) {
+			found, silent := s.Peers.namesInUse(ctx, s.view(), streams...)
+			for stream, names := range found {
+				polls[stream](replication.Usage{Names: names, Complete: silent == nil})
+			}
+		}
+	}
+}
+
+func (u *UsagePoller) take() map[chunk.Incarnation]func(replication.Usage) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	polls := u.waiting
+	u.waiting = map[chunk.Incarnation]func(replication.Usage){}
+	return polls
+}
+
+// SetCrowded records the streams with more consumer names in use than they may store.
+func (h *Health) SetCrowded(replicas *replication.Node, view *catalog.State) {
+	for _, incarnation := range replicas.Crowded() {
+		if stream, ok := view.Incarnation(incarnation); ok {
+			h.CrowdedStreams++
+			if len(h.Crowded) < namedMax {
+				h.Crowded = append(h.Crowded, fmt.Sprintf("%q in %q", stream.Name, stream.VHost))
+			}
+		}
+	}
+}
