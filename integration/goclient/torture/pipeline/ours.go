@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/wire"
 )
 
 // These programs use our Client. It reconnects by itself, so any error ends them.
@@ -21,14 +20,33 @@ func ourPublisher(ctx context.Context, a *app) error {
 	})
 }
 
-func ourWorker(ctx context.Context, a *app) error {
+// sendingWorker leaves the wait for confirms to Consume.
+func sendingWorker(ctx context.Context, a *app) error {
 	c, err := client.Connect(ctx, "rabbitmq-stream://"+a.Stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	return c.Consume(ctx, orders, billing, func(ctx context.Context, m client.Message) error {
-		return c.Publish(ctx, invoices, client.Message{Body: invoiceFor(m.Body, m.Stream)})
+		_, err := c.Send(ctx, invoices, client.Message{Body: invoiceFor(m.Body, m.Stream)})
+		return err
+	})
+}
+
+// flushingWorker shares one Client among the handlers of all partitions.
+func flushingWorker(ctx context.Context, a *app) error {
+	c, err := client.Connect(ctx, "rabbitmq-stream://"+a.Stream)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.ConsumeBatch(ctx, orders, billing, client.BatchOptions{Retry: true}, func(ctx context.Context, batch []client.Message) error {
+		for _, m := range batch {
+			if _, err := c.Send(ctx, invoices, client.Message{Body: invoiceFor(m.Body, m.Stream)}); err != nil {
+				return err
+			}
+		}
+		return c.Flush(ctx)
 	})
 }
 
@@ -38,7 +56,7 @@ func ourSink(ctx context.Context, a *app) error {
 		return err
 	}
 	defer c.Close()
-	return c.ConsumeFrom(ctx, invoices, a.name, wire.OffsetSpec{Type: wire.OffsetNext}, func(_ context.Context, m client.Message) error {
+	return c.ConsumeFrom(ctx, invoices, a.name, client.Next(), func(_ context.Context, m client.Message) error {
 		a.process(m.Body)
 		return nil
 	})
