@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,39 +127,4 @@ func TestConsume_startsDuringAnOutage(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A restore loses confirmed messages. A higher id would turn them into duplicates.
-func TestStableIDs_afterARestore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := newFakeServer(t)
-		var forks atomic.Int64
-		server.answerTo(wire.KeyPeerProperties, func(s *fakeSession, q wire.Command) bool {
-			s.send(&wire.PeerPropertiesResponse{Correlation: q.(*wire.PeerProperties).Correlation, Code: wire.CodeOK,
-				Properties: wire.PropertiesOf("version", "4.2.0", wire.PropertyExtensions, "true")})
-			return true
-		})
-		server.answerTo(wire.KeyStreamStats, func(s *fakeSession, q wire.Command) bool {
-			s.send(&wire.StreamStatsResponse{Correlation: q.(*wire.StreamStats).Correlation, Code: wire.CodeOK,
-				Stats: wire.StatsOf(wire.Stat{Name: wire.StatTimeline, Value: 1 + forks.Load()}, wire.Stat{Name: wire.StatForked, Value: forks.Load()})})
-			return true
-		})
-		c := server.client()
-		c.options.Reference = "r"
-		c.options.StableIDs = true
-		publish := func(id uint64, want error) {
-			t.Helper()
-			if err := c.Publish(t.Context(), "s", Message{PublishingID: id}); !errors.Is(err, want) {
-				t.Fatalf("id %d: got %v, want %v", id, err, want)
-			}
-		}
-		publish(9, nil)
-		synctest.Wait()
-		server.stream("s").sequences["r"] = 4
-		forks.Store(1)
-		publish(9, ErrMessagesLost)
-		publish(10, ErrMessagesLost)
-		publish(5, nil)
-		publish(1000, nil) // the source has lost the rest too
-	})
 }

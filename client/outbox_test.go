@@ -3,9 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -73,6 +75,64 @@ func TestClient_publishOutlastsLostConnections(t *testing.T) {
 		}
 		if declared := len(server.commands(wire.KeyDeclarePublisher)); declared < 3 {
 			t.Errorf("the publisher has connected only %d times", declared)
+		}
+	})
+}
+
+// A restore loses confirmed messages. A higher id would turn them into duplicates.
+func TestStableIDs_afterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFakeServer(t)
+		var forks atomic.Int64
+		server.answerTo(wire.KeyPeerProperties, func(s *fakeSession, q wire.Command) bool {
+			s.send(&wire.PeerPropertiesResponse{Correlation: q.(*wire.PeerProperties).Correlation, Code: wire.CodeOK,
+				Properties: wire.PropertiesOf("version", "4.2.0", wire.PropertyExtensions, "true")})
+			return true
+		})
+		server.answerTo(wire.KeyStreamStats, func(s *fakeSession, q wire.Command) bool {
+			s.send(&wire.StreamStatsResponse{Correlation: q.(*wire.StreamStats).Correlation, Code: wire.CodeOK,
+				Stats: wire.StatsOf(wire.Stat{Name: wire.StatTimeline, Value: 1 + forks.Load()}, wire.Stat{Name: wire.StatForked, Value: forks.Load()})})
+			return true
+		})
+		c := server.client()
+		c.options.Reference = "r"
+		c.options.StableIDs = true
+		publish := func(id uint64, want error) {
+			t.Helper()
+			if err := c.Publish(t.Context(), "s", Message{PublishingID: id}); !errors.Is(err, want) {
+				t.Fatalf("id %d: got %v, want %v", id, err, want)
+			}
+		}
+		publish(9, nil)
+		synctest.Wait()
+		server.stream("s").sequences["r"] = 4
+		forks.Store(1)
+		publish(9, ErrMessagesLost)
+		publish(10, ErrMessagesLost)
+		publish(5, nil)
+		publish(1000, nil) // the source has lost the rest too
+	})
+}
+
+// The connection breaks, and another client stores the first half of a sub-batch meanwhile. RabbitMQ would
+// store the resent sub-batch whole.
+func TestStableIDs_subBatchIsStoredInPart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFakeServer(t)
+		c := server.client()
+		c.options = Options{Reference: "r", StableIDs: true, Compression: chunk.CompressionGzip}
+		stream := server.stream("s")
+		server.answerTo(wire.KeyPublish, func(s *fakeSession, _ wire.Command) bool {
+			server.answerTo(wire.KeyPublish, nil)
+			stream.mu.Lock()
+			defer stream.mu.Unlock()
+			stream.sequences["r"] = 1
+			return s.drop()
+		})
+		err := c.Publish(t.Context(), "s", Message{PublishingID: 1}, Message{PublishingID: 2})
+		synctest.Wait()
+		if err != nil || stream.next != 1 {
+			t.Errorf("this client has stored %d messages: %v", stream.next, err)
 		}
 	})
 }
