@@ -28,7 +28,7 @@ clients: ## test the official Go client, then install and test the others: all, 
 	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
 	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'
-examples: ## test the order service in examples/ through kills, pauses and outages
+examples: ## test the services in examples/ through kills, pauses and outages
 	go -C examples test -count 1 -v ./...
 pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)
 	go -C integration/goclient test ./torture/pipeline -parallel 4 -count 1 -timeout 15m -v -run '$(value RUN)'

@@ -1,7 +1,19 @@
 // Package client is a Go client for Millrace and for other brokers of the stream protocol.
 //
-// Most programs need only Connect, Client.Publish and Client.Consume. The examples show them.
-// Client.ConsumeBatch adds batches, parallel partitions, retries and a graceful stop.
+// # What a service needs
+//
+//   - To connect: [Connect], or [Open] with [Options], and [Client.Close].
+//   - To create streams: [Client.DeclareStream] and [Client.DeclareSuperStream].
+//   - To publish a [Message]: [Client.Publish], or [Client.Send] and then [Client.Flush].
+//   - To consume: [Client.Consume], or [Client.ConsumeBatch] with [BatchOptions] for batches, parallel
+//     partitions, retries and a graceful stop. [First], [Next] and [Since] say where to start.
+//   - To set a bad message aside: [Client.DeadLetter].
+//
+// A service can ignore the types Conn, Publisher, Consumer, ReliablePublisher, ReliableConsumer and Raw, and
+// all that belongs to them.
+//
+// # Layers
+//
 // The package has three layers:
 //
 //   - Client publishes and consumes messages with properties, on streams and super streams. It

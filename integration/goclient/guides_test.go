@@ -47,7 +47,7 @@ func TestCompileBlock(t *testing.T) {
 
 // impliedImports are the packages that a block without imports may use.
 var impliedImports = strings.Fields(`context crypto/tls database/sql encoding/json errors fmt log log/slog os os/signal
-	strconv strings syscall testing time github.com/millrace/millrace/client github.com/millrace/millrace/millracetest
+	strconv strings sync syscall testing time github.com/millrace/millrace/client github.com/millrace/millrace/millracetest
 	github.com/millrace/millrace/node/config github.com/millrace/millrace/wire github.com/millrace/millrace/wire/compress`)
 
 // compileBlock compiles a file or top-level declarations. It makes them a library, so that nothing is linked.
