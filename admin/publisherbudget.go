@@ -80,8 +80,8 @@ func (b *PublisherBudget) tables() (tables []publisherTable, total int64) {
 	b.local.Running.Replicas(func(r *replication.Replica) {
 		stats := r.TrackingStats()
 		total += stats.PublisherMemory
-		if stats.Publishers >= 2*publishersKeptMin {
-			tables = append(tables, publisherTable{stream: r.Incarnation(), names: stats.Publishers, bytes: stats.PublisherMemory})
+		if names := max(stats.Publishers, stats.Owners); names >= 2*publishersKeptMin {
+			tables = append(tables, publisherTable{stream: r.Incarnation(), names: names, bytes: stats.PublisherMemory})
 		}
 	})
 	return tables, total

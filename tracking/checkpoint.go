@@ -20,12 +20,13 @@ const checkpointVersion = 1
 // Flags: bit 0 known, bit 1 short ids valid. All counts and numbers are
 // uvarints, times zigzag. Then each publisher (len, reference, LSN, sequence,
 // short id + 1 or 0), each reference (len, reference, epoch, version, 0 | 1
-// forgotten, time, offset), each short id's (len, reference), in their orders.
+// forgotten, time, offset), each short id's (len, reference), in their orders. With flag bit 2,
+// one or more owners (len, reference, LSN, instance) follow up to the end.
 func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 	if s.staging != nil {
 		return dst, false
 	}
-	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2))
+	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2)|flag(s.owners.len() > 0, 4))
 	for _, v := range []uint64{
 		uint64(s.last.LSN), uint64(s.last.Epoch),
 		uint64(s.publishers.len()), uint64(s.offsets.len()), uint64(len(s.shorts.refs)),
@@ -53,6 +54,9 @@ func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 	for _, ref := range s.shorts.refs {
 		dst = appendRef(dst, ref)
 	}
+	for e := s.owners.front(); e != nil; e = s.owners.after(e) {
+		dst = appendOwner(dst, e)
+	}
 	return dst, true
 }
 
@@ -68,7 +72,7 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	r := &reader{b: b}
 	s := New(caps, 0)
 	version, flags := r.byte(), r.byte()
-	if r.failed || version != checkpointVersion || flags > 3 {
+	if r.failed || version != checkpointVersion || flags > 7 {
 		return nil, malformed("checkpoint of version %d, flags %02x", version, flags)
 	}
 	s.known, s.shorts.valid = flags&1 != 0, flags&2 != 0
@@ -90,6 +94,15 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	}
 	for ; shorts > 0 && !r.failed; shorts-- {
 		s.shorts.refs = append(s.shorts.refs, string(r.ref()))
+	}
+	for more := flags&4 != 0; more; more = !r.done() {
+		ref, lsn, owner := r.ref(), chunk.LSN(r.uvarint()), Instance(r.uvarint())
+		if r.failed || lsn > s.last.LSN {
+			return nil, malformed("checkpoint's owner of %q", ref)
+		}
+		if err := loadOwner(s.owners, ref, lsn, owner); err != nil {
+			return nil, err
+		}
 	}
 	if r.failed || len(r.b) != 0 {
 		return nil, malformed("checkpoint cut short, or %d bytes too long", len(r.b))

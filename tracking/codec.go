@@ -24,12 +24,14 @@ const (
 	tagSequenceDefine = 0x02 // short id, ref, sequence
 	tagSequenceShort  = 0x03 // short id, sequence
 	tagSequenceForget = 0x04 // ref
+	tagOwnerSet       = 0x05 // ref, instance
 	tagOffset         = 0x11 // ref, version step, offset
 	tagOffsetForget   = 0x12 // ref, version step
 
 	tagPublisher = 0x21 // ref, LSN, sequence
 	tagStored    = 0x22 // ref, epoch, version, age, offset
 	tagForgotten = 0x23 // ref, version
+	tagOwner     = 0x24 // ref, LSN, instance
 )
 
 func malformed(format string, args ...any) error {

@@ -1,5 +1,7 @@
 package tracking
 
+import "maps"
+
 // These are the bytes that a publisher takes in memory besides its name: its entry with its slot in
 // the map, and its short id. Both allow for unused capacity.
 const (
@@ -14,18 +16,25 @@ func (s *State) publisherMemory() int64 {
 	if s.publishers.len() >= s.caps.Publishers {
 		names += len(s.shorts.refs) * (names / s.publishers.len())
 	}
-	return int64(names) + int64(s.publishers.len())*publisherOverhead + int64(len(s.shorts.refs))*shortIDOverhead
+	return int64(names+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherOverhead + int64(len(s.shorts.refs))*shortIDOverhead
 }
 
-// IdlePublishers returns the publishers that are neither connected nor among the newest keep.
+// IdlePublishers returns the publishers that are neither connected nor among the last keep to write or to claim a name.
 func (s *State) IdlePublishers(keep int, connected func(name string) bool) map[string]bool {
 	idle := map[string]bool{}
-	older := s.publishers.len() - keep
-	for e := s.publishers.front(); e != nil && older > 0; e = s.publishers.after(e) {
-		older--
-		if !connected(e.ref) {
-			idle[e.ref] = true
-		}
-	}
+	markOlder(idle, s.publishers, keep)
+	markOlder(idle, s.owners, keep)
+	maps.DeleteFunc(idle, func(name string, older bool) bool { return !older || connected(name) })
 	return idle
+}
+
+// markOlder marks the names before a table's newest keep, unless an earlier table had them among its newest.
+func markOlder[V any](older map[string]bool, t *table[V], keep int) {
+	left := t.len()
+	for e := t.front(); e != nil; e = t.after(e) {
+		if _, seen := older[e.ref]; !seen || left <= keep {
+			older[e.ref] = left > keep
+		}
+		left--
+	}
 }

@@ -28,6 +28,8 @@ type SnapshotOptions struct {
 	Evicted map[string]bool
 	// ForgottenPublishers are the publishers that it omits.
 	ForgottenPublishers map[string]bool
+	// WithoutOwners omits the owners of all publisher names.
+	WithoutOwners bool
 	// PartBytesMax bounds each part; 0 means chunk.TrailerLengthMax.
 	PartBytesMax int
 	// Restored adds the sequences of a backup, except for publishers that the state knows. They
@@ -47,6 +49,11 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 		w.max = chunk.TrailerLengthMax
 	}
 	w.start()
+	for e := s.owners.front(); e != nil && !o.WithoutOwners; e = s.owners.after(e) {
+		if !o.ForgottenPublishers[e.ref] {
+			w.owner(e)
+		}
+	}
 	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
 		if !o.ForgottenPublishers[e.ref] {
 			w.publisher(e)
@@ -115,6 +122,8 @@ func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 // counting parts from 0, and an item one of
 //
 //	+----+-----+-----------+-------+----------+
+//	| 24 | len | reference |  LSN  | instance |                      owner
+//	+----+-----+-----------+-------+----------+
 //	| 21 | len | reference |  LSN  | sequence |                      publisher
 //	+----+-----+-----------+-------+---------++-----+--------+
 //	| 22 | len | reference | epoch | version | age  | offset |       stored offset
@@ -123,7 +132,7 @@ func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 //	+----+-----+-----------+---------+                               this epoch
 //
 // Numbers are uvarints. The age is the milliseconds from the last update to the chunk's timestamp.
-// Across all parts, publishers come first, by (LSN, reference). The other items follow by (epoch,
+// Across all parts, owners and then publishers come first, each by (LSN, reference). The other items follow by (epoch,
 // version, reference).
 type partWriter struct {
 	max   int
@@ -147,6 +156,12 @@ func (w *partWriter) end(at int) {
 	w.part = w.part[:at]
 	w.start()
 	w.part = append(w.part, item...)
+}
+
+func (w *partWriter) owner(e *entry[Instance]) {
+	at := len(w.part)
+	w.part = appendOwner(append(w.part, tagOwner), e)
+	w.end(at)
 }
 
 func (w *partWriter) publisher(e *entry[publisher]) {
@@ -197,6 +212,7 @@ type partHeader struct{ part, parts uint16 }
 // SnapshotItem is one item of a snapshot part.
 type SnapshotItem struct {
 	Publisher bool
+	Owner     bool   // of a publisher; Sequence is then an Instance
 	Ref       []byte // aliases the payload
 	LSN       chunk.LSN
 	Sequence  uint64
@@ -230,6 +246,8 @@ func (it *PartItems) Next() bool {
 	case tagPublisher:
 		i.Publisher, i.Ref = true, r.ref()
 		i.LSN, i.Sequence = chunk.LSN(r.uvarint()), r.uvarint()
+	case tagOwner:
+		i = SnapshotItem{Publisher: true, Owner: true, Ref: r.ref(), LSN: chunk.LSN(r.uvarint()), Sequence: r.uvarint()}
 	case tagStored:
 		i.Ref = r.ref()
 		i.Stored.Epoch, i.Stored.Version = chunk.Epoch(r.uvarint()), r.uvarint()
@@ -289,13 +307,14 @@ type staging struct {
 	next       partHeader
 	offsets    *table[stored]
 	publishers *table[publisher]
+	owners     *table[Instance]
 	forgotten  int
 }
 
 func (g *staging) complete() bool { return g != nil && g.next.part == g.next.parts }
 
 func newStaging(h *chunk.Header, p partHeader) *staging {
-	return &staging{epoch: h.Epoch, next: p, offsets: newTable[stored](), publishers: newTable[publisher]()}
+	return &staging{epoch: h.Epoch, next: p, offsets: newTable[stored](), publishers: newTable[publisher](), owners: newTable[Instance]()}
 }
 
 // stage adds a part and returns the snapshot that it belongs to, or nil if earlier parts are
@@ -324,6 +343,15 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 	it := PartItemsIn(h, payload)
 	for it.Next() {
 		i := it.Item()
+		if i.Owner {
+			if g.offsets.len()+g.publishers.len() > 0 {
+				return malformed("snapshot's owner of %q out of order", i.Ref)
+			}
+			if err := loadOwner(g.owners, i.Ref, i.LSN, Instance(i.Sequence)); err != nil {
+				return err
+			}
+			continue
+		}
 		if i.Publisher {
 			if g.offsets.len() > 0 || g.publishers.find(i.Ref) != nil {
 				return malformed("snapshot's publisher %q twice or out of order", i.Ref)
@@ -353,6 +381,7 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 // adopt makes a complete snapshot the state.
 func (s *State) adopt(g *staging) {
 	s.offsets, s.publishers, s.forgotten = g.offsets, g.publishers, g.forgotten
+	s.owners = g.owners
 	s.staging, s.known = nil, true
 	s.trimOffsets()
 	s.trimPublishers()

@@ -55,6 +55,7 @@ type State struct {
 	caps       Caps
 	offsets    *table[stored]
 	publishers *table[publisher]
+	owners     *table[Instance] // keyed by the LSN of the claim
 	shorts     shortIDs
 	// staging collects a snapshot whose last part is still to come.
 	staging *staging
@@ -90,7 +91,7 @@ type publisher struct {
 func New(caps Caps, first chunk.LSN) *State {
 	s := &State{
 		caps: caps.orDefault(), known: first <= 1,
-		offsets: newTable[stored](), publishers: newTable[publisher](),
+		offsets: newTable[stored](), publishers: newTable[publisher](), owners: newTable[Instance](),
 	}
 	// LSN 1 opens the first segment, whatever its flags.
 	s.shorts = shortIDs{valid: s.known, segment: 1}
@@ -159,6 +160,7 @@ type Stats struct {
 	Known                     bool
 	Offsets, OffsetsMax       int
 	Publishers, PublishersMax int
+	Owners                    int // publisher names with an Instance
 	ShortIDs                  int // in the present segment
 	// These count evictions since New or DecodeCheckpoint.
 	OffsetsEvicted, PublishersEvicted uint64
@@ -176,12 +178,13 @@ func (s *State) Stats() Stats {
 		OffsetsMax:        s.caps.Offsets,
 		Publishers:        s.publishers.len(),
 		PublishersMax:     s.caps.Publishers,
+		Owners:            s.owners.len(),
 		ShortIDs:          len(s.shorts.refs),
 		OffsetsEvicted:    s.offsetsEvicted,
 		PublishersEvicted: s.publishersEvicted,
 		PublisherMemory:   s.publisherMemory(),
 		SnapshotBytesMax: int64(s.offsets.refBytes) + int64(s.offsets.len())*storedLengthMax +
-			int64(s.publishers.refBytes) + int64(s.publishers.len())*publisherLengthMax + partHeaderLength,
+			int64(s.publishers.refBytes+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax + partHeaderLength,
 	}
 }
 
@@ -313,4 +316,7 @@ func (s *State) sequenceEntry(ref []byte, lsn chunk.LSN) *entry[publisher] {
 	return e
 }
 
-func (s *State) trimPublishers() { s.publishersEvicted += s.publishers.trim(s.caps.Publishers) }
+func (s *State) trimPublishers() {
+	s.publishersEvicted += s.publishers.trim(s.caps.Publishers)
+	s.owners.trim(s.caps.Publishers)
+}

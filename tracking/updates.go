@@ -154,6 +154,8 @@ func appendUpdate(dst []byte, u *Update, step uint64) []byte {
 type Item struct {
 	// Publisher is true for a sequence and false for a stored offset.
 	Publisher bool
+	// Owner marks a publisher's item whose Value is an Instance.
+	Owner bool
 	// Ref aliases the payload; nil for a sequence under a short id.
 	Ref []byte
 	// Short is the short id that the item uses, or assigns if Defines is set.
@@ -193,6 +195,8 @@ func (it *Items) Next() bool {
 		i.Short, i.Value = r.uvarint(), r.uvarint()
 	case tagSequenceForget:
 		i.Publisher, i.Forget, i.Ref = true, true, r.ref()
+	case tagOwnerSet:
+		i = Item{Publisher: true, Owner: true, Ref: r.ref(), Value: r.uvarint()}
 	case tagOffset:
 		i.Ref = r.ref()
 		it.step(&i)
@@ -292,7 +296,9 @@ func (c *checker) checkSequence(i *Item) error {
 	switch {
 	case c.updates:
 		return malformed("sequence behind stored offsets")
-	case c.h.Type != chunk.User && !i.Forget:
+	case c.h.Type == chunk.User && i.Owner:
+		return malformed("owner in a trailer")
+	case c.h.Type != chunk.User && !i.Forget && !i.Owner:
 		return malformed("sequence outside of a trailer")
 	case !c.shorts.valid:
 		return nil
@@ -337,6 +343,8 @@ func (s *State) applyUpdates(h *chunk.Header, payload []byte) {
 		case !i.Publisher:
 			s.setOffset(i.Ref, h.Epoch, i.Version,
 				stored{offset: chunk.Offset(i.Value), time: h.Timestamp, forgotten: i.Forget})
+		case i.Owner:
+			s.setOwner(i.Ref, h.LSN, Instance(i.Value))
 		case i.Forget:
 			s.forgetSequence(i.Ref)
 		default:

@@ -31,7 +31,7 @@ var (
 	Format4 = Format{4, [3]uint8{0, 4, 0}}
 	// Format5 may hold metadata that release 0.4 can't read.
 	Format5 = Format{5, [3]uint8{0, 5, 0}}
-	// Format6 may hold metadata that release 0.5 can't read.
+	// Format6 may hold metadata, and owners of publisher names, that release 0.5 can't read.
 	Format6 = Format{6, [3]uint8{0, 6, 0}}
 
 	// Newest is the last format that this program reads.
