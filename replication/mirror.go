@@ -313,6 +313,10 @@ func (p *pacing) promoted() {
 		return
 	}
 	c, state := p.core, p.core.run.log.Tracking()
+	// The owners of publisher names date from before the stream became a mirror, and would fence today's publishers.
+	if state.Stats().Owners > 0 && !p.writeSnapshot(plan.RollControl, tracking.SnapshotOptions{WithoutOwners: true}) {
+		return
+	}
 	p.flush() // makes space for all references
 	for _, r := range p.pending.References(state) {
 		if ref := []byte(r.Ref); !reservedForMirror(ref) {

@@ -156,7 +156,7 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 		}
 		ps.named[name] = ref
 	}
-	if len(ref.sessions) > 0 && ps.duplicates == Refuse {
+	if ps.isTaken(ref) {
 		return nil, fmt.Errorf("declare %q: %w", name, ErrReferenceInUse)
 	}
 	if ps.duplicates == Takeover {
@@ -168,6 +168,17 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 	ref.sessions = append(ref.sessions, p)
 	p.reference, p.ordinal = ref, ref.declared.Add(1)
 	return p, nil
+}
+
+// refusesNewcomer reports whether declare would fail with ErrReferenceInUse.
+func (ps *publishers) refusesNewcomer(name string) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return ps.isTaken(ps.named[name])
+}
+
+func (ps *publishers) isTaken(ref *reference) bool {
+	return ps.duplicates == Refuse && ref != nil && len(ref.sessions) > 0
 }
 
 // closed removes a session from its reference.

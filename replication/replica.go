@@ -101,19 +101,24 @@ func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 //
 // Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrStuck, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
-	if r.Restoring() {
-		return nil, ErrRestoring
-	}
-	if r.Mirrored() {
-		return nil, ErrMirror
-	}
-	if r.assembly.starved.Load() {
-		return nil, ErrStarved
-	}
-	if r.assembly.stuck.Load() {
-		return nil, ErrStuck
+	if err := r.refusesPublishers(); err != nil {
+		return nil, err
 	}
 	return r.publishers.declare(reference)
+}
+
+func (r *Replica) refusesPublishers() error {
+	switch {
+	case r.Restoring():
+		return ErrRestoring
+	case r.Mirrored():
+		return ErrMirror
+	case r.assembly.starved.Load():
+		return ErrStarved
+	case r.assembly.stuck.Load():
+		return ErrStuck
+	}
+	return nil
 }
 
 // Sequence answers with the highest publishing id stored under a reference, if there is

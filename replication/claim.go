@@ -1,0 +1,57 @@
+package replication
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/tracking"
+)
+
+// Claim applies a claim to a publisher name, and answers with the name's owner once that is committed (rule F4 in
+// replication/PROTOCOL.md). It answers tracking.NoInstance if it records no owner, as when publishers may
+// share a name.
+//
+// Errors: those of Declare, ErrUnavailable, ErrClosed, a *RefusedError.
+func (r *Replica) Claim(name string, claim tracking.Claim, answer func(owner tracking.Instance, err error)) {
+	config := &r.core.node.config
+	err := cmp.Or(checkReference(name), r.refusesPublishers())
+	if err != nil || config.Duplicates == Share || !config.Store.Journal().InForce(journal.Format6) {
+		answer(tracking.NoInstance, err)
+		return
+	}
+	r.inbox.call(func(err error) {
+		owner := tracking.NoInstance
+		if err == nil {
+			owner, err = r.editor.claim(name, claim)
+		}
+		if err != nil || owner == tracking.NoInstance {
+			answer(owner, err)
+			return
+		}
+		r.requests.awaitTail(func(err error) { answer(owner, err) })
+	})
+}
+
+func (e *editor) claim(name string, claim tracking.Claim) (tracking.Instance, error) {
+	if !e.accepts() {
+		return tracking.NoInstance, ErrNotLeader
+	}
+	before := e.core.run.log.Tracking().Owner(name)
+	owner := claim.Against(before)
+	switch {
+	case owner == before:
+		return owner, nil
+	case !e.pacing.stores.open():
+		return before, ErrNotLeader // it is handing over
+	case e.publishers.refusesNewcomer(name):
+		return before, ErrReferenceInUse
+	case !e.pacing.roll(plan.AppendingDelta):
+		return before, ErrUnavailable
+	}
+	if _, ok := e.core.appendControl(chunk.Delta, 0, tracking.EncodeOwner(name, owner)); !ok {
+		return before, ErrUnavailable
+	}
+	return owner, nil
+}
