@@ -143,3 +143,7 @@ func instantLeader(tb testing.TB) (*catalog.State, route.Target) {
 	}
 	return view, leader
 }
+
+func (instant) Claim(_ string, _ tracking.Claim, answer func(tracking.Instance, error)) {
+	answer(tracking.NoInstance, nil)
+}

@@ -48,6 +48,7 @@ var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyClose:                   {open, command((*session).closeByClient)},
 
 	wire.KeyDeclarePublisher: {open, command((*session).declarePublisher)},
+	wire.KeyClaimPublisher:   {open, command((*session).claimPublisher)},
 	wire.KeyPublish:          {open, (*session).publish},
 	wire.KeyDeletePublisher:  {open, command((*session).deletePublisher)},
 

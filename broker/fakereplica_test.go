@@ -349,3 +349,7 @@ func (r *fakeReplica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	commit, _ := r.Committed()
 	return r.log.Attach(spec, commit)
 }
+
+func (*fakeReplica) Claim(_ string, _ tracking.Claim, answer func(tracking.Instance, error)) {
+	answer(tracking.NoInstance, nil)
+}

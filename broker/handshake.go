@@ -44,6 +44,7 @@ func (s *session) peerProperties(q *wire.PeerProperties) error {
 		if s.broker.directory.View().Agreed() >= catalog.Release05 {
 			all[wire.PropertyExpressions] = "true"
 		}
+		all[wire.PropertyClaims] = "true"
 		properties = wire.PropertiesFrom(all)
 	}
 	s.out.answer(&wire.PeerPropertiesResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: properties})

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -45,14 +46,14 @@ func (p *publisher) close() {
 }
 
 func (s *session) declarePublisher(q *wire.DeclarePublisher) error {
-	if s.reply(q, q.Correlation, s.addPublisher(q)) {
+	if s.reply(q, q.Correlation, s.addPublisher(q, &nameClaim{Claim: tracking.Claim{Instance: tracking.OtherClient}})) {
 		s.recheckUnless(s.access.may(catalog.Write, q.Stream))
 	}
 	return nil
 }
 
 // addPublisher makes its checks in RabbitMQ's order, so that clients get the same codes.
-func (s *session) addPublisher(q *wire.DeclarePublisher) error {
+func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error {
 	count, idInUse, referenceInUse := s.uses.publishersLike(q.PublisherID, q.Reference, q.Stream)
 	switch {
 	case s.broker.flow.alarm.Load(), s.broker.flow.diskAlarm.Load() && s.streams.ledHere(q.Stream):
@@ -74,15 +75,15 @@ func (s *session) addPublisher(q *wire.DeclarePublisher) error {
 	}
 	if stream, ok := s.access.stream(q.Stream); ok && s.broker.service(stream).PublishersMove {
 		// Don't wait for a leader, because the client will find it sooner through another node.
-		_, err := s.openPublisher(q)
+		_, err := s.openPublisher(q, claim)
 		return err
 	}
-	_, err := awaitStream(&s.streams, func() (*publisher, error) { return s.openPublisher(q) })
+	_, err := awaitStream(&s.streams, func() (*publisher, error) { return s.openPublisher(q, claim) })
 	return err
 }
 
 // openPublisher declares the publisher with the stream's leader, and registers it.
-func (s *session) openPublisher(q *wire.DeclarePublisher) (*publisher, error) {
+func (s *session) openPublisher(q *wire.DeclarePublisher, claim *nameClaim) (*publisher, error) {
 	leader, err := s.streams.leader(q.Stream)
 	if err != nil {
 		return nil, err
@@ -97,7 +98,7 @@ func (s *session) openPublisher(q *wire.DeclarePublisher) (*publisher, error) {
 		slot: slot{s.access.quota, &s.broker.stats.publishers}, flow: &s.flow, out: &s.out,
 	}
 	p.local = string(leader.Stream.Leader.Node) == s.config.NodeName
-	if p.leader, err = leader.Declare(q.Reference, func() { s.uses.drop(stream, lostPublishers) }); err != nil {
+	if p.leader, err = claim.declare(&leader, s.broker.directory.View(), q.Reference, func() { s.uses.drop(stream, lostPublishers) }); err != nil {
 		s.uses.cancel(use)
 		return nil, err
 	}

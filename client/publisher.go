@@ -28,6 +28,8 @@ type PublisherConfig struct {
 	// Ended, if set, is called when the publisher ends other than by its Close. It gets ErrClosed
 	// if the Conn was closed.
 	Ended func(error)
+
+	claim *claim // set by ReliablePublisher
 }
 
 func (c PublisherConfig) withDefaults() PublisherConfig {
@@ -71,9 +73,7 @@ func (c *Conn) DeclarePublisher(ctx context.Context, cfg PublisherConfig) (*Publ
 		return nil, err
 	}
 	p.frames = framer{publisher: p.id, frameMax: frameMaxOf(&c.Server), messagesMax: cfg.FrameMessages, emit: p.send}
-	err = c.requestOK(ctx, func(id uint32) wire.Command {
-		return &wire.DeclarePublisher{Correlation: id, PublisherID: p.id, Reference: cfg.Reference, Stream: cfg.Stream}
-	})
+	err = c.declarePublisher(ctx, wire.DeclarePublisher{PublisherID: p.id, Reference: cfg.Reference, Stream: cfg.Stream}, cfg.claim)
 	if err != nil {
 		c.publishers[p.id].CompareAndSwap(p, nil)
 		return nil, err

@@ -73,6 +73,7 @@ func NewReliablePublisher(ctx context.Context, cfg Config, how Recovery, publish
 	}
 	p := &ReliablePublisher{cfg: publisher.withDefaults()}
 	p.changed.L = &p.mu
+	p.cfg.claim = newClaim()
 	p.link = recovery{attach: p.declare, stalled: p.stalled, onEnd: p.onEnd}
 	p.link.seek.stream = publisher.Stream
 	if err := p.link.begin(ctx, cfg, how); err != nil {
@@ -264,7 +265,7 @@ func (p *ReliablePublisher) writing(write func() error) {
 func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	p.retire(ctx, s.conn)
 	to, err := s.conn.DeclarePublisher(ctx, PublisherConfig{
-		Stream: p.cfg.Stream, Reference: p.cfg.Reference, Ended: s.lose, Confirmed: p.confirmed,
+		Stream: p.cfg.Stream, Reference: p.cfg.Reference, Ended: s.lose, Confirmed: p.confirmed, claim: p.cfg.claim,
 		Refused: func(refused []wire.PublishingError) { p.refused(s, refused) },
 	})
 	if err != nil {
@@ -368,7 +369,7 @@ func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) 
 				p.hasRefused.Store(true)
 			}
 		case wire.CodePublisherDoesNotExist:
-			s.displaced.Do(func() { time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) }) })
+			s.displaced.Do(func() { p.displaced(s) })
 		default:
 			s.lose(&CodeError{Command: wire.KeyPublish, Code: r.Code})
 		}
@@ -377,6 +378,15 @@ func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) 
 		p.cfg.Refused(permanent)
 	}
 	p.settle(len(permanent))
+}
+
+// displaced ends a session whose publisher the broker no longer knows.
+func (p *ReliablePublisher) displaced(s *session) {
+	if p.cfg.claim.recorded.Load() { // the next declaration tells who has the name
+		s.lose(&CodeError{Command: wire.KeyPublish, Code: wire.CodePublisherDoesNotExist})
+		return
+	}
+	time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) })
 }
 
 // stalled reports whether messages are outstanding and none has been settled for a while.

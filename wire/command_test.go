@@ -63,6 +63,8 @@ func samples() []Command {
 		&DeleteSuperStream{1, "super"},
 		&ResolveOffsetSpec{1, "s", OffsetSpec{Type: OffsetNext}, properties},
 		&ResolveOffsetSpecResponse{1, CodeOK, 42},
+		&ClaimPublisher{DeclarePublisher{1, 2, "app", "s"}, 7, 8},
+		&ClaimPublisherResponse{1, CodeOK, 7},
 		samplePublish(1), samplePublish(2),
 	}
 	for _, spec := range []OffsetSpec{{Type: OffsetFirst}, {Type: OffsetLast}, {Type: OffsetNext},

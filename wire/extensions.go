@@ -5,6 +5,8 @@ const (
 	// PropertyExtensions is a peer property. A client sets it to "true" if it knows these additions.
 	// A broker that offers them answers with the same property.
 	PropertyExtensions = "millrace.extensions"
+	// PropertyClaims is a peer property. A broker sets it to "true" if it knows ClaimPublisher.
+	PropertyClaims = "millrace.claims"
 	// StoredAtStart takes the place of an offset in StoreOffset and QueryOffsetResponse. It means that
 	// the consumer begins at offset 0, and has finished no message.
 	StoredAtStart uint64 = 0xFFFF_FFFF_5A45_524F

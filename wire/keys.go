@@ -41,6 +41,9 @@ const (
 	KeyCreateSuperStream       Key = 29
 	KeyDeleteSuperStream       Key = 30
 	KeyResolveOffsetSpec       Key = 31
+
+	// KeyClaimPublisher is Millrace's own, and leaves room for RabbitMQ's future commands.
+	KeyClaimPublisher Key = 240
 )
 
 // commands describes every command. A new one needs a key, a row here and its types. A request whose
@@ -82,6 +85,7 @@ var commands = [...]struct {
 	KeyCreateSuperStream:       {"CreateSuperStream", byClient | announced, newOf[CreateSuperStream], plainAnswer},
 	KeyDeleteSuperStream:       {"DeleteSuperStream", byClient | announced, newOf[DeleteSuperStream], plainAnswer},
 	KeyResolveOffsetSpec:       {"ResolveOffsetSpec", byClient | announced, newOf[ResolveOffsetSpec], newOf[ResolveOffsetSpecResponse]},
+	KeyClaimPublisher:          {"ClaimPublisher", byClient, newOf[ClaimPublisher], newOf[ClaimPublisherResponse]},
 }
 
 type commandFlags uint8
@@ -137,7 +141,7 @@ func (k Key) IsAnswer() bool { return k&responseBit != 0 }
 // Known tells whether the id is one of the protocol's.
 func (k Key) Known() bool {
 	id := k.Command()
-	return id >= KeyDeclarePublisher && int(id) < len(commands)
+	return int(id) < len(commands) && commands[id].request != nil
 }
 
 func (k Key) String() string {

@@ -61,6 +61,8 @@ const (
 	// methodAdvanced, for each stream: stream u64, readable u8 (0 or 1), base offset of the last committed
 	// user chunk u64, offset after it u64.
 	methodAdvanced
+	// methodClaim: stream u64, epoch u64, reference text, instance u64, replaces u64. Answer: the owner u64.
+	methodClaim
 )
 
 // declaration is the body of methodDeclare.

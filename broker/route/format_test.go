@@ -92,6 +92,8 @@ func FuzzRequests(f *testing.F) {
 		same("declare", err, d.append(nil))
 		q, err := decodeQuestion(body)
 		same("question", err, q.append(nil))
+		claim, err := decodeClaim(body)
+		same("claim", err, claim.append(nil))
 		value, known, err := decodeKnown(body)
 		same("known", err, appendKnown(nil, value, known))
 		publisher, entries, frame, err := decodePublish(body)

@@ -18,6 +18,8 @@ type Replicas interface {
 type Replica interface {
 	// Declare opens a publisher on the leading replica. It does not block.
 	Declare(reference string) (*replication.Publisher, error)
+	// Claim records who owns a publisher name. It calls answer once, from any goroutine.
+	Claim(name string, claim tracking.Claim, answer func(owner tracking.Instance, err error))
 	// Publish takes a batch and returns it through its Sink, perhaps at once.
 	Publish(*replication.Batch)
 	// Sequence finds the last publishing id of a reference (a publisher's deduplication name). It

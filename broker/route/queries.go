@@ -24,6 +24,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodInUse:    (*Server).inUse,
 
 	methodStoreFirst: (*Server).storeFirst,
+	methodClaim:      (*Server).claim,
 }
 
 // Sequence asks the leader for the last publishing id of a reference (a publisher's deduplication
