@@ -49,6 +49,7 @@ type Cluster struct {
 	uneven          bool     // the replicas stay unbalanced unless an operator rebalances them
 	guestPassword   bool     // guest has its default password
 	sharedOffsets   string   // see sharedOffsetsText
+	hidden          tally    // super streams with a stream of the same name
 	behind          []string // the nodes that are up, and have a voter that is behind
 	leaderless      []string // the first namedMax streams without a leader
 	restoring, held struct { // held counts the blocked streams that no other problem names
@@ -194,6 +195,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	down := c.down()
 	up := func(node protocol.NodeID) bool { return !slices.Contains(down, string(node)) }
 	c.census = takeCensus(c.Members, view)
+	c.hidden = findHidden(view)
 	c.idle = findIdleSettings(view)
 	c.Balancing = view.Balancing().Order != 0
 	c.bucket = bucketReportOf(view)

@@ -114,6 +114,9 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	if err := checkUndeleted(r.View, after, q.VHost); err != nil {
+		return nil, err
+	}
 	streams := a.describe(r, list, !q.DryRun)
 	for i := range streams {
 		back, _ := after.Incarnation(list[i].Stream.Incarnation)

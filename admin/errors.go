@@ -98,6 +98,7 @@ var statuses = []struct {
 	{router.ErrUncleanPath, http.StatusBadRequest, "unclean_path", "the calls of /api/v1 take names in the query: see /api/v1/openapi.yaml"},
 	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
+	{errHidden, http.StatusConflict, "name_taken", "choose another name, or delete the other one first; millrace stream undelete takes a new name with --as"},
 	{errPartitionExists, http.StatusConflict, "partition_exists", "choose another name; a super stream creates its own partitions"},
 	{catalog.ErrSuperStreamExists, http.StatusConflict, "super_stream_exists", "millrace super describe NAME shows its partitions"},
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing", "see millrace super list"},

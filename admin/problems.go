@@ -445,6 +445,12 @@ var clusterConditions = []condition[Cluster]{{
 	},
 	remedy: "millrace replica balance --all moves them; with replicas.balance = on, rebalancing is automatic",
 }, {
+	kind: "super_stream_hidden", level: LevelAdvice,
+	text: func(c *Cluster) string {
+		return c.hidden.text("streams hide super streams of the same name, so publish and the Go client don't reach the partitions")
+	},
+	remedy: "if the stream is a mistake, copy its messages, run millrace stream delete STREAM, and publish them again",
+}, {
 	kind: "policy_keys_idle", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.idle.policies.text("keys of policies have no effect") },
 	remedy: "correct a misspelled key or a bad value, and remove the keys of federation and sharding, which Millrace lacks",

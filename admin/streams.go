@@ -116,6 +116,9 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkNewStream(r.View, vhost, body.Name); err != nil {
+		return nil, err
+	}
 	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User})
 	stream, missing := findStream(s.cluster.View(), vhost, body.Name) // somebody may have deleted it again
 	if errors.Is(err, catalog.ErrStreamDiffers) && missing == nil {

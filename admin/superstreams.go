@@ -215,6 +215,9 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if q.Arguments, err = parseArguments(body.Arguments); err != nil {
 		return nil, err
 	}
+	if err := checkNewSuperStream(r.View, q.VHost, q.Name, q.Partitions); err != nil {
+		return nil, err
+	}
 	err = a.cluster.CreateSuperStream(r.Context(), q)
 	if errors.Is(err, catalog.ErrStreamExists) {
 		err = fmt.Errorf("%w: %w", errPartitionExists, err)

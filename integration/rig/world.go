@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 )
 
@@ -65,6 +66,15 @@ func (w *World) Run(in string, args ...string) (int, string) {
 	return outcome.Code, outcome.Text()
 }
 
+// inShop uses the stream port, because the API gives no stream and super stream the same name.
+func (w *World) inShop(create func(*client.Conn) error) {
+	w.T.Helper()
+	conn, err := client.Dial(w.T.Context(), client.Config{Addr: w.Node.Stream, VirtualHost: "shop"})
+	harness.Must(w.T, err)
+	defer conn.Close()
+	harness.Must(w.T, create(conn))
+}
+
 // Add creates what the world lacks for each name: a virtual host, a user with a permission in shop,
 // and in shop a stream, a super stream and a reference of orders. It takes the current contents,
 // and returns the new ones.
@@ -93,10 +103,12 @@ func (w *World) Add(is map[string]string, names ...string) map[string]string {
 			w.Change("PUT", "/api/v1/permissions/shop/"+InPath(name), admin.Patterns{Read: "x"})
 		}
 		if !w.released && lacks("super", "shop", name) {
-			w.Change("POST", "/api/v1/super-streams", map[string]any{"vhost": "shop", "name": name, "partitions": 1})
+			w.inShop(func(conn *client.Conn) error {
+				return conn.CreateSuperStream(w.T.Context(), name, []string{name + "-0"}, []string{"0"}, nil)
+			})
 		}
 		if lacks("stream", "shop", name) {
-			w.Change("POST", "/api/v1/streams", admin.CreateStream{VHost: "shop", Name: name})
+			w.inShop(func(conn *client.Conn) error { return conn.Create(w.T.Context(), name, nil) })
 		}
 	}
 	if added {

@@ -41,7 +41,7 @@ func (q *vhostCall) orSuper(ctx context.Context, name string, result error, inst
 	return cmp.Or(err, result)
 }
 
-// noteHiddenSuper says so if a stream and a super stream share a name.
+// noteHiddenSuper says so if a stream and a super stream share a name. Only nodes before 0.6 let a command do that.
 func (q *vhostCall) noteHiddenSuper(ctx context.Context, name string) {
 	var super admin.SuperStream
 	if q.Call(ctx, "GET", q.superPath(name), nil, &super) != nil || len(super.Partitions) == 0 {

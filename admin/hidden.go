@@ -1,0 +1,75 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// A stream hides a super stream of the same name: our client and commands publish to the stream, and the
+// partitions' consumers get nothing. This API refuses to create such a pair. The ports, imports, restores and
+// mirrors allow one, as RabbitMQ does, so status reports it.
+
+var errHidden = errors.New("a stream would hide the super stream of the same name")
+
+// routesElsewhere reports whether a super stream exists, and has a partition with another name than its own.
+func routesElsewhere(view *catalog.State, vhost, name string) bool {
+	super, ok := view.SuperStream(vhost, name)
+	return ok && slices.ContainsFunc(super.Partitions, func(p catalog.Partition) bool { return p.Stream != name })
+}
+
+func isHidden(view *catalog.State, vhost, name string) bool {
+	_, exists := view.Stream(vhost, name)
+	return exists && routesElsewhere(view, vhost, name)
+}
+
+func checkNewStream(view *catalog.State, vhost, name string) error {
+	if _, exists := view.Stream(vhost, name); !exists && routesElsewhere(view, vhost, name) {
+		return fmt.Errorf("%w: %q is a super stream", errHidden, name)
+	}
+	return nil
+}
+
+func checkNewSuperStream(view *catalog.State, vhost, name string, partitions []catalog.Partition) error {
+	if _, exists := view.SuperStream(vhost, name); exists {
+		return nil
+	}
+	if _, taken := view.Stream(vhost, name); taken {
+		return fmt.Errorf("%w: %q is a stream", errHidden, name)
+	}
+	for _, p := range partitions {
+		if err := checkNewStream(view, vhost, p.Stream); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkUndeleted refuses an undelete that brings back the second name of a pair.
+func checkUndeleted(before, after *catalog.State, vhost string) error {
+	for super := range after.SuperStreamsOf(vhost) {
+		_, hadStream := before.Stream(vhost, super.Name)
+		_, hadSuper := before.SuperStream(vhost, super.Name)
+		if hadBoth := hadStream && hadSuper; !hadBoth && isHidden(after, vhost, super.Name) {
+			return fmt.Errorf("%w: %q is in use", errHidden, super.Name)
+		}
+	}
+	return nil
+}
+
+func findHidden(view *catalog.State) (hidden tally) {
+	for v := range view.VHosts() {
+		for super := range view.SuperStreamsOf(v.Name) {
+			if !isHidden(view, v.Name, super.Name) {
+				continue
+			}
+			hidden.count++
+			if hidden.count <= tallyNamesMax {
+				hidden.names = append(hidden.names, fmt.Sprintf("%q in %q", super.Name, v.Name))
+			}
+		}
+	}
+	return hidden
+}
