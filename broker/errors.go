@@ -30,6 +30,7 @@ var (
 	errSubscriptionInUse = errors.New("subscription id is in use on this connection")
 	errPartitions        = errors.New("partitions of the super stream are wrong")
 	errNameMissing       = errors.New("a single active consumer needs a name")
+	errDiskAlarm         = errors.New("a disk alarm stops publishers")
 	errArguments         = errors.New("too many arguments")
 )
 
@@ -63,6 +64,7 @@ var codes = []struct {
 	{errReferenceTooLong, wire.CodePreconditionFailed},
 	{errReferenceInUse, wire.CodePreconditionFailed},
 	{errPublisherInUse, wire.CodePreconditionFailed},
+	{errDiskAlarm, wire.CodePreconditionFailed},
 	{route.ErrAlarm, wire.CodePreconditionFailed},
 	{catalog.ErrGroupDiffers, wire.CodePreconditionFailed},
 	{errPartitions, wire.CodePreconditionFailed},
@@ -103,4 +105,15 @@ func codeOf(err error) wire.ResponseCode {
 		}
 	}
 	return wire.CodeInternalError
+}
+
+// alarmCodeOf is codeOf for a client with wire.PropertyAlarms.
+func alarmCodeOf(err error) wire.ResponseCode {
+	switch {
+	case errors.Is(err, errDiskAlarm), errors.Is(err, replication.ErrStarved):
+		return wire.CodeDiskAlarm
+	case errors.Is(err, route.ErrAlarm):
+		return wire.CodeAlarm
+	}
+	return codeOf(err)
 }

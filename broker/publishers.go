@@ -56,8 +56,10 @@ func (s *session) declarePublisher(q *wire.DeclarePublisher) error {
 func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error {
 	count, idInUse, referenceInUse := s.uses.publishersLike(q.PublisherID, q.Reference, q.Stream)
 	switch {
-	case s.broker.flow.alarm.Load(), s.broker.flow.diskAlarm.Load() && s.streams.ledHere(q.Stream):
+	case s.broker.flow.alarm.Load():
 		return route.ErrAlarm
+	case s.broker.flow.diskAlarm.Load() && s.streams.ledHere(q.Stream):
+		return errDiskAlarm
 	case count >= s.config.Publishers:
 		return fmt.Errorf("%w: stream.publishers_per_connection is %d", errTooMany, s.config.Publishers)
 	case !s.access.may(catalog.Write, q.Stream):

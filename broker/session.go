@@ -217,6 +217,9 @@ func (s *session) refuse(request wire.Command, err error) {
 	if errors.Is(err, admission.ErrQuota) || errors.Is(err, admission.ErrStreamsFull) || errors.Is(err, catalog.ErrLimit) || errors.Is(err, cursor.ErrFilter) {
 		s.broker.warn(s.conn.Peer, err, "connection", s.name)
 	}
+	if s.handshake.properties[wire.PropertyAlarms] == "true" {
+		code = alarmCodeOf(err)
+	}
 	if answer := wire.Refusal(request, code); answer != nil {
 		s.out.answer(answer)
 	}

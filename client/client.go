@@ -128,12 +128,18 @@ func (c *Client) Close() error {
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as
 // "max-age": "7d" and "max-length-bytes": "20GB"; "max-bytes" is another name for the latter. Ages and sizes
-// are written as on the command line. It fails if the stream exists with other arguments.
+// are written as on the command line. It fails if the stream exists with other arguments, or would hide a super stream.
 func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[string]string) error {
-	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error { return conn.Create(ctx, name, arguments) })
+	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error {
+		if err := checkStreamName(ctx, conn, name); err != nil {
+			return err
+		}
+		return conn.Create(ctx, name, arguments)
+	})
 }
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
+// It fails if a stream of that name would hide it.
 func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions int, arguments map[string]string) error {
 	// A broker's refusal of these arguments would look like an outage.
 	if _, problem := convertArguments(arguments); problem != "" {
@@ -144,6 +150,9 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 		streams, keys = append(streams, name+"-"+strconv.Itoa(i)), append(keys, strconv.Itoa(i))
 	}
 	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error {
+		if err := checkSuperStreamNames(ctx, conn, name, streams); err != nil {
+			return err
+		}
 		err := conn.CreateSuperStream(ctx, name, streams, keys, arguments)
 		if Code(err) != wire.CodeStreamAlreadyExists {
 			return err
@@ -199,7 +208,7 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 func mayPass(err error) bool {
 	code := Code(err)
 	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) && !errors.Is(err, ErrCheckpoint) &&
-		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
+		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError || errors.Is(err, ErrAlarm))
 }
 
 // learn adds a stream's brokers to the known ones, if their advertised addresses work from here.

@@ -12,6 +12,8 @@ type Confirmation struct {
 	open atomic.Int64 // messages that are neither confirmed nor failed
 	err  atomic.Pointer[error]
 	done chan struct{}
+	// attempt is that of the last message's publisher.
+	attempt atomic.Pointer[lastAttempt]
 
 	failures *failures    // of its Client
 	call     *handlerCall // whose context it was sent with, or nil
@@ -40,7 +42,7 @@ func (f *Confirmation) await(ctx context.Context) error {
 	case <-f.done:
 	case <-ctx.Done():
 		if f.open.Load() > 0 {
-			return fmt.Errorf("no confirm yet: %w", ctx.Err())
+			return fmt.Errorf("no confirm yet: %w", f.attempt.Load().explain(ctx.Err()))
 		}
 	}
 	return nil

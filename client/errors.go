@@ -36,6 +36,9 @@ var (
 	ErrMessagesLost = errors.New("the stream has lost confirmed messages of this publisher")
 	// ErrExpression: a filter expression is invalid, or the broker does not know expressions.
 	ErrExpression = errors.New("the filter is refused")
+	// ErrAlarm: a disk or memory alarm refuses new publishers. A Client or ReliablePublisher waits for its end, and
+	// returns this only after its timeout. Brokers other than Millrace 0.6 or later give only the code.
+	ErrAlarm = errors.New("publishers are stopped")
 	// ErrOrder: a publishing id that is not above the one before.
 	ErrOrder = errors.New("publishing ids must increase")
 	// ErrIDs: all 256 publishers or subscriptions of the connection are in use.
@@ -89,8 +92,13 @@ func refusal(err error) wire.ResponseCode {
 
 // check turns a response code into an error.
 func check(command wire.Key, code wire.ResponseCode) error {
-	if code == wire.CodeOK {
+	switch code {
+	case wire.CodeOK:
 		return nil
+	case wire.CodeDiskAlarm:
+		return alarmError(command, "disk")
+	case wire.CodeAlarm:
+		return alarmError(command, "memory or disk")
 	}
 	return &CodeError{Command: command, Code: code}
 }

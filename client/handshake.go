@@ -121,7 +121,7 @@ func (r *Raw) shakeHands(cfg Config, s *Server, steps ...func(Config, *Server) e
 
 // introduceExtended asks for Millrace's additions too, which a Conn knows how to read.
 func (r *Raw) introduceExtended(cfg Config, s *Server) error {
-	properties := map[string]string{wire.PropertyExtensions: "true"}
+	properties := map[string]string{wire.PropertyExtensions: "true", wire.PropertyAlarms: "true"}
 	maps.Copy(properties, cfg.Properties)
 	cfg.Properties = properties
 	return r.introduce(cfg, s)

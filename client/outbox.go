@@ -18,9 +18,10 @@ import (
 // whatever has gathered, so a lone message leaves at once and many share frames. Callers never
 // block in the publisher, where a context could not reach them.
 type outbox struct {
-	stream string
-	wake   chan struct{} // tells run that unsent has messages
-	stable *stableIDs    // nil without Options.StableIDs
+	stream  string
+	wake    chan struct{} // tells run that unsent has messages
+	stable  *stableIDs    // nil without Options.StableIDs
+	attempt lastAttempt
 
 	mu     sync.Mutex // guards what follows
 	unsent []outgoing
@@ -89,6 +90,7 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 		o.waiting[len(o.waiting)-1].kept = new(m)
 	}
 	o.bytes += len(m.encoded)
+	confirmation.attempt.Store(&o.attempt)
 	if o.unsent = append(o.unsent, m); len(o.unsent) == 1 {
 		o.wakeUp()
 	}
@@ -164,7 +166,7 @@ func (o *outbox) await(ctx context.Context) error {
 	case <-progress:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return o.attempt.explain(ctx.Err())
 	}
 }
 
@@ -172,7 +174,7 @@ func (o *outbox) await(ctx context.Context) error {
 func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	var base atomic.Uint64 // a publishing id less the message's id
 	ended := make(chan error, 1)
-	p, err := awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
+	p, err := o.awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
 		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax,
 		Confirmed: func(ids []uint64) { o.settle(base.Load(), nil, ids...) },
 		Refused: func(refused []wire.PublishingError) {
@@ -276,13 +278,13 @@ func subBatchOf(messages []outgoing, bytesMax int) (packed [][]byte) {
 }
 
 // awaitPublisher is NewReliablePublisher, repeated during an outage.
-func awaitPublisher(ctx context.Context, cfg Config, timeout time.Duration, publisher PublisherConfig) (*ReliablePublisher, error) {
+func (o *outbox) awaitPublisher(ctx context.Context, cfg Config, timeout time.Duration, publisher PublisherConfig) (*ReliablePublisher, error) {
 	if timeout <= 0 {
 		timeout = timeoutDefault
 	}
 	began := time.Now()
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
-		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout}, publisher)
+		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, attempt: &o.attempt}, publisher)
 		switch {
 		case err == nil || !mayPass(err):
 			return p, err

@@ -21,6 +21,8 @@ type Recovery struct {
 	startsInOutage bool
 	// busy, if set, delays a reconnect while it holds a token; see worker.
 	busy chan struct{}
+	// attempt, if set, gets the result of each attempt to connect.
+	attempt *lastAttempt
 }
 
 const (
@@ -50,6 +52,7 @@ type recovery struct {
 	attach  func(context.Context, *session) error // declares or subscribes
 	stalled func(context.Context, *Conn) bool     // polled every second; true: try another broker
 	onEnd   func(error)                           // called once, when recovery ends for good
+	attempt *lastAttempt                          // may be nil
 
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
@@ -91,6 +94,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	r.busy = how.busy
+	r.attempt = how.attempt
 	s, err := r.connectFirst(first, !how.startsInOutage)
 	switch {
 	case err == nil:
@@ -106,13 +110,15 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	return nil
 }
 
-// connectFirst fails at once if no broker is reachable. With retry, it waits for a leader until ctx ends.
+// connectFirst fails at once if no broker is reachable. With retry, it waits for a leader, or for the
+// end of an alarm, until ctx ends.
 func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, error) {
 	conn, err := Dial(ctx, r.seek.cfg)
 	if err != nil {
 		return nil, err
 	}
 	var last error
+	began := time.Now()
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
 		s, err := r.connect(ctx, conn)
 		if err == nil {
@@ -121,7 +127,8 @@ func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, erro
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !retry || isFinalAtStart(err) || !pause(ctx, wait) {
+		alarmLasts := errors.Is(err, ErrAlarm) && time.Since(began) >= r.timeout
+		if !retry || alarmLasts || isFinalAtStart(err) || !pause(ctx, wait) {
 			return nil, last
 		}
 		conn = nil
@@ -130,7 +137,8 @@ func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, erro
 
 // isFinalAtStart reports whether a first session is not worth another attempt.
 func isFinalAtStart(err error) bool {
-	return isPermanent(err) || refusal(err) == wire.CodePreconditionFailed
+	refused := refusal(err) == wire.CodePreconditionFailed && !errors.Is(err, ErrAlarm)
+	return refused || isPermanent(err)
 }
 
 // awaitIdle waits for the handler's running call, or until ctx ends.
@@ -152,6 +160,9 @@ func (r *recovery) connect(ctx context.Context, present *Conn) (*session, error)
 		s = &session{conn: c, lost: make(chan error, 2)}
 		return r.attach(ctx, s)
 	})
+	if r.attempt != nil && ctx.Err() == nil {
+		r.attempt.err.Store(&err)
+	}
 	return s, err
 }
 

@@ -86,7 +86,7 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 			}
 		}
 		conn, err := s.atReplicas(ctx, entry, found, open)
-		if err == nil || isPermanent(err) {
+		if err == nil || isPermanent(err) || errors.Is(err, ErrAlarm) {
 			return conn, err
 		}
 		// The leader's address may be a load balancer's, whose next connection leads to a better broker.

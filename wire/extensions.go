@@ -24,6 +24,14 @@ const (
 	// subscription if the stream has another timeline, and closes the connection when it gets one.
 	PropertyTimeline = "millrace.timeline"
 
+	// PropertyAlarms is a peer property. If a client sets it to "true", an alarm refuses its new publishers with
+	// one of the next two codes instead of CodePreconditionFailed.
+	PropertyAlarms = "millrace.alarms"
+	// CodeDiskAlarm means that the stream's leader, or a majority of its nodes, is short of disk space.
+	CodeDiskAlarm ResponseCode = 0x4D41
+	// CodeAlarm is any other alarm, or one of which the node knows only that the leader has it.
+	CodeAlarm ResponseCode = 0x4D42
+
 	// PropertyExpressions is a peer property. A broker sets it to "true" if a filter value may be an expression.
 	PropertyExpressions = "millrace.expressions"
 	// PropertyCoalesce is a property of Subscribe. "true" asks the broker to send small chunks as one, and "false" forbids it.

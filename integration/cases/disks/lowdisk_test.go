@@ -3,8 +3,11 @@
 package disks
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
@@ -145,4 +148,38 @@ func TestLowDisk_restart(t *testing.T) {
 	d.Leave(rig.LowBelow + rig.MiB)
 	rig.Eventually(t, "the alarm is over", func() bool { return level(d) == "ok" })
 	d.Publish("s", 10)
+}
+
+// Our client and publish wait for the end of an alarm, and name it if their time runs out.
+func TestLowDisk_newPublishersWait(t *testing.T) {
+	t.Parallel()
+	d := rig.NewLowDisk(t)
+	d.Create("s")
+	d.Leave(rig.AlarmBelow - rig.MiB)
+	rig.Eventually(t, "the alarm is there", func() bool { return level(d) == "alarm" })
+	open := func(patience time.Duration) *client.Client {
+		c, err := client.Open(t.Context(), client.Config{Addr: d.Node.Stream}, client.Options{Patience: patience})
+		harness.Must(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	command := d.Node.StartCommand(t, strings.NewReader("m\n"), "publish", "s", "--timeout", "2m")
+	confirmation, err := open(2*time.Minute).Send(t.Context(), "s", client.Message{})
+	harness.Must(t, err)
+
+	if err := open(time.Second).Publish(t.Context(), "s", client.Message{}); !strings.Contains(fmt.Sprint(err), "disk alarm") {
+		t.Errorf("after the client's patience: %v", err)
+	}
+	rig.WantCommand(t, d.Node, "publish s --timeout 3s", 4, "by a disk alarm")
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := confirmation.Wait(ended); !strings.Contains(fmt.Sprint(err), "disk alarm") {
+		t.Errorf("after the end of the context: %v", err)
+	}
+
+	d.Leave(2 * rig.AlarmBelow)
+	harness.Must(t, confirmation.Wait(t.Context()))
+	if code := command.Wait(rig.UsableWithin); code != 0 {
+		t.Errorf("publish exits with %d", code)
+	}
 }

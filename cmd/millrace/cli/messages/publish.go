@@ -472,6 +472,8 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 	so := p.confirmedLines(result)
 	unanswered := p.declared() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
 	switch {
+	case p.declared() == nil && errors.Is(err, client.ErrAlarm):
+		b = terminal.Explain(p.access.Problem(err, p.stream)).Suggest("--timeout 5m    wait longer")
 	case errors.As(context.Cause(ctx), &waited) && !unanswered:
 		b = p.suggestMirror(waited.Because(so), err).
 			Suggest("millrace replica list "+command.InVHost(p.stream, p.access.VHost)+"    which replicas are there", "--timeout 5m    wait longer")
