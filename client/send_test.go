@@ -79,7 +79,10 @@ func TestPublishingID_nothingOvertakesAFailedMessage(t *testing.T) {
 	f.node.Stop(t)
 	fails(c, identified(4, 1), client.ErrNoBroker)
 	f.node.Restart(t)
-	fails(c, identified(5, 1), client.ErrNoBroker)
+	// It gets ErrOrder if the publisher gave up before the last call was queued.
+	if err := c.Publish(f.ctx, "s", identified(5, 1)...); !errors.Is(err, client.ErrNoBroker) && !errors.Is(err, client.ErrOrder) {
+		t.Fatalf("got %v", err)
+	}
 
 	f.must(f.Publish(f.ctx, "s", identified(0, 6)...))
 	f.expect(f.take("s", "", 6), 0, 6)
