@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -141,5 +142,44 @@ func TestContact(t *testing.T) {
 			s.stop()
 		}
 		until(t, "the time without contact grows", func() bool { return alone.Contact() > time.Second })
+	})
+}
+
+// Two groups lose their active members' node. The member that returns is active at once. The one that
+// stays away may only be cut off, so its group waits for the whole timeout.
+func TestGroups_memberReturns(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		w.groupTimeout = 10 * time.Second
+		sites := w.gather("n1", "n2", "n3")
+		create(t, sites[0].Cluster, "s")
+		victim := leaderOf(t, sites)
+		rest := others(sites, victim)
+		join := func(at *site, group, id string, count int) error {
+			change := joins(group, memberOf(at.name, count))
+			change.Instance = catalog.Instance{ID: id, User: "u", Joins: uint64(count)}
+			return at.change(change)[0]
+		}
+		err := errors.Join(join(victim, "back", "a", 1), join(rest[0], "back", "b", 1), join(victim, "away", "a", 1), join(rest[0], "away", "b", 1))
+		crashed := time.Now()
+		victim.stop()
+		if err := errors.Join(err, join(rest[1], "back", "a", 2), join(rest[1], "away", "b", 2)); err != nil {
+			t.Fatal(err)
+		}
+		if got := whoIsActive(rest[1].View(), "back"); got.Node != rest[1].name || time.Since(crashed) > w.groupTimeout/2 {
+			t.Errorf("%+v is active after %v", got, time.Since(crashed))
+		}
+		until(t, "another member is active", func() bool {
+			node := whoIsActive(rest[1].View(), "away").Node
+			return node != "" && node != victim.name
+		})
+		if waited := time.Since(crashed); waited < w.groupTimeout {
+			t.Errorf("a member was replaced after %v", waited)
+		}
+		victim.start(Joins{})
+		if err := join(victim, "back", "a", 1); !errors.Is(err, catalog.ErrMemberReplaced) {
+			t.Errorf("the old join: %v", err)
+		}
 	})
 }

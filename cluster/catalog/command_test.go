@@ -93,9 +93,9 @@ func story() []Body {
 		&ChangeUser{Name: "ada", Hash: &[]string{"h2"}[0]},
 		&SetGossipKey{Key: bytes.Repeat([]byte{7}, gossipKeyBytes)},
 		&ChangeGroups{[]GroupChange{
-			{Join, GroupRef{"/", "full", "app"}, 1, MemberID{"n2", "c4", 7}},
-			{Leave, GroupRef{"/", "full", "app"}, 0, MemberID{"n2", "c2", 0}},
-			{Stopped, GroupRef{"/", "full", "plain"}, 0, MemberID{"n1", "c3", 2}},
+			{Join, GroupRef{"/", "full", "app"}, 1, MemberID{"n2", "c4", 7}, Instance{}},
+			{Leave, GroupRef{"/", "full", "app"}, 0, MemberID{"n2", "c2", 0}, Instance{}},
+			{Stopped, GroupRef{"/", "full", "plain"}, 0, MemberID{"n1", "c3", 2}, Instance{}},
 		}},
 		&LimitVHost{Name: "/", Limits: []Limit{{MaxQueues, 100}, {MaxConnections, 0}}},
 		&LimitUser{Name: "ada", Limits: []Limit{{MaxChannels, 5}, {MaxConnections, -1}}},

@@ -91,6 +91,8 @@ var (
 	ErrGroupMissing = errors.New("consumer group member does not exist")
 	// ErrGroupDiffers: the group has another partition index.
 	ErrGroupDiffers = errors.New("consumer group has another partition index")
+	// ErrMemberReplaced: the group has a newer subscription of the same Instance.
+	ErrMemberReplaced = errors.New("consumer group member has subscribed again")
 
 	// ErrLimit: a bound of the catalog is reached.
 	ErrLimit = errors.New("limit reached")
@@ -137,6 +139,7 @@ var codes = []struct {
 	{"leader", ErrLeader},
 	{"group-missing", ErrGroupMissing},
 	{"group-differs", ErrGroupDiffers},
+	{"member-replaced", ErrMemberReplaced},
 	{"limit", ErrLimit},
 	{"feed-exists", ErrFeedExists},
 	{"feed-missing", ErrFeedMissing},

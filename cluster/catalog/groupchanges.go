@@ -16,6 +16,8 @@ type GroupChange struct {
 	// Partition is the index that a joining member consumes; see Group.Partition.
 	Partition int      `json:"partition,omitempty"`
 	Member    MemberID `json:"member"`
+	// Instance belongs to a Join. A member that has joined without it may join again to add it.
+	Instance Instance `json:"instance,omitzero" since:"7"`
 }
 
 // GroupAct is what a member does.
@@ -100,7 +102,11 @@ func (e *edit) join(g *Group, c *GroupChange, at int) (changed bool, _ *Refusal)
 		g.Partition = c.Partition
 	case g.Partition != c.Partition:
 		return false, refuse(ErrGroupDiffers, "group %q consumes partition %d, not %d", c.Group.Name, g.Partition, c.Partition)
-	case at >= 0:
+	}
+	if c.Instance != (Instance{}) {
+		return g.joinInstance(c.Member, c.Instance)
+	}
+	if at >= 0 {
 		return false, nil
 	}
 	g.Members = append(g.Members, Member{MemberID: c.Member, Role: Waiting})

@@ -21,7 +21,7 @@ type Group struct {
 	// Partition is the stream's place in the super stream that the members
 	// consume, or Plain. The first member fixes it.
 	Partition int `json:"partition"`
-	// Members are in the order of joining, and never empty. At most one connected member
+	// Members are in the order of joining, but see sortMembers. The list is never empty. At most one connected member
 	// is Active, and none is while another is Stopping. A PresumedDown member is never
 	// Stopping.
 	Members []Member `json:"members"`
@@ -34,7 +34,8 @@ type Member struct {
 	Reach Reach `json:"reach,omitempty"`
 	// Revoked counts the member's terms as the active consumer that ended without its answer. A node that
 	// catches up skips states, so it may find the member Active both before and after another one's term.
-	Revoked uint64 `json:"revoked,omitempty" since:"4"`
+	Revoked  uint64   `json:"revoked,omitempty" since:"4"`
+	Instance Instance `json:"instance,omitzero" since:"7"`
 }
 
 // MemberID names a subscription: connections are named uniquely by their nodes.

@@ -169,8 +169,8 @@ func (g *generator) group(st *Stream) Body {
 		&StoppedMember{ref, m}, &ActivateGroup{ref},
 		&ReachMembers{m.Node, []Reach{Connected, Disconnected, PresumedDown}[g.IntN(3)]},
 		&ChangeGroups{[]GroupChange{
-			{Leave, ref, 0, m}, {Join, ref, Plain, m}, {Join, ref, Plain, MemberID{g.node(), m.Connection, m.Subscription}},
-			{Stopped, ref, 0, MemberID{g.node(), "c1", 0}}, {Leave, GroupRef{ref.VHost, ref.Stream, "b"}, 0, m},
+			{Leave, ref, 0, m, Instance{}}, {Join, ref, Plain, m, Instance{}}, {Join, ref, Plain, MemberID{g.node(), m.Connection, m.Subscription}, Instance{}},
+			{Stopped, ref, 0, MemberID{g.node(), "c1", 0}, Instance{}}, {Leave, GroupRef{ref.VHost, ref.Stream, "b"}, 0, m, Instance{}},
 		}[:g.IntN(6)]},
 	}[g.IntN(9)]
 }
