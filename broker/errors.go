@@ -67,6 +67,7 @@ var codes = []struct {
 	{errDiskAlarm, wire.CodePreconditionFailed},
 	{route.ErrAlarm, wire.CodePreconditionFailed},
 	{catalog.ErrGroupDiffers, wire.CodePreconditionFailed},
+	{catalog.ErrMemberReplaced, wire.CodePreconditionFailed},
 	{errPartitions, wire.CodePreconditionFailed},
 	{errNameMissing, wire.CodePreconditionFailed},
 	{cursor.ErrFilter, wire.CodePreconditionFailed},

@@ -562,3 +562,32 @@ func TestGroup_endsWithStreamAndRight(t *testing.T) {
 		a.wantCode(a.ask(&wire.Unsubscribe{Correlation: a.next(), SubscriptionID: 1}), wire.CodeSubscriptionIDDoesNotExist)
 	})
 }
+
+func memberProperties(id, joins string) []string {
+	return []string{wire.PropertyMember, id, wire.PropertyMemberJoins, joins}
+}
+
+func TestGroup_memberReplacesItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveGroup(t, nil)
+		h.upgrade(t)
+		old, other, back := h.open(t), h.open(t), h.open(t)
+		old.join(1, "s", memberProperties("a", "1")...)
+		old.becomes(1, true, wire.OffsetSpec{Type: wire.OffsetNext})
+		other.join(1, "s", memberProperties("b", "9")...)
+		back.join(1, "s", memberProperties("a", "3")...)
+		back.becomes(1, true, fromFirst)
+		back.wantMessages(1, "0", "1", "2")
+		old.wantEnd()
+		for _, bad := range [][2]string{{"a", "2"}, {"a", "3"}, {"a", "-1"}, {"a", ""}, {"", "4"}, {"\xff", "4"}, {strings.Repeat("a", 65), "4"}} {
+			properties := append(memberProperties(bad[0], bad[1]), "single-active-consumer", "true", "name", "app")
+			if code := other.subscribe(2, "s", fromFirst, 1, properties...); code != wire.CodePreconditionFailed {
+				t.Errorf("%q: code %d", bad, code)
+			}
+		}
+		h.wantRoles(t, "active waiting")
+		if g, _ := h.View().Group("/", "s", "app"); g.Members[0].Instance != (catalog.Instance{ID: "a", User: "guest", Joins: 3, ConnectionName: "peer"}) {
+			t.Errorf("the group is %+v", g)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -22,11 +23,12 @@ import (
 //
 // Two members never read at once. Deliveries end before the member is told to stop. The catalog
 // activates the next one only after this one has answered or its connection has ended. For a node
-// that is cut off, see groups.isStale.
+// that is cut off, see groups.isStale. For a client that subscribes again, see catalog.Instance.
 type member struct {
 	sub       *subscription
 	group     catalog.GroupRef
 	id        catalog.MemberID
+	instance  catalog.Instance
 	partition int
 	spec      wire.OffsetSpec // from Subscribe
 
@@ -34,6 +36,7 @@ type member struct {
 	out       *outbox
 	updates   *consumerUpdates
 	fail      func(cause error) // drops the subscription
+	replaced  func(*member)     // closes the connection
 
 	mu      sync.Mutex // guards the fields below
 	stage   memberStage
@@ -58,7 +61,16 @@ const (
 )
 
 func (m *member) change(do catalog.GroupAct) catalog.GroupChange {
-	return catalog.GroupChange{Do: do, Group: m.group, Partition: m.partition, Member: m.id}
+	change := catalog.GroupChange{Do: do, Group: m.group, Partition: m.partition, Member: m.id}
+	if do == catalog.Join && m.identifies() {
+		change.Instance = m.instance
+	}
+	return change
+}
+
+// identifies reports whether the member has an instance, and all nodes can store that.
+func (m *member) identifies() bool {
+	return m.instance.ID != "" && m.directory.View().Agreed() >= catalog.Release06
 }
 
 // start allows ConsumerUpdates. Call it after the answer to Subscribe is written.
@@ -122,7 +134,9 @@ func (m *member) reconcile() {
 	case entry.Role == catalog.Stopping:
 		proposal = catalog.Stopped
 	}
-	if !present && !m.proposing { // the catalog has removed a live member
+	// The catalog has removed or replaced a live member, or it joined before all nodes were upgraded.
+	unidentified := m.identifies() && entry.Instance.ID != m.instance.ID
+	if rejoins := !present || unidentified; rejoins && !m.proposing {
 		proposal = catalog.Join
 	}
 	m.proposing = m.proposing || proposal != ""
@@ -140,12 +154,16 @@ func (m *member) propose(do catalog.GroupAct) {
 	m.directory.ChangeGroups([]catalog.GroupChange{m.change(do)}, func(_ int, err error) {
 		m.mu.Lock()
 		m.proposing = false
+		ended := m.ended
 		m.mu.Unlock()
-		if err != nil && do == catalog.Join {
+		switch {
+		case errors.Is(err, catalog.ErrMemberReplaced) && !ended:
+			m.replaced(m)
+		case err != nil && do == catalog.Join:
 			m.fail(err)
-			return
+		default:
+			m.reconcile()
 		}
-		m.reconcile()
 	})
 }
 

@@ -3,6 +3,8 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
@@ -27,18 +29,44 @@ func (s *session) newMember(sub *subscription, q *wire.Subscribe) (*member, erro
 	if err := catalog.GroupName(name); err != nil {
 		return nil, err
 	}
+	instance, err := s.instanceOf(q)
+	if err != nil {
+		return nil, err
+	}
 	m := &member{
-		sub: sub, partition: catalog.Plain, spec: q.Offset,
+		sub: sub, instance: instance, partition: catalog.Plain, spec: q.Offset,
 		group: catalog.GroupRef{VHost: s.access.vhost, Stream: q.Stream, Name: name},
 		id:    catalog.MemberAt(s.config.NodeName, s.name, q.SubscriptionID),
 
-		directory: s.broker.directory, out: &s.out, updates: &s.updates,
+		directory: s.broker.directory, out: &s.out, updates: &s.updates, replaced: s.closeReplaced,
 		fail: func(cause error) { s.uses.fail(sub, cause) },
 	}
 	if super, ok := q.Properties.Get(propertySuperStream); ok {
 		m.partition = s.broker.directory.View().PartitionIndex(s.access.vhost, super, q.Stream)
 	}
 	return m, nil
+}
+
+// memberNameBytesMax bounds how much of a connection's name the metadata keeps for each member.
+const memberNameBytesMax = 100
+
+// instanceOf returns zero unless the client has sent a member id.
+func (s *session) instanceOf(q *wire.Subscribe) (catalog.Instance, error) {
+	id, ok := q.Properties.Get(wire.PropertyMember)
+	if !ok {
+		return catalog.Instance{}, nil
+	}
+	count, _ := q.Properties.Get(wire.PropertyMemberJoins)
+	joins, err := strconv.ParseUint(count, 10, 64)
+	if err != nil {
+		return catalog.Instance{}, fmt.Errorf("%w: %s is not a number", catalog.ErrBadArgument, wire.PropertyMemberJoins)
+	}
+	user, name := s.access.login.Identity(), s.handshake.properties["connection_name"]
+	instance := catalog.Instance{
+		ID: strings.Clone(id), User: user.Name, ByToken: user.ByToken(), Joins: joins,
+		ConnectionName: strings.ToValidUTF8(name[:min(len(name), memberNameBytesMax)], ""),
+	}
+	return instance, instance.Check()
 }
 
 // joinGroup adds a new member to its group. errGroupUnknown must end the connection, because this node
@@ -115,5 +143,11 @@ func (s *session) closeOverdue(m *member) {
 	s.log.Warn("a single active consumer did not answer in time; its connection is closed, and the next member takes over",
 		"stream", m.group.Stream, "group", m.group.Name, "subscription", m.sub.id,
 		"error", errNoUpdate, "limit", s.config.ConsumerUpdateTimeout)
+	s.Kill()
+}
+
+// closeReplaced closes the connection of a member whose client has given it up. Any goroutine may call it.
+func (s *session) closeReplaced(m *member) {
+	s.log.Info("a single active consumer has subscribed again; its old connection is closed", "stream", m.group.Stream, "group", m.group.Name)
 	s.Kill()
 }

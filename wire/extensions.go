@@ -32,6 +32,13 @@ const (
 	// CodeAlarm is any other alarm, or one of which the node knows only that the leader has it.
 	CodeAlarm ResponseCode = 0x4D42
 
+	// PropertyMember is a property of a single active consumer's Subscribe. Its value, of at most 64 bytes, is the same
+	// on all partitions and through reconnects. Each partition sorts its members by it.
+	PropertyMember = "millrace.member"
+	// PropertyMemberJoins goes with it, and counts the member's subscriptions to the stream in decimal. A higher count
+	// replaces the same user's earlier subscription at once, so the client must have stopped reading from that.
+	PropertyMemberJoins = "millrace.member-joins"
+
 	// PropertyExpressions is a peer property. A broker sets it to "true" if a filter value may be an expression.
 	PropertyExpressions = "millrace.expressions"
 	// PropertyCoalesce is a property of Subscribe. "true" asks the broker to send small chunks as one, and "false" forbids it.
