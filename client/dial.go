@@ -59,6 +59,13 @@ func (c Config) at(addr string) Config {
 // is ample for a healthy broker, yet short for a waiting user.
 const dialStagger = 300 * time.Millisecond
 
+// The first address may be a load balancer that has chosen a frozen broker. So while nobody answers, it is
+// dialed again every redialAfter, at most redialsMax times.
+const (
+	redialAfter = time.Second
+	redialsMax  = 2
+)
+
 // greeting is a connection that has exchanged peer properties but has not logged in. Dial races
 // brokers only up to this point, so that a wrong password is not tried on all of them.
 type greeting struct {
@@ -76,20 +83,23 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 		*greeting
 		err error
 	}
-	results := make(chan result, len(addrs))
+	results := make(chan result, len(addrs)+1) // and one redial that succeeds
 	var answered atomic.Bool
+	attempt := func(addr string, reportsFailure bool) {
+		g, err := greetOne(ctx, cfg.at(addr))
+		if err == nil && answered.Swap(true) {
+			g.raw.Close() // another one was first
+		} else if err == nil || reportsFailure {
+			results <- result{g, err}
+		}
+	}
 	begun := 0
 	begin := func() {
-		broker := cfg.at(addrs[begun])
+		go attempt(addrs[begun], true)
 		begun++
-		go func() {
-			g, err := greetOne(ctx, broker)
-			if err == nil && answered.Swap(true) {
-				g.raw.Close() // another one was first
-				return
-			}
-			results <- result{g, err}
-		}()
+	}
+	for i := range time.Duration(redialsMax) {
+		defer time.AfterFunc((i+1)*redialAfter, func() { attempt(addrs[0], false) }).Stop()
 	}
 	begin()
 	next := time.NewTicker(dialStagger)
@@ -111,6 +121,9 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 				begin()
 			}
 		}
+	}
+	if answered.Swap(true) { // a redial has just succeeded
+		return (<-results).greeting, nil
 	}
 	return nil, failures
 }

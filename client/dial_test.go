@@ -1,7 +1,11 @@
 package client
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,4 +75,23 @@ func TestDial_noneOfSeveral(t *testing.T) {
 			t.Errorf("a broker that hangs: %v after %v", err, time.Since(begin))
 		}
 	})
+}
+
+// A load balancer passes the first connection to a frozen node, and the next one to a healthy node.
+func TestDial_frozenNodeBehindABalancer(t *testing.T) {
+	t.Parallel()
+	server := newFakeServer(t)
+	var connections atomic.Int32
+	server.answerTo(wire.KeyPeerProperties, func(*fakeSession, wire.Command) bool { return connections.Add(1) == 1 })
+	server.dial(nil)
+}
+
+func TestDial_defaultName(t *testing.T) {
+	server := newFakeServer(t)
+	server.dial(func(cfg *Config) { cfg.Name = "" })
+	got, _ := server.commands(wire.KeyPeerProperties)[0].(*wire.PeerProperties).Properties.Get("connection_name")
+	host, _ := os.Hostname()
+	if want := fmt.Sprintf("%s@%s[%d]", filepath.Base(os.Args[0]), host, os.Getpid()); got != want {
+		t.Errorf("the name is %q, want %q", got, want)
+	}
 }

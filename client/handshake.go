@@ -1,13 +1,17 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/wire"
@@ -25,8 +29,8 @@ type Config struct {
 	// Token, if set, returns an OAuth 2 token for each login, in place of Password. The
 	// broker closes the connection when the token expires, and a reliable client then logs in again.
 	Token func() (string, error)
-	// Name is the connection_name that the broker's tools show. Properties are further client
-	// properties.
+	// Name is the connection_name that the broker's tools show; default program@host[pid]. Properties are
+	// further client properties.
 	Name       string
 	Properties map[string]string
 	// FrameMax is the largest frame asked for, in bytes; default 1 MiB.
@@ -124,8 +128,18 @@ func (r *Raw) introduceExtended(cfg Config, s *Server) error {
 	properties := map[string]string{wire.PropertyExtensions: "true", wire.PropertyAlarms: "true"}
 	maps.Copy(properties, cfg.Properties)
 	cfg.Properties = properties
+	cfg.Name = cmp.Or(cfg.Name, processName())
 	return r.introduce(cfg, s)
 }
+
+// processName is the default name of a connection.
+var processName = sync.OnceValue(func() string {
+	program, _ := os.Executable() // a part that is unknown stays empty
+	host, _ := os.Hostname()
+	_, program = filepath.Split(program)
+	name := fmt.Sprintf("%s@%s[%d]", program, host, os.Getpid())
+	return strings.ReplaceAll(name, "-locator", "_locator") // brokers treat a library's locator connection differently
+})
 
 func (r *Raw) introduce(cfg Config, s *Server) error {
 	properties := map[string]string{"product": "Millrace client", "platform": "Go"}
