@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 
@@ -31,4 +32,16 @@ func TestMetrics_lagInAPartitionWithoutStoredOffset(t *testing.T) {
 	})
 	n2.must(other.StoreOffset("app\xff", "us", 6))
 	n2.until("a stored offset takes over", func() bool { return lags(n2, "messages")["app\xff"] == 3 })
+}
+
+func TestBoundedConsumers(t *testing.T) {
+	var names []string
+	for i := range 6000 {
+		names = append(names, fmt.Sprint(i))
+	}
+	for partitions, want := range map[int]int{1: 6000, 2: 5000, 1000: 100} {
+		if got := len(boundedConsumers(names, partitions)); got != want {
+			t.Errorf("%d partitions expect %d consumers, want %d", partitions, got, want)
+		}
+	}
 }
