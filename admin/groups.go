@@ -27,6 +27,9 @@ type GroupMember struct {
 	Role         string `json:"role"`  // active, waiting or deactivating
 	Reach        string `json:"reach"` // connected, disconnected or presumed down
 	Why          string `json:"why"`
+	// Only members whose client sends an id have these.
+	MemberID       string `json:"member_id,omitempty"`
+	ConnectionName string `json:"connection_name,omitempty"`
 }
 
 // ActivateGroup is the request to choose a group's active consumer again, without waiting
@@ -106,7 +109,7 @@ func groupOf(g *catalog.Group, visible connectionSet) Group {
 		}
 		out.Members = append(out.Members, GroupMember{
 			Node: string(m.Node), Connection: m.Connection, Subscription: int(m.Subscription),
-			Role: string(m.Role), Reach: reach, Why: why[i],
+			Role: string(m.Role), Reach: reach, Why: why[i], MemberID: m.Instance.ID, ConnectionName: m.Instance.ConnectionName,
 		})
 	}
 	return out

@@ -2231,6 +2231,8 @@ components:
         subscription: {type: integer}
         role: {type: string, enum: [active, waiting, deactivating]}
         reach: {type: string, enum: [connected, disconnected, presumed down]}
+        member_id: {type: string, description: "the same on all partitions; Millrace's Go client sends it"}
+        connection_name: {type: string, description: only for a member with an id}
         why: {type: string}
     ActivateGroup:
       type: object
