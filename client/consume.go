@@ -65,13 +65,14 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		if err != nil {
 			return err
 		}
+		self := newMember()
 		w := newWorker(readerCredit * len(r.Partitions))
 		for _, partition := range r.Partitions {
 			if queues == queuePerPartition {
 				w = newWorker(int(options.credit()) + 1) // one more for enqueueSkipped
 			}
 			next := &reader{client: c, stream: partition, name: name, options: options, worker: w, stop: stop}
-			if err := next.subscribe(running, r); err != nil {
+			if err := next.subscribe(running, r, self); err != nil {
 				return causeOr(running, err)
 			}
 			readers = append(readers, next)

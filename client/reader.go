@@ -84,7 +84,7 @@ const (
 	forever = 100 * 365 * 24 * time.Hour
 )
 
-func (r *reader) subscribe(ctx context.Context, of *routes) error {
+func (r *reader) subscribe(ctx context.Context, of *routes, self member) error {
 	cfg := ConsumerConfig{
 		Stream: r.stream, Offset: r.options.Start, Credit: r.options.credit(), ManualCredit: true,
 		Expression: r.options.Filter, Properties: r.options.filterProperties(),
@@ -93,6 +93,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes) error {
 	how := Recovery{Patience: r.client.timeout(forever), startsInOutage: true}
 	if r.name != "" {
 		how.busy = r.worker.busy
+		how.member = self
 		cfg.Properties["single-active-consumer"] = "true"
 		cfg.Properties["name"] = r.name
 		if of.super {

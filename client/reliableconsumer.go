@@ -25,6 +25,7 @@ import (
 type ReliableConsumer struct {
 	link    recovery
 	cfg     ConsumerConfig
+	member  member
 	current atomic.Pointer[Consumer]
 	place   readPosition
 	// calling holds a token while Deliver or Update runs. A lost connection may still be in a
@@ -61,7 +62,7 @@ func (c *ReliableConsumer) begin(ctx context.Context, cfg Config, how Recovery, 
 	if err := checkNames(consumer.Stream); err != nil {
 		return err
 	}
-	*c = ReliableConsumer{cfg: consumer, calling: make(chan struct{}, 1), stored: map[string]uint64{}, references: map[string]bool{}}
+	*c = ReliableConsumer{cfg: consumer, member: how.member, calling: make(chan struct{}, 1), stored: map[string]uint64{}, references: map[string]bool{}}
 	if name := consumer.Properties["name"]; name != "" {
 		c.references[name] = true
 	}
@@ -83,8 +84,12 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 	}
 	c.started = true
 	cfg := c.cfg
-	if id := c.timeline.Load().id; id != 0 && s.conn.Server.extended() {
-		cfg.Properties = map[string]string{wire.PropertyTimeline: strconv.FormatInt(id, 10)}
+	if s.conn.Server.extended() {
+		cfg.Properties = map[string]string{}
+		if id := c.timeline.Load().id; id != 0 {
+			cfg.Properties[wire.PropertyTimeline] = strconv.FormatInt(id, 10)
+		}
+		c.member.join(cfg.Properties)
 		maps.Copy(cfg.Properties, c.cfg.Properties)
 	}
 	if next := c.place.handTo(s); next > 0 {

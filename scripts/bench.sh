@@ -16,6 +16,7 @@
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
+#   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
 #   client    the Go client's cost for a message
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
@@ -166,6 +167,10 @@ bench_folder() {
 
 bench_takeover() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestTakeOver$' -count 1 -timeout 0 -v -args -take-over-gb "${GB:-10}"
+}
+
+bench_group() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestGroupPause$' -count 1 -v -args -group-rounds "${ROUNDS:-6}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }
