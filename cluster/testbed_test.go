@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +62,7 @@ type site struct {
 	// gossipConfig turns gossip on.
 	gossipConfig gossip.Config
 	lowChanged   func()
+	syncTime     atomic.Int64 // how long each write of raft takes
 
 	mux   *link.Mux
 	links *link.Links
@@ -131,6 +133,10 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
 		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
 		GroupTimeout: s.testbed.groupTimeout, Balancing: s.testbed.balancing, Usage: usage,
+		Timed: func(write func() error) error {
+			time.Sleep(time.Duration(s.syncTime.Load()))
+			return write()
+		},
 	})
 	if err != nil {
 		n.close()
@@ -301,6 +307,7 @@ func (w *testbed) gather(names ...protocol.NodeID) []*site {
 	if err := errors.Join(errs...); err != nil {
 		w.t.Fatal(err)
 	}
+	time.Sleep(20 * time.Millisecond) // the votes follow raft's first contact with each node
 	return sites
 }
 

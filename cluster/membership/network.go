@@ -85,6 +85,7 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	l.heard(from, body)
 	return metaraft.StatusDone, metaraft.Encode(status{
 		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
+		NoLeader: !l.knowsLeader(),
 		Outdated: l.peers.outdated(), YourGeneration: before,
 	})
 }
@@ -157,4 +158,11 @@ func (l *Local) forwardJoin(ctx context.Context, q question) (response, error) {
 		l.Raft.AnnounceCommit()
 	}
 	return response{Members: members, Index: l.Raft.Applied()}, err
+}
+
+func (l *Local) knowsLeader() (known bool) {
+	if l.Raft.IsOpen() {
+		_, known = l.Raft.Leader()
+	}
+	return known
 }

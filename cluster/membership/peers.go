@@ -78,6 +78,8 @@ type response struct {
 type status struct {
 	Boot    string `json:"boot"`
 	Applied uint64 `json:"applied"`
+	// NoLeader means that its raft hears no leader. Releases before 0.6 don't send it.
+	NoLeader bool `json:"no_leader,omitempty"`
 	// Entered means that the node has caught up with the catalog since its start.
 	Entered bool          `json:"entered,omitempty"`
 	You     identity.Peer `json:"you,omitzero"`

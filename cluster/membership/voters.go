@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -16,6 +17,10 @@ const (
 	votersCheckEvery = time.Second
 	// promoteLagMax is the number of entries that a node may lack when it becomes a voter.
 	promoteLagMax = 64
+	// These wait for raft's first contact with a node that was just added. The next check of the voters would
+	// come too late: a new cluster looks ready by then, but would not survive the loss of its founder.
+	contactChecks = 100
+	contactPause  = 2 * time.Millisecond
 	// changeTimeout bounds the wait for a place in raft's queue.
 	changeTimeout = 5 * time.Second
 )
@@ -177,9 +182,16 @@ func (m *Members) stopBeingAlone() {
 	}
 }
 
+// caughtUp also requires that raft reaches the node. A link does not show that, because the node may have dialed it.
 func (m *Members) caughtUp(ctx context.Context, node protocol.NodeID) bool {
-	s, err := m.peers.status(ctx, node)
-	return err == nil && s.Applied+promoteLagMax >= m.c.Raft.Applied()
+	for range contactChecks {
+		s, err := m.peers.status(ctx, node)
+		if err != nil || !s.NoLeader {
+			return err == nil && s.Applied+promoteLagMax >= m.c.Raft.Applied()
+		}
+		wait.Sleep(ctx, contactPause)
+	}
+	return false
 }
 
 // servers returns raft's latest configuration. Raft answers from memory, at once and without fail.
