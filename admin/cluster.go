@@ -77,6 +77,7 @@ type Member struct {
 	Draining  bool              `json:"draining"`
 	DiskAlarm bool              `json:"disk_alarm"`          // a low disk has stopped its publishers
 	DiskPace  string            `json:"disk_pace,omitempty"` // slow, stalled or recovering
+	Stale     bool              `json:"stale,omitempty"`     // it runs, but may lack definitions, and so serves no clients
 	Leaving   bool              `json:"leaving"`
 	Leaders   int               `json:"leaders"`  // the streams that it leads
 	Replicas  int               `json:"replicas"` // the streams that it holds

@@ -213,6 +213,7 @@ func (v *HealthView) collect() *Seen {
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.Cluster.sharedOffsets = sharedOffsetsText(seen.Nodes)
 	seen.addGossipedDisks(v.cluster.Disks())
+	seen.markStale()
 	seen.blameOddKeys()
 	seen.compareAuthorities()
 	seen.findBlocked(view, v.broker.Obstacles())
@@ -220,6 +221,14 @@ func (v *HealthView) collect() *Seen {
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen
+}
+
+// markStale copies the nodes' own reports to the members, whose State is the view of the metadata's leader.
+func (s *Seen) markStale() {
+	for i := range s.Cluster.Members {
+		m := &s.Cluster.Members[i]
+		m.Stale = slices.ContainsFunc(s.Nodes, func(h Health) bool { return h.Node == m.Node && h.Stale })
+	}
 }
 
 func (v *HealthView) statusOf(node string) (Status, error) {

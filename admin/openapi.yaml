@@ -1694,6 +1694,7 @@ components:
         draining: {type: boolean}
         disk_alarm: {type: boolean, description: its disk is so low that publishers are stopped there}
         disk_pace: {type: string, enum: [slow, stalled, recovering], description: absent while the disk answers well}
+        stale: {type: boolean, description: 'it runs, but may lack definitions, and so serves no clients'}
         leaving: {type: boolean}
         leaders: {type: integer, description: streams that it leads}
         replicas: {type: integer, description: streams that it has a copy of}

@@ -21,7 +21,7 @@ type Health struct {
 	Removed     bool   `json:"removed,omitempty"`      // the node has left its cluster
 	Waiting     string `json:"waiting,omitempty"`      // what the start is waiting for
 	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
-	Stale       bool   `json:"stale,omitempty"`        // other nodes hear the metadata's leader, and this one does not
+	Stale       bool   `json:"stale,omitempty"`        // the node may lack definitions that the others have
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
 	DiskPace    string `json:"disk_pace,omitempty"`    // slow, stalled or recovering
@@ -143,9 +143,9 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "node_stale", level: LevelCritical, unready: true,
 	text: func(h *Health) string {
-		return when(h.Stale, "it can't reach the metadata's leader, although other nodes can, and so serves no clients")
+		return when(h.Stale, "it is stale and serves no clients, because it can't reach the metadata's leader or applies its changes too slowly")
 	},
-	remedy: "repair the network between NODE and the metadata's leader",
+	remedy: "repair the network between NODE and the metadata's leader, or the disk of NODE; it serves again once it has caught up",
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },

@@ -54,3 +54,6 @@ func (c *Cluster) InBulk(ctx context.Context, changes func(context.Context) erro
 	}
 	return err
 }
+
+// AnnounceStop lets changes stop waiting for this node. Call it once the node serves no more requests.
+func (c *Cluster) AnnounceStop(ctx context.Context) { c.raft.AnnounceStop(ctx) }

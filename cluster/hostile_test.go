@@ -52,6 +52,8 @@ func TestHostile_oneShotsAndRequests(t *testing.T) {
 			body   []byte
 		}{
 			"an index that is no number": {metaraft.MethodApplied, []byte(`"x"`)},
+			"a warning that is a number": {metaraft.MethodLacks, []byte("7")},
+			"a stop without a name":      {metaraft.MethodStopping, []byte("7")},
 			"a negative index":           {metaraft.MethodPropagate, []byte("-1")},
 			"no method":                  {0x01ff, nil},
 			"no JSON":                    {metaraft.MethodPropose, []byte{0xff, 0}},

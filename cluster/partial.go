@@ -115,21 +115,25 @@ func (c *Cluster) betterLinkedVoter(ctx context.Context) protocol.NodeID {
 }
 
 // WatchStale reports when this node becomes stale and when that ends, until ctx ends. A node is stale
-// while a peer hears the metadata's leader and the node does not. If no peer hears a leader, the node
+// once it has lacked a change of definitions for metaraft.StaleAfter, as with a slow disk, or has not heard the
+// metadata's leader for as long while a peer does. If no peer hears a leader, the node
 // can't tell that it misses anything, and may be the last one alive.
 func (c *Cluster) WatchStale(ctx context.Context, changed func(stale bool)) {
 	stale := false
 	contrary := 0 // consecutive checks that contradict stale
 	for tick := time.Tick(reachCheckEvery); nextTick(ctx, tick); {
+		overdue := c.raft.Lacking() >= metaraft.StaleAfter
 		switch {
 		case !c.hearsLeader():
 			peer := c.findPeer(ctx, c.presence.Nodes(true), func(r reach) bool { return r.HearsLeader })
 			if looksStale := peer != ""; looksStale == stale {
 				contrary = 0
+			} else if looksStale && overdue {
+				contrary = staleChecks
 			} else {
 				contrary++
 			}
-		case stale && c.catchesUp(ctx):
+		case overdue && !stale, !overdue && stale && c.catchesUp(ctx):
 			contrary = staleChecks
 		default:
 			contrary = 0
@@ -147,9 +151,9 @@ func (c *Cluster) WatchStale(ctx context.Context, changed func(stale bool)) {
 func (c *Cluster) Stale() bool { return c.stale.Load() }
 
 func (c *Cluster) catchesUp(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, metaraft.SilenceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
 	defer cancel()
-	return c.Current(ctx) == nil
+	return c.Current(ctx) == nil && c.raft.Lacking() == 0
 }
 
 // nextTick waits for a tick. It returns false if ctx ends first.

@@ -211,3 +211,85 @@ func TestBrokenLink_withoutALeader(t *testing.T) {
 		}
 	})
 }
+
+func (c *trio) slowDown(sites ...*site) (heal func()) {
+	set := func(d time.Duration) {
+		for _, s := range sites {
+			s.syncTime.Store(int64(d))
+		}
+	}
+	set(3 * time.Second)
+	return func() {
+		set(0)
+		time.Sleep(3 * time.Second)
+	}
+}
+
+// Raft answers heartbeats without the disk, so a slow node keeps hearing the leader.
+func TestSlowDisk_makesANodeStale(t *testing.T) {
+	inTrio(t, func(c *trio) {
+		heal := c.slowDown(c.far)
+		for i := range 12 {
+			if c.addUsers(c.Context(), c.near, 1); !c.farIsCurrent() && !c.stale.Load() {
+				c.Errorf("change %d was answered while a node served without it", i)
+			}
+			time.Sleep(time.Duration(i) * 700 * time.Millisecond)
+		}
+		heal()
+		if until(c.T, "the node serves again", func() bool { return !c.stale.Load() }); !c.farIsCurrent() {
+			c.Error("the node serves before it has caught up")
+		}
+	})
+}
+
+func TestSlowDisk_everywhereMakesNoNodeStale(t *testing.T) {
+	inTrio(t, func(c *trio) {
+		go c.near.WatchStale(c.Context(), func(bool) { c.wasStale.Store(true) })
+		defer c.slowDown(c.leader, c.near, c.far)()
+		for i := range 8 {
+			if c.addUsers(c.Context(), c.leader, 1); !c.farIsCurrent() || c.wasStale.Load() {
+				c.Fatalf("change %d: current %t, was stale %t", i, c.farIsCurrent(), c.wasStale.Load())
+			}
+			time.Sleep(time.Duration(i) * 700 * time.Millisecond)
+		}
+	})
+}
+
+// New nodes can dial the founder before their own names resolve, as on Kubernetes. Raft needs the other direction.
+func TestVoters_mustBeReachable(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		founder := w.site("n3")
+		founder.start(Joins{})
+		sites := []*site{founder, w.site("n1"), w.site("n2")}
+		var joined sync.WaitGroup
+		for _, s := range sites[1:] {
+			l := s.bind()
+			w.faults.delays.Store([2]string{founder.addr, s.addr}, broken)
+			joined.Go(func() {
+				if err := s.open(t.Context(), l, Joins{Addresses: []string{founder.addr}}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(8 * time.Second)
+		if !founder.raft.Leads() {
+			t.Error("the metadata has lost its leader")
+		}
+		w.faults.delays.Clear()
+		joined.Wait()
+		voting(t, sites, 3, 0)
+	})
+}
+
+func TestDefinitions_doNotWaitForAStoppedNode(t *testing.T) {
+	inTrio(t, func(c *trio) {
+		c.leader.AnnounceStop(c.Context())
+		c.leader.stop()
+		leaderOf(c.T, []*site{c.near, c.far})
+		if took := c.addUsers(c.Context(), c.near, 1); took > 2*time.Second {
+			c.Errorf("the change took %v", took)
+		}
+	})
+}

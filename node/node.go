@@ -327,6 +327,9 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	problems = append(problems, n.http.shutdown(ctx))
 	n.ports.Close()
+	if n.cluster != nil {
+		n.cluster.AnnounceStop(ctx)
+	}
 	n.tasks.cancel()
 	problems = append(problems, n.storage.stopReplicas(ctx))
 	if n.broker != nil {

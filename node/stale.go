@@ -12,7 +12,7 @@ func (n *Node) watchStale(ctx context.Context) {
 	n.cluster.WatchStale(ctx, func(stale bool) {
 		n.broker.Suspend(broker.StaleMetadata, stale)
 		if stale {
-			n.log.Warn("this node can't reach the metadata's leader, although other nodes can; it disconnects its clients")
+			n.log.Warn("this node is stale: it can't reach the metadata's leader, or applies its changes too slowly; it disconnects its clients")
 		} else {
 			n.log.Info("this node serves clients again")
 		}

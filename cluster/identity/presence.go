@@ -35,12 +35,13 @@ type Presence struct {
 }
 
 type linkState struct {
-	up    bool
-	wasUp bool          // at some time since this process started
-	since time.Time     // when up was last set
-	lost  time.Time     // when the link broke, or the tracking began
-	gone  bool          // the result of the last Check
-	back  chan struct{} // closed to end AwaitLink; nil while nobody waits
+	up       bool
+	wasUp    bool          // at some time since this process started
+	since    time.Time     // when up was last set
+	lost     time.Time     // when the link broke, or the tracking began
+	gone     bool          // the result of the last Check
+	stopping bool          // the node has announced its stop, and has not linked again
+	back     chan struct{} // closed to end AwaitLink; nil while nobody waits
 }
 
 // NewPresence makes a Presence. It calls changed, without holding a lock, when a node goes or returns.
@@ -70,12 +71,25 @@ func (t *Presence) SetLinked(node protocol.NodeID, up bool) {
 		t.links[node] = l
 	}
 	if up {
+		l.stopping = false
 		l.release()
 	} else if l.up {
 		l.lost = time.Now()
 	}
 	l.up, l.wasUp, l.since = up, l.wasUp || up, time.Now()
 }
+
+// SetStopping records that a linked node serves no clients any more.
+func (t *Presence) SetStopping(node protocol.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.links[node]; l != nil && l.up {
+		l.stopping = true
+	}
+}
+
+// Stopping tells whether a node is stopping, or has stopped cleanly.
+func (t *Presence) Stopping(node protocol.NodeID) bool { return t.get(node).stopping }
 
 // Suspect ends the grace period of a node that has no link.
 func (t *Presence) Suspect(node protocol.NodeID) {

@@ -26,10 +26,12 @@ const (
 	MethodOnBehalf    uint16 = 0x010d
 	MethodPropagate   uint16 = 0x010e
 	// Every node answers these itself.
-	MethodWho     uint16 = 0x0110
-	MethodUsage   uint16 = 0x0111
-	MethodApplied uint16 = 0x0112
-	MethodReach   uint16 = 0x0113
+	MethodWho      uint16 = 0x0110
+	MethodUsage    uint16 = 0x0111
+	MethodApplied  uint16 = 0x0112
+	MethodReach    uint16 = 0x0113
+	MethodLacks    uint16 = 0x0114
+	MethodStopping uint16 = 0x0115
 )
 
 // Statuses of the answers.
@@ -110,8 +112,13 @@ func (r *Raft) Serve(ctx context.Context, method uint16, body []byte) (uint16, [
 	if report := r.reports[method]; report != nil {
 		return report()
 	}
-	if method == MethodApplied {
+	switch method {
+	case MethodApplied:
 		return r.serveApplied(ctx, body)
+	case MethodLacks:
+		return r.serveLacks(body)
+	case MethodStopping:
+		return r.serveStopping(body)
 	}
 	handle := r.handlers[method]
 	switch {

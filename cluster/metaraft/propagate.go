@@ -15,20 +15,26 @@ import (
 // This file waits until every node shows a change. Raft itself waits only until a quorum has stored it.
 
 const (
-	// SilenceTimeout is how long the leader waits for a node to apply a change. A node that does not
-	// hear the leader has stopped serving clients by then, unless it has lost the quorum too.
-	SilenceTimeout = 5 * time.Second
+	// StaleAfter is how long a node may lack a change that a majority has applied, and still serve clients.
+	StaleAfter = 4 * time.Second
+	// SilenceTimeout is how long the leader waits for the remaining nodes once a majority has applied a change.
+	// They have stopped serving clients by then, unless they have lost the quorum too.
+	SilenceTimeout = StaleAfter + time.Second
+	// stopNoticeTimeout bounds what AnnounceStop adds to a stop.
+	stopNoticeTimeout = 250 * time.Millisecond
+	// propagateTimeout lets a majority of slow disks apply a change before SilenceTimeout begins.
+	propagateTimeout = CallTimeout + SilenceTimeout
 	// askAgainAfter is the pause after a node could not be asked.
 	askAgainAfter = 50 * time.Millisecond
 )
 
-// Propagate waits until each node shows what View shows, or has been silent for SilenceTimeout. The
+// Propagate waits until each node shows what View shows, or serves no clients. The
 // changes are committed in any case, so it gives up without an error when ctx ends or no leader answers.
 func (r *Raft) Propagate(ctx context.Context) {
 	if view := r.View(); r.config.Network == nil || view.NodeCount() < 2 || view.Agreed() < catalog.Release05 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, propagateTimeout)
 	defer cancel()
 	_ = r.propagate(ctx, r.Applied())
 }
@@ -40,13 +46,13 @@ func (r *Raft) propagateHere(ctx context.Context, index uint64) error {
 		return ErrNotLeader
 	}
 	index = min(index, r.AnnounceCommit())
-	var all sync.WaitGroup
+	var others []protocol.NodeID
 	for n := range r.View().Nodes() {
 		if n.ID != r.config.Node {
-			all.Go(func() { followers.await(ctx, n.ID, index) })
+			others = append(others, n.ID)
 		}
 	}
-	all.Wait()
+	followers.await(ctx, others, index)
 	if followers.term.Err() != nil {
 		return ErrNotLeader
 	}
@@ -57,7 +63,7 @@ func (r *Raft) propagateHere(ctx context.Context, index uint64) error {
 func (r *Raft) serveApplied(ctx context.Context, body []byte) (uint16, []byte) {
 	var index uint64
 	if err := json.Unmarshal(body, &index); err != nil {
-		return StatusFailed, Encode(FailureOf(fmt.Errorf("request can't be read: %w", err)))
+		return unreadable(err)
 	}
 	if err := r.AwaitApplied(ctx, index); err != nil {
 		return StatusFailed, Encode(FailureOf(err))
@@ -81,64 +87,74 @@ func (r *Raft) askApplied(ctx context.Context, node protocol.NodeID, index uint6
 // trackFollowers lets propagateHere work until the term ends.
 func (r *Raft) trackFollowers(term context.Context) {
 	r.followers.Store(&followers{
-		term: term, began: time.Now(), ask: r.askApplied, applied: r.Applied, unlinked: r.config.Presence.Unlinked,
-		requests: map[protocol.NodeID]*appliedRequest{},
+		term: term, began: time.Now(), ask: r.askApplied, warn: r.warn, presence: r.config.Presence,
+		nodes: map[protocol.NodeID]*follower{},
 	})
 }
 
-// followers has the leader's open MethodApplied for each node. All callers share that request and its
-// deadline, so a silent node delays the cluster once, and not once for each change.
-type followers struct {
-	term     context.Context
-	began    time.Time
-	ask      func(context.Context, protocol.NodeID, uint64)
-	applied  func() uint64
-	unlinked func(protocol.NodeID) time.Duration
-
-	mu       sync.Mutex // guards requests
-	requests map[protocol.NodeID]*appliedRequest
+// warning is the body of MethodLacks. It names a change that a majority has applied, and the receiver has not.
+type warning struct {
+	Index uint64        `json:"index"`
+	Age   time.Duration `json:"age"` // since the majority has
 }
 
-type appliedRequest struct {
-	index    uint64
-	deadline time.Time
-	done     chan struct{}
-}
-
-// await takes two requests if the open one is for an earlier index.
-func (f *followers) await(ctx context.Context, node protocol.NodeID, index uint64) {
-	for f.term.Err() == nil {
-		q := f.request(node)
-		select {
-		case <-q.done:
-			if q.index >= index {
-				return
-			}
-		case <-time.After(time.Until(q.deadline)):
-			return
-		case <-ctx.Done():
-			return
-		}
+// warn sends a warning, and returns the index that the node has applied, or 0.
+func (r *Raft) warn(ctx context.Context, node protocol.NodeID, m change) (applied uint64) {
+	if r.View().Agreed() < catalog.Release06 || !r.config.Presence.Linked(node) {
+		return 0
 	}
+	ctx, cancel := context.WithTimeout(ctx, SilenceTimeout-StaleAfter)
+	defer cancel()
+	status, body, err := r.config.Network.Ask(ctx, node, MethodLacks, Encode(warning{Index: m.index, Age: time.Since(m.applied)}))
+	if err != nil || status != StatusDone || json.Unmarshal(body, &applied) != nil {
+		return 0
+	}
+	return applied
 }
 
-// request returns a node's open request, or sends one.
-func (f *followers) request(node protocol.NodeID) *appliedRequest {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if q := f.requests[node]; q != nil {
-		return q
+// serveLacks answers MethodLacks at once, and writes nothing.
+func (r *Raft) serveLacks(body []byte) (uint16, []byte) {
+	var w warning
+	if err := json.Unmarshal(body, &w); err != nil {
+		return unreadable(err)
 	}
-	// The node may have heard the previous leader, so its silence counts only from this term on.
-	silent := min(f.unlinked(node), time.Since(f.began))
-	q := &appliedRequest{index: f.applied(), deadline: time.Now().Add(SilenceTimeout - silent), done: make(chan struct{})}
-	f.requests[node] = q
-	go func() {
-		defer close(q.done)
-		f.ask(f.term, node, q.index)
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		delete(f.requests, node)
-	}()
-	return q
+	if w.Age > r.Lacking() { // a new leader counts from its own start
+		r.lacks.Store(&change{index: w.Index, applied: time.Now().Add(-w.Age)})
+	}
+	return StatusDone, Encode(r.Applied())
+}
+
+// Lacking returns for how long this node has lacked a change of definitions that a majority has applied, or 0.
+func (r *Raft) Lacking() time.Duration {
+	if m := r.lacks.Load(); m != nil && r.Applied() < m.index {
+		return time.Since(m.applied)
+	}
+	return 0
+}
+
+// AnnounceStop tells the other nodes that this one has closed its client ports, so that no change waits for it.
+func (r *Raft) AnnounceStop(ctx context.Context) {
+	if r.config.Network == nil || r.View().Agreed() < catalog.Release06 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, stopNoticeTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, node := range r.config.Presence.Nodes(true) {
+		all.Go(func() { _, _, _ = r.config.Network.Ask(ctx, node, MethodStopping, Encode(r.config.Node)) }) // else it waits as after a crash
+	}
+	all.Wait()
+}
+
+func (r *Raft) serveStopping(body []byte) (uint16, []byte) {
+	var node protocol.NodeID
+	if err := json.Unmarshal(body, &node); err != nil {
+		return unreadable(err)
+	}
+	r.config.Presence.SetStopping(node)
+	return StatusDone, nil
+}
+
+func unreadable(err error) (uint16, []byte) {
+	return StatusFailed, Encode(FailureOf(fmt.Errorf("request can't be read: %w", err)))
 }

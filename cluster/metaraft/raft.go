@@ -79,6 +79,7 @@ type Raft struct {
 	barrier   Call[None, None]
 	propagate func(ctx context.Context, index uint64) error
 	followers atomic.Pointer[followers] // of the last term that this node has led
+	lacks     atomic.Pointer[change]    // from the leader's last warning
 	nextPeer  atomic.Uint32             // chooses the node to ask while the leader is unknown
 	announce  watermark                 // the commit index that followers should learn
 	announced uint64                    // owned by announceCommits

@@ -2,6 +2,7 @@ package goclient
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -115,6 +116,7 @@ func TestDefinitions_staleNodeServesNobody(t *testing.T) {
 	stale.Request("GET", "/readyz", nil).Want(t, 503, reason)
 	stale.Request("GET", stale.Management+"/api/users", nil, harness.As("ann", "secret")).Want(t, 503, reason)
 	stale.Run(t, "status").Want(8, reason)
+	rig.Eventually(t, "a peer calls it stale", func() bool { return strings.Contains(drained.Run(t, "cluster", "members").Out, "stale") })
 
 	network.Heal()
 	rig.Eventually(t, "the node is ready again", func() bool { return isReady(stale) })

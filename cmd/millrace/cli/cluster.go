@@ -116,6 +116,8 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 
 func stateOf(m admin.Member) string {
 	switch {
+	case m.Stale:
+		return "stale"
 	case m.DiskPace != "":
 		return m.State + ", disk " + m.DiskPace
 	case m.Leaving:

@@ -28,7 +28,7 @@ const statusFacts = (s) => [
 
 function Node({ member: m, status }) {
   const title = html`
-    ${m.node} ${badge(m.state === "up" ? "good" : "critical", m.state)}
+    ${m.node} ${m.stale ? badge("critical", "stale") : badge(m.state === "up" ? "good" : "critical", m.state)}
     ${m.draining && badge("warning", "drained")}${m.leaving && badge("warning", "leaving")}`;
   const role = m.voter ? "voter" : "non-voter";
   return html`
