@@ -32,6 +32,7 @@ type Health struct {
 	MemoryLimit       int64  `json:"memory_limit_bytes,omitempty"`
 	ConnectionsHold   int64  `json:"connections_held_bytes,omitempty"` // the part that clients hold
 	ConnectionsClosed uint64 `json:"connections_closed_for_memory,omitempty"`
+	LogLinesDropped   uint64 `json:"log_lines_dropped,omitempty"`
 
 	Clock           string   `json:"clock,omitempty"`            // how the clock differs from the others
 	ClockAheadMS    int64    `json:"clock_ahead_ms,omitempty"`   // negative if it is behind

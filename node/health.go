@@ -35,6 +35,9 @@ func (n *Node) Health() admin.Health {
 		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(), ClocksDisagree: n.clocks.disputeText(),
 	}
 	h.SetDisk(disks.State(n.storage.state.Load()))
+	if queued, ok := n.log.(interface{ Dropped() uint64 }); ok {
+		h.LogLinesDropped = queued.Dropped()
+	}
 	h.Keys = n.keys.health()
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StuckStreams, h.Stuck = n.delays.stuckStreams()

@@ -53,6 +53,7 @@ type Node struct {
 	process *exec.Cmd
 	exited  chan struct{} // closed when the process has been waited for
 	log     *lockedBuffer
+	stderr  *logReader
 	before  int // length of log when the last start began
 }
 
@@ -163,7 +164,10 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	}
 	n.process = exec.Command(line[0], line[1:]...)
 	n.process.Env = environment
-	n.process.Stderr, n.before = n.log, len(n.Log())
+	stderr := &logReader{to: n.log, stops: make(chan logStop, 1), ended: make(chan struct{})}
+	n.stderr = stderr
+	n.process.Stderr = stderr
+	n.before = len(n.Log())
 	out, err := n.process.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -182,6 +186,7 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 				ready <- append(found, amqpPart.FindStringSubmatch(lines.Text())...)
 			}
 		}
+		close(stderr.ended)
 		_ = process.Wait() // how it ended is in ProcessState
 		close(exited)
 	}()

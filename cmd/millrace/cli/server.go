@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -45,6 +46,7 @@ the file. An unknown key stops the start.`,
 		if err != nil {
 			return forGood(configProblem(err))
 		}
+		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a server outlives its terminal and its log reader
 		return serve(cmd.Context(), t, c)
 	}
 	return cmd
@@ -57,21 +59,52 @@ func configProblem(err error) *terminal.Problem {
 // stopTimeout bounds a graceful stop, which commits accepted messages and flushes stored offsets.
 const stopTimeout = 30 * time.Second
 
+// flushTimeout is how long the queued output gets at the exit.
+const flushTimeout = 2 * time.Second
+
+// queuedLog lets the node report the lines that its log has dropped.
+type queuedLog struct {
+	hclog.Logger
+	*terminal.Queue
+}
+
 // serve runs a node with the configured log format. The ready line and the final error appear at
-// every log level.
+// every log level. No output can block the node, or its exit.
 func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 	const name = "millrace"
+	stdout := &terminal.Queue{To: t.Out}
+	stderr := &terminal.Queue{To: t.Err}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+		defer cancel()
+		stdout.Flush(ctx)
+		stderr.Flush(ctx)
+	}()
 	level := hclog.LevelFromString(c.LogLevel)
-	if c.LogFormat != config.LogJSON {
-		log := hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: terminal.LogLines{To: t.Err}})
-		return runNode(ctx, c, log, func(line string) { fmt.Fprintln(t.Out, line) })
+	log := hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: terminal.LogLines{To: stderr}})
+	ready := func(line string) { fmt.Fprintln(stdout, line) }
+	if c.LogFormat == config.LogJSON {
+		log = terminal.JSONLog(name, level, stderr)
+		ready = func(line string) { terminal.JSONLog(name, hclog.Info, stdout).Info(line) }
 	}
-	err := runNode(ctx, c, terminal.JSONLog(name, level, t.Err), func(line string) { terminal.JSONLog(name, hclog.Info, t.Out).Info(line) })
+	stderr.Resumed = func(dropped uint64) {
+		log.Error("log lines were dropped, because standard error was blocked", "lines", dropped)
+	}
+	err := runNode(ctx, c, queuedLog{log, stderr}, func(line string) {
+		earlier, cancel := context.WithTimeout(ctx, flushTimeout)
+		defer cancel()
+		stderr.Flush(earlier) // the ready line follows the start's log
+		ready(line)
+	})
 	if err == nil {
 		return nil
 	}
 	p := terminal.Explain(err)
-	terminal.JSONLog(name, hclog.Error, t.Err).Error(p.What, "why", p.Why, "try", p.Try)
+	if c.LogFormat == config.LogJSON {
+		terminal.JSONLog(name, hclog.Error, stderr).Error(p.What, "why", p.Why, "try", p.Try)
+	} else {
+		terminal.Report(stderr, p)
+	}
 	p.Reported = true
 	return p
 }
