@@ -87,7 +87,7 @@ step bucket-sim go test ./bucket/saving -run '^Test(Simulation.*|Budget)$' -coun
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
 step torture-fixed make torture OPERATOR=1 # all fixed faults, on three nodes
-step torture-five make torture OPERATOR=1 NODES=5 OUT=build/torture-five # CI has eight of these rounds
+step torture-five make torture OPERATOR=1 NODES=5 OUT=build/torture-five # CI has nine of these rounds
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m

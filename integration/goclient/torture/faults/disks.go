@@ -134,6 +134,15 @@ func slowDisk(f *fault) repair {
 	return done(true)
 }
 
+// slowSyncs makes each sync of a node take almost as long as a stall, for long enough that the node can turn stale.
+func slowSyncs(f *fault) repair {
+	heal, err := f.hit(history.Impaired, anyone(f))[0].SlowSyncs(2700 * time.Millisecond)
+	f.must(err)
+	defer heal()
+	f.sleep(lastingMin)
+	return done(true)
+}
+
 // failDisk makes all I/O of a running leader fail. The repair is a reboot.
 func failDisk(f *fault) repair {
 	n := f.hit(history.Impaired, leader(f))[0]

@@ -57,6 +57,7 @@ var kinds = []kind{
 	{"mass-restart", 0, massRestart},
 	{"pause-leader", second, pause(leader)},
 	{"pause-meta-leader", peers | second, pause(metaLeader)},
+	{"blocked-log", paired, blockLogs},
 	{"clock-step", clock | first, stepClock},
 
 	{"cut-leader", cut | second, isolate(leader, inbound|outbound)},
@@ -87,6 +88,7 @@ var kinds = []kind{
 	{"hung-disk-meta-leader", root | peers, lasting(hangDisk(leaderOfBoth))},
 	{"hung-disk-all", root | once, hangAllDisks},
 	{"slow-disk", root | second, slowDisk},
+	{"slow-syncs", root | peers, slowSyncs},
 	{"failing-disk", root | peers, failDisk},
 	{"lying-disk", peers | destroys, lyingDisk},
 	{"empty-disk", peers | destroys, emptyDisk},
@@ -108,7 +110,7 @@ var kinds = []kind{
 var Smoke = []string{
 	"kill-leader", "power-loss-all", "cut-meta-leader", "mute-leader", "damaged-end",
 	"hung-disk-leader", "lasting-full-disk-meta-leader", "hung-disk-meta-leader",
-	"full-disk-follower", "lying-disk", "remove-node+pause-leader", "rolling-restart",
+	"full-disk-follower", "lying-disk", "remove-node+pause-leader", "rolling-restart", "slow-syncs", "blocked-log+kill-leader",
 }
 
 // OperatorSmoke lists the further rounds of that run if it has the operator.

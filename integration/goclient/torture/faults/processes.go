@@ -123,3 +123,19 @@ func rollingRestart(f *fault) repair {
 	}
 	return done(true)
 }
+
+// blockLogs fills the standard error of every node. That must impair none of them.
+func blockLogs(f *fault) repair {
+	var blocked []func()
+	for _, n := range f.hit(history.Harmless, everyone(f)) {
+		unblock, err := n.BlockLog()
+		f.must(err)
+		blocked = append(blocked, unblock)
+	}
+	return func() bool {
+		for _, unblock := range blocked {
+			unblock()
+		}
+		return true
+	}
+}
