@@ -19,8 +19,9 @@ type peers struct {
 
 	// parked are received chunks that wait for disk space. The majority continues without
 	// this follower, which catches up when it has space again.
-	parked []arrival
-	reads  []catchUpRead
+	parked      []arrival
+	reads       []catchUpRead
+	leaderStart chunk.LSN // the log start that this session's leader has announced, or 0
 
 	// These buffers are reused for each frame that is sent.
 	frame   Frame
@@ -53,6 +54,19 @@ func (p *peers) receive(arrivals []arrival) {
 			a.Release()
 		}
 	}
+	p.leaveIfOvertaken()
+}
+
+// leaveIfOvertaken ends a session whose parked chunks the leader has deleted. The next session resets the log (rule
+// C4), which frees its space. The leader can't tell by itself, because it counts those chunks as sent.
+func (p *peers) leaveIfOvertaken() {
+	if len(p.parked) == 0 || !p.core.healthy() || p.leaderStart <= p.core.run.protocol.Tail().LSN+1 {
+		return
+	}
+	newest := &p.parked[len(p.parked)-1]
+	p.releaseParked(newest)
+	p.receiveFrame(newest) // as a dropped chunk; see park
+	p.dropParked(newest.peer)
 }
 
 // receiveFrame passes one message to the protocol.
@@ -66,8 +80,12 @@ func (p *peers) receiveFrame(a *arrival) {
 		a.Message.Chunk = p.verify(received.chunk)
 	}
 	p.core.stepWith(protocol.Input{Kind: protocol.InMessage, Peer: a.peer, Message: &a.Message}, received)
-	if a.Message.Kind == protocol.MsgHello {
+	switch a.Message.Kind {
+	case protocol.MsgHello:
+		p.leaderStart = 0
 		p.damage.dropIfLed()
+	case protocol.MsgCommit:
+		p.leaderStart = a.Message.Start.LSN
 	}
 }
 

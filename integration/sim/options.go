@@ -56,7 +56,8 @@ type options struct {
 	retainEvery time.Duration
 	limits      protocol.Limits
 	cache       int64
-	compactRate int64 // bytes a second; negative: nothing is compacted
+	disk        replication.DiskConfig // zero unless a test fills disks
+	compactRate int64                  // bytes a second; negative: nothing is compacted
 	faultless   bool
 	settings    streamSettings
 }
