@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // Damage lists the known damage in the replica's segments, and at the end of its log if that has
@@ -79,6 +80,31 @@ func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []s
 		files = append(files, name.String()+".seg")
 	}
 	return files, errors.Join(problems...)
+}
+
+// DamagedOpenSegment returns the first LSN of a damaged segment that Repair can't take yet, because no committed
+// chunk follows it.
+func (r *Replica) DamagedOpenSegment() (first chunk.LSN, found bool) {
+	if log := r.log.Load(); log != nil && log.Err() == nil {
+		for _, s := range log.Segments() {
+			if s.Damage != nil && (!s.Sealed || log.Commit() <= s.LastLSN) {
+				return s.FirstLSN, true
+			}
+		}
+	}
+	return 0, false
+}
+
+// CloseSegment makes a leader start a new segment, unless the one with an LSN is closed already. It does not wait.
+func (r *Replica) CloseSegment(holding chunk.LSN) {
+	r.inbox.call(func(err error) {
+		if err != nil || !r.editor.accepts() || !r.stores.open() {
+			return
+		}
+		if all := r.core.run.log.Segments(); len(all) > 0 && all[len(all)-1].FirstLSN <= holding {
+			r.pacing.startSegment(plan.RollControl, nil)
+		}
+	})
 }
 
 // operateOn runs f in the replica's event loop, provided that log is still the replica's

@@ -2,6 +2,7 @@ package hosting
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -66,6 +68,9 @@ const (
 	// repairsMax bounds the streams that are repaired at a time. One silent peer then does
 	// not hold up the others, and repairs leave bandwidth for publishers.
 	repairsMax = 4
+	// A repair waits this long for a new segment to be committed.
+	closeSegmentTimeout = 3 * time.Second
+	closeSegmentPause   = 50 * time.Millisecond
 )
 
 // NewRepairer returns a Repairer that only collects reports of damage until Start.
@@ -191,12 +196,42 @@ func (r *Repairer) Repair(ctx context.Context, replica *replication.Replica) (Re
 	if len(from.nodes) == 0 {
 		return done, fmt.Errorf("%w: stream %q has its only copy on this node\n%s", ErrNoPeer, s.Name, strings.Join(done.Damaged, "\n"))
 	}
+	stillOpen := r.closeDamagedSegment(ctx, s, replica)
 	files, err := replica.Repair(ctx, from)
 	done.Repaired, done.Damaged = append(done.Repaired, files...), describeDamage(replica.Damage())
+	if stillOpen != nil && len(done.Damaged) > 0 {
+		done.Damaged[len(done.Damaged)-1] += "; its repair waits for the leader to close the segment: " + stillOpen.Error()
+	}
 	if len(files) == 0 && err != nil {
 		return done, fmt.Errorf("%w: %w", ErrNoPeer, err)
 	}
 	return done, nil
+}
+
+// closeDamagedSegment has the leader close a replica's open segment if that is damaged, because only
+// a closed one can be replaced. A quiet stream might never close it otherwise.
+func (r *Repairer) closeDamagedSegment(ctx context.Context, s *catalog.Stream, replica *replication.Replica) error {
+	ctx, cancel := context.WithTimeout(ctx, closeSegmentTimeout)
+	defer cancel()
+	for {
+		first, open := replica.DamagedOpenSegment()
+		switch {
+		case !open:
+			return nil
+		case !s.Led():
+			return errors.New("the stream has no leader")
+		case s.Leader.Node == r.config.Node:
+			replica.CloseSegment(first)
+		default:
+			body := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(s.Incarnation)), uint64(first))
+			if _, err := r.config.Ask(ctx, s.Leader.Node, methodCloseSegment, body); err != nil {
+				return err
+			}
+		}
+		if !wait.Sleep(ctx, closeSegmentPause) {
+			return ctx.Err()
+		}
+	}
 }
 
 func describeDamage(damage []*segstore.DamageError) []string {

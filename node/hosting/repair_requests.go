@@ -35,13 +35,18 @@ const rangeTimeout = 10 * time.Minute
 //	answer   for each, ascending: LSN u64 | offset u64 | digest u64
 const methodBoundaries uint16 = RepairGroup<<8 + 2
 
+// methodCloseSegment asks a leader to close the segment that holds an LSN. The answer is empty.
+//
+//	request  stream u64 | LSN u64
+const methodCloseSegment uint16 = RepairGroup<<8 + 4
+
 const boundaryBytes = 24
 
 var errAnswer = errors.New("malformed answer")
 
 // ServeRepair answers another node. An unknown method gives errors.ErrUnsupported.
 func ServeRepair(replicas *replication.Node, method uint16, body []byte) ([]byte, error) {
-	want, known := map[uint16]int{methodReadRange: 28, methodBoundaries: 8}[method]
+	want, known := map[uint16]int{methodReadRange: 28, methodBoundaries: 8, methodCloseSegment: 16}[method]
 	switch {
 	case !known:
 		return nil, errors.ErrUnsupported
@@ -53,7 +58,11 @@ func ServeRepair(replicas *replication.Node, method uint16, body []byte) ([]byte
 	if !ok {
 		return nil, errors.New("no replica of the stream on this node")
 	}
-	if method == methodBoundaries {
+	switch method {
+	case methodCloseSegment:
+		r.CloseSegment(chunk.LSN(be.Uint64(body[8:])))
+		return nil, nil
+	case methodBoundaries:
 		return encodeBoundaries(r.Boundaries()), nil
 	}
 	most := int(min(be.Uint32(body[24:]), rangeBytesMax))

@@ -111,3 +111,15 @@ func TestDamageRemedy_repairAndRemove(t *testing.T) {
 	s.wantAll()
 	s.on(c.Nodes[1]).wantAll()
 }
+
+// Only a closed segment can be repaired, and only the leader closes segments. The stream gets no further message.
+func TestDamage_openSegmentOfAFollower(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	s := newCopiedStream(t, c, "s").on(c.Nodes[1])
+	s.rot(len(s.files(".seg")) - 1)
+	rig.WantCommand(t, s.node, "segment verify s", exitDegraded, "")
+	insist(t, s.node, "segment verify s")
+	insist(t, s.node, "status")
+	s.wantAll()
+}
