@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
@@ -96,22 +97,52 @@ func (u *Unpacker) Unpack(c chunk.Compression, data []byte, size int) ([]byte, e
 	if size > wire.SubBatchUncompressedMax {
 		return nil, fmt.Errorf("%w: claim of %d bytes", ErrBadData, size)
 	}
-	u.source.Reset(data)
-	r, err := u.reader(c)
+	var err error
+	if c == chunk.CompressionZstd {
+		err = u.unpackZstd(data, size)
+	} else {
+		err = u.unpackStream(c, data, size)
+	}
 	if err != nil {
+		*u = Unpacker{} // bad data may have made a decoder grow
 		return nil, fmt.Errorf("%w: %w", ErrBadData, err)
 	}
-	plain := bytes.NewBuffer(u.plain[:0])
-	n, err := io.Copy(plain, io.LimitReader(r, int64(size)+1))
-	u.plain = plain.Bytes()
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBadData, err)
-	}
-	if n != int64(size) {
+	if len(u.plain) != size {
 		return nil, fmt.Errorf("%w: other than the %d bytes claimed", ErrBadData, size)
 	}
 	return u.plain, nil
 }
+
+// unpackZstd decodes into the result. A streaming decoder would allocate the window that the frame
+// declares, which may be 64 MiB for a few bytes.
+func (u *Unpacker) unpackZstd(data []byte, size int) (err error) {
+	if u.zstd == nil {
+		u.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(wire.SubBatchUncompressedMax), zstd.WithDecodeAllCapLimit(true))
+		if err != nil {
+			return err
+		}
+	}
+	u.plain, err = u.zstd.DecodeAll(data, slices.Grow(u.plain[:0], size+1))
+	return err
+}
+
+func (u *Unpacker) unpackStream(c chunk.Compression, data []byte, size int) error {
+	u.source.Reset(data)
+	r, err := u.reader(c)
+	if err != nil {
+		return err
+	}
+	plain := bytes.NewBuffer(u.plain[:0])
+	_, err = io.Copy(plain, io.LimitReader(r, int64(size)+1))
+	u.plain = plain.Bytes()
+	if c == chunk.CompressionLZ4 {
+		u.lz4.Reset(nil) // returns its blocks, of up to 4 MiB each, to the library's pool
+	}
+	return err
+}
+
+// snappyBlockBytes is the largest block of the Snappy format.
+const snappyBlockBytes = 64 << 10
 
 // reader returns the decompressor of u.source.
 func (u *Unpacker) reader(c chunk.Compression) (r io.Reader, err error) {
@@ -123,7 +154,7 @@ func (u *Unpacker) reader(c chunk.Compression) (r io.Reader, err error) {
 		return u.gzip, u.gzip.Reset(&u.source)
 	case chunk.CompressionSnappy:
 		if u.snappy == nil {
-			u.snappy = s2.NewReader(nil)
+			u.snappy = s2.NewReader(nil, s2.ReaderAllocBlock(snappyBlockBytes))
 		}
 		u.snappy.Reset(&u.source)
 		return u.snappy, nil
@@ -133,14 +164,6 @@ func (u *Unpacker) reader(c chunk.Compression) (r io.Reader, err error) {
 		}
 		u.lz4.Reset(&u.source)
 		return u.lz4, nil
-	case chunk.CompressionZstd:
-		if u.zstd == nil {
-			u.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(wire.SubBatchUncompressedMax))
-			if err != nil {
-				return nil, err
-			}
-		}
-		return u.zstd, u.zstd.Reset(&u.source)
 	}
 	return nil, fmt.Errorf("compression %d", c)
 }
