@@ -186,7 +186,7 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 
 // NewKeeper returns what runs the cursors of the connection's writer.
 func (c *Client) NewKeeper(w *socket.Writer) cursor.Keeper {
-	return cursor.Keeper{Budget: c.config.Memory, Memory: &c.broker.cursorMemory, Account: c.account, Admit: w.Admit}
+	return cursor.Keeper{Budget: c.config.Memory, Memory: &c.broker.cursorMemory, Account: c.account, Admit: w.Admit, Closed: c.waiter.Closed}
 }
 
 // CountDeliveries adds to the node's stats. Any goroutine may call it.

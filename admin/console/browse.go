@@ -45,11 +45,13 @@ type browseQuery struct {
 	BytesMax int                   // of each body, and of its properties
 }
 
-func (q *browseQuery) selects(raw []byte) bool {
-	if q.Where != nil && !q.Where.Match(raw, q.NowMS) {
-		return false
+func (q *browseQuery) selects(stop <-chan struct{}, raw []byte) (selected, finished bool) {
+	if q.Where != nil {
+		if matches, finished := q.Where.MatchUntil(stop, raw, q.NowMS); !matches {
+			return false, finished
+		}
 	}
-	return q.Filter.Matches(raw)
+	return q.Filter.Matches(raw), true
 }
 
 // MessagePage is the result of a browseQuery. It has every matching message from From to Next-1, oldest first.
@@ -73,6 +75,7 @@ func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) 
 	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
 	timeout, cancel := context.WithTimeout(ctx, bucketTime)
 	defer cancel()
+	s.requestDone = ctx.Done()
 	s.bucketDone = timeout.Done()
 	if q.Backward {
 		page, err = s.readBackward(ctx, stats.First, min(q.From.Offset, stats.Next))
@@ -101,7 +104,8 @@ type scan struct {
 	page     MessagePage
 	unpacker compress.Unpacker
 
-	bucketDone <-chan struct{}
+	bucketDone, requestDone <-chan struct{}
+	stopped                 bool // the request has ended during a match
 }
 
 // readBackward reads ever larger windows before an offset, because a log can only be read forwards.
@@ -186,7 +190,7 @@ func (s *scan) late() bool { return time.Now().After(s.deadline) }
 func (s *scan) done() bool { return s.full() || s.late() }
 
 func (s *scan) full() bool {
-	return s.page.Next >= s.until || !s.query.Backward && len(s.page.Messages) >= s.query.Count
+	return s.stopped || s.page.Next >= s.until || !s.query.Backward && len(s.page.Messages) >= s.query.Count
 }
 
 // keep adds a message. On the way backwards, it pushes out the oldest one.
@@ -228,8 +232,13 @@ func (s *scan) addEntry(entry chunk.Entry, at int64) error {
 	offset := uint64(entry.Offset)
 	add := func(raw []byte) {
 		if offset >= s.page.Next && !s.full() {
+			selected, finished := s.query.selects(s.requestDone, raw)
+			if !finished {
+				s.stopped = true
+				return
+			}
 			s.page.Next = offset + 1
-			if s.query.selects(raw) {
+			if selected {
 				s.keep(messageOf(offset, at, raw, s.query.BytesMax))
 			}
 		}

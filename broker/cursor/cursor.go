@@ -116,8 +116,16 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 		case end <= c.from:
 		case !entry.SubBatch:
 			c.from = end
-			if !c.Filter.Exact() || c.Filter.expression.Match(entry.Body, t.now) {
+			if !c.Filter.Exact() {
 				return Message{Entry: *entry}, nil
+			}
+			switch matches, finished := c.Filter.expression.MatchUntil(t.closed, entry.Body, t.now); {
+			case matches:
+				return Message{Entry: *entry}, nil
+			case !finished:
+				c.Unread(&Message{Entry: *entry})
+				t.AtEnd = true
+				return Message{}, nil
 			}
 			t.Skipped++
 			t.SkippedEnd = end

@@ -53,6 +53,7 @@ type Turn struct {
 	memory   *Memory
 	account  *admission.Account
 	admit    func(shared any, bytes int) bool // replaces the turn's reservation
+	closed   <-chan struct{}
 	bytesMax int
 	now      int64 // in Unix milliseconds
 	unpacker *compress.Unpacker
@@ -69,6 +70,7 @@ type Keeper struct {
 	Memory  *Memory
 	Account *admission.Account
 	Admit   func(shared any, bytes int) bool // reserves the memory for a large delivery
+	Closed  <-chan struct{}                  // closed with the connection
 
 	turn  Turn
 	kept  map[*Cursor]keeping
@@ -83,7 +85,7 @@ type keeping struct {
 
 // Begin starts a turn of about so much work. The Turn is valid until the next call.
 func (k *Keeper) Begin(bytesMax int) *Turn {
-	k.turn = Turn{memory: k.Memory, account: k.Account, admit: k.Admit, bytesMax: bytesMax, now: time.Now().UnixMilli()}
+	k.turn = Turn{memory: k.Memory, account: k.Account, admit: k.Admit, closed: k.Closed, bytesMax: bytesMax, now: time.Now().UnixMilli()}
 	return &k.turn
 }
 

@@ -16,12 +16,37 @@ const (
 // Match reports whether the expression is TRUE for an encoded message. nowMillis is the value of
 // UTC(). Fields that can't be read are NULL.
 func (e *Expression) Match(message []byte, nowMillis int64) bool {
+	matches, _ := e.MatchUntil(nil, message, nowMillis)
+	return matches
+}
+
+// MatchUntil is Match for a caller that may go away. A long pattern takes seconds on a property of many megabytes.
+// If stop is closed meanwhile, finished is false, and the message must not count as skipped.
+func (e *Expression) MatchUntil(stop <-chan struct{}, message []byte, nowMillis int64) (matches, finished bool) {
 	row := make([]value, fewFields)
 	if len(e.fields.columns) > fewFields {
 		row = make([]value, fieldsMax) // a constant size keeps it on the stack
 	}
 	e.fields.read(message, row)
-	return e.root.eval(row, nowMillis).kind == kindTrue
+	run := evaluation{nowMillis: nowMillis, stop: stop}
+	result := e.root.eval(row, &run)
+	return result.kind == kindTrue && !run.stopped, !run.stopped
+}
+
+// evaluation is the state of one match.
+type evaluation struct {
+	nowMillis int64
+	stop      <-chan struct{}
+	stopped   bool
+}
+
+func (e *evaluation) shouldStop() bool {
+	select {
+	case <-e.stop:
+		e.stopped = true
+	default:
+	}
+	return e.stopped
 }
 
 type operator uint8
@@ -58,33 +83,33 @@ type node struct {
 	pattern  *pattern // of opLike
 }
 
-func (n *node) eval(row []value, nowMillis int64) value {
+func (n *node) eval(row []value, run *evaluation) value {
 	switch n.operator {
 	case opConstant:
 		return n.constant
 	case opField:
 		return row[n.column]
 	case opNow:
-		return signedValue(nowMillis)
+		return signedValue(run.nowMillis)
 	}
-	left := n.operands[0].eval(row, nowMillis)
+	left := n.operands[0].eval(row, run)
 	switch n.operator {
 	case opNot:
 		return not(left)
 	case opAnd:
-		return n.connect(left, kindFalse, row, nowMillis)
+		return n.connect(left, kindFalse, row, run)
 	case opOr:
-		return n.connect(left, kindTrue, row, nowMillis)
+		return n.connect(left, kindTrue, row, run)
 	case opIsNull:
 		return booleanValue(left.kind == kindNull)
 	case opIn:
-		return n.contains(left, row, nowMillis)
+		return n.contains(left, row, run)
 	case opLike:
-		return n.pattern.match(left)
+		return n.pattern.match(left, run)
 	case opAdd, opSubtract, opMultiply, opDivide, opRemainder:
-		return calculate(n.operator, left, n.operands[1].eval(row, nowMillis))
+		return calculate(n.operator, left, n.operands[1].eval(row, run))
 	}
-	return compare(n.operator, left, n.operands[1].eval(row, nowMillis))
+	return compare(n.operator, left, n.operands[1].eval(row, run))
 }
 
 func not(v value) value {
@@ -95,11 +120,11 @@ func not(v value) value {
 }
 
 // connect is AND or OR in three-valued logic. One decisive operand gives the result, even beside NULL.
-func (n *node) connect(left value, decisive kind, row []value, nowMillis int64) value {
+func (n *node) connect(left value, decisive kind, row []value, run *evaluation) value {
 	if left.kind == decisive {
 		return left
 	}
-	right := n.operands[1].eval(row, nowMillis)
+	right := n.operands[1].eval(row, run)
 	if bothKnown := left.isBoolean() && right.isBoolean(); bothKnown || right.kind == decisive {
 		return right
 	}
@@ -107,12 +132,12 @@ func (n *node) connect(left value, decisive kind, row []value, nowMillis int64) 
 }
 
 // contains is IN. As on RabbitMQ, and unlike in SQL, a NULL in the list does not make the result NULL.
-func (n *node) contains(subject value, row []value, nowMillis int64) value {
+func (n *node) contains(subject value, row []value, run *evaluation) value {
 	if subject.kind == kindNull {
 		return value{}
 	}
 	for _, item := range n.operands[1:] {
-		if equal(subject, item.eval(row, nowMillis)) {
+		if equal(subject, item.eval(row, run)) {
 			return booleanValue(true)
 		}
 	}

@@ -51,7 +51,7 @@ func compilePattern(text string, escape rune) (*pattern, error) {
 
 // match follows RabbitMQ: a pattern whose only wildcard is one % takes any bytes, and a pattern
 // with other wildcards gives NULL unless they are UTF-8.
-func (p *pattern) match(subject value) value {
+func (p *pattern) match(subject value, run *evaluation) value {
 	switch text := subject.bytes; {
 	case subject.kind != kindBytes:
 		return value{}
@@ -62,7 +62,7 @@ func (p *pattern) match(subject value) value {
 	case !utf8.Valid(text):
 		return value{}
 	default:
-		return booleanValue(p.endsMatch(text) && p.automaton.accepts(text))
+		return booleanValue(p.endsMatch(text) && p.automaton.accepts(text, run))
 	}
 }
 
@@ -132,9 +132,15 @@ func (a *automaton) addAnyText() {
 	}
 }
 
-func (a *automaton) accepts(text []byte) bool {
+// stopCheckBytes takes a few milliseconds with the longest pattern.
+const stopCheckBytes = 4096
+
+func (a *automaton) accepts(text []byte, run *evaluation) bool {
 	active := [wordsMax]uint64{1}
-	for _, b := range text {
+	for at, b := range text {
+		if at%stopCheckBytes == 0 && run.shouldStop() {
+			return false
+		}
 		var carry uint64
 		for i := range a.words {
 			word := &a.words[i]

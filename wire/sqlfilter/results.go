@@ -26,7 +26,7 @@ var examples = []value{
 func (n *node) results() kinds {
 	switch {
 	case n.isConstant():
-		return 1 << n.eval(nil, 0).kind
+		return 1 << n.eval(nil, &evaluation{}).kind
 	case n.operator == opField:
 		return anything
 	case n.operator == opNow:
@@ -66,7 +66,7 @@ func tryExamples(op operator, left, right kinds) (found kinds) {
 	for _, a := range examples {
 		for _, b := range examples {
 			if left.has(a.kind) && right.has(b.kind) {
-				found |= 1 << trial.eval([]value{a, b}, 0).kind
+				found |= 1 << trial.eval([]value{a, b}, &evaluation{}).kind
 			}
 		}
 	}
@@ -95,7 +95,7 @@ func (n *node) comparesField() bool {
 // so does every value that n allows.
 func (n *node) rulesOut(other *node) bool {
 	opposed := n.direction()*other.direction() < 0
-	result := compare(other.operator, n.operands[1].eval(nil, 0), other.operands[1].eval(nil, 0))
+	result := compare(other.operator, n.operands[1].eval(nil, &evaluation{}), other.operands[1].eval(nil, &evaluation{}))
 	decides := n.operator == opEqual || opposed
 	return decides && result.kind != kindTrue
 }
