@@ -479,6 +479,27 @@ func TestAMQP_connectionsShareCatchingUp(t *testing.T) {
 	})
 }
 
+func TestAMQP_repeatedDeclarationCostsNoRaftEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.agree(t)
+		p := h.openAMQP(t)
+		declare := func() {
+			p.send(1, streamQueue("q"))
+			p.send(1, &amqp091.ExchangeDeclare{Exchange: "x", Kind: "fanout"})
+			p.send(1, &amqp091.QueueBind{Queue: "q", Exchange: "x"})
+			want[*amqp091.QueueDeclareOK](p)
+			want[*amqp091.ExchangeDeclareOK](p)
+			want[*amqp091.QueueBindOK](p)
+		}
+		declare()
+		h.mu.Lock()
+		h.catchingUp = func() { t.Error("the node catches up") }
+		h.mu.Unlock()
+		declare()
+	})
+}
+
 // FuzzAMQP: no bytes on an open connection crash the node, hang it, or leave memory behind.
 func FuzzAMQP(f *testing.F) {
 	f.Add(slices.Concat(

@@ -37,9 +37,15 @@ func (s *session) find(ask func(declare.Rules) error) error {
 
 // decide runs a decision that depends on what exists, so it catches up with the metadata first. If the
 // metadata is out of reach, a client can still declare what this node knows.
-func (s *session) decide(decision func(declare.Rules) error) error {
-	if err := decision(s.rules()); errors.Is(err, declare.ErrRefused) {
-		return err // without the cost of catching up
+//
+// Catching up costs a raft entry, and many clients repeat their declarations at every connect. So decide does without
+// if the decision changes nothing: from release 0.5 on, a confirmed change has reached every node that serves clients.
+func (s *session) decide(decision func(declare.Rules) error, changesNothing func() bool) error {
+	rules := s.rules()
+	first := decision(rules)
+	repeated := first == nil && changesNothing() && rules.View.Agreed() >= catalog.Release05
+	if repeated || errors.Is(first, declare.ErrRefused) {
+		return first
 	}
 	behind := s.client.CatchUp()
 	err := decision(s.rules())
@@ -55,7 +61,7 @@ func (s *session) change(decision func(declare.Rules) (catalog.Body, error)) err
 	err := s.decide(func(r declare.Rules) (err error) {
 		command, err = decision(r)
 		return err
-	})
+	}, func() bool { return command == nil })
 	if err != nil || command == nil {
 		return err
 	}
@@ -114,14 +120,15 @@ func (s *session) createStream(q *amqp091.QueueDeclare) error {
 		request.Arguments, exists, err = r.DeclareStream(queue)
 		return err
 	}
-	if err := s.decide(decision); err != nil || exists {
+	isRepeated := func() bool { return exists }
+	if err := s.decide(decision, isRepeated); err != nil || exists {
 		return err
 	}
 	ctx, cancel := s.client.RequestContext()
 	defer cancel()
 	err := s.client.Directory().CreateStream(ctx, request)
 	if errors.Is(err, catalog.ErrStreamExists) { // another client was faster, perhaps with other arguments
-		err = s.decide(decision)
+		err = s.decide(decision, isRepeated)
 	}
 	if err != nil {
 		return err
