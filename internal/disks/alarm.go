@@ -18,11 +18,17 @@ type AlarmRule struct {
 	FreeMinPercent int   // of the disk; the higher of the two is Limits.Alarm
 	LowPercent     int   // of Limits.Alarm, from 100 on
 	FloorPercent   int   // of Limits.Alarm, up to 100
+	// FreeMinDefault is the FreeMin that nobody has chosen. It is capped at a quarter of the disk, to suit small volumes.
+	FreeMinDefault int64
 }
 
 // Limits returns the limits for a disk of the given size.
 func (r AlarmRule) Limits(total uint64) Limits {
-	alarm := max(uint64(max(r.FreeMin, 0)), share(total, r.FreeMinPercent))
+	alarm := uint64(max(r.FreeMin, 0))
+	if r.FreeMin == r.FreeMinDefault && total > 0 {
+		alarm = min(alarm, total/4)
+	}
+	alarm = max(alarm, share(total, r.FreeMinPercent))
 	return Limits{
 		Low:   max(share(alarm, r.LowPercent), alarm),
 		Alarm: alarm,

@@ -159,6 +159,7 @@ func Server() Config {
 	for _, s := range c.settings() {
 		s.reset()
 	}
+	c.Disk.FreeMinDefault = c.Disk.FreeMin
 	return c
 }
 
@@ -172,6 +173,7 @@ func Dev() Config {
 	c.ManagementAddr = "localhost:15672"
 	// A developer's full laptop should not stop the first message.
 	c.Disk.FreeMin, c.Disk.FreeMinPercent = 256<<20, 0
+	c.Disk.FreeMinDefault = c.Disk.FreeMin
 	c.AdvertisedHost = "localhost"
 	c.NodeName = "dev"
 	c.LogLevel = "warn"

@@ -88,3 +88,10 @@ func contents(t *testing.T, files []string) map[string][]byte {
 	}
 	return all
 }
+
+// The default minimum of free space is larger than this whole disk.
+func TestSmallDisk_startsWithoutAlarm(t *testing.T) {
+	t.Parallel()
+	n := harness.StartIn(t, rig.SmallDisk(t, "200m"), "MILLRACE_DISK__FREE_MIN=")
+	n.Run(t, "check", "disk").Want(0)
+}
