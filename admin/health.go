@@ -48,6 +48,10 @@ type Certificate struct {
 	Hosts   []string  `json:"hosts,omitempty"`
 	Begins  time.Time `json:"begins,omitzero"`
 	Ends    time.Time `json:"ends"`
+	// LimitedBy is the subject of an authority that ends sooner. Begins and Ends are then its own.
+	LimitedBy string `json:"limited_by,omitempty"`
+	// MissingHost is the advertised host, if the certificate does not cover it.
+	MissingHost string `json:"missing_host,omitempty"`
 	// Error is set if the files have changed and can't be loaded. The node then keeps
 	// presenting the certificate described here.
 	Error string `json:"error,omitempty"`

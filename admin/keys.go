@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,10 +11,11 @@ import (
 // Keys is what a node knows about its secrets and certificates.
 type Keys struct {
 	// Mismatched lists the nodes with which a new connection fails because of the keys of one side.
-	Mismatched []string `json:"mismatched,omitempty"`
-	Unloadable string   `json:"unloadable,omitempty"` // why changed files can't be loaded
-	Expired    string   `json:"expired,omitempty"`    // a certificate that has expired
-	Expiring   string   `json:"expiring,omitempty"`   // a certificate that expires soon
+	Mismatched  []string `json:"mismatched,omitempty"`
+	Unloadable  string   `json:"unloadable,omitempty"`   // why changed files can't be loaded
+	Expired     string   `json:"expired,omitempty"`      // a certificate that has expired
+	Expiring    string   `json:"expiring,omitempty"`     // a certificate that expires soon
+	MissingHost string   `json:"missing_host,omitempty"` // see Certificate
 	// Secrets and Authorities count the cluster secrets and certificate authorities that the node
 	// accepts from other nodes.
 	Secrets     int `json:"secrets,omitempty"`
@@ -30,12 +32,13 @@ const expiringWithin = 14 * 24 * time.Hour
 // JudgeCertificates names a certificate that has expired, and one that expires soon.
 func JudgeCertificates(list []Certificate, now time.Time) (k Keys) {
 	for _, c := range list {
+		k.MissingHost = cmp.Or(k.MissingHost, c.MissingHost)
 		end := c.Ends.Format(time.DateTime) + " UTC"
 		switch left := c.Ends.Sub(now); {
 		case left <= 0:
-			k.Expired = fmt.Sprintf("its certificate for %s expired on %s", c.For, end)
+			k.Expired = fmt.Sprintf("its %s expired on %s", c.Ending(), end)
 		case left < min(expiringWithin, c.Ends.Sub(c.Begins)/4):
-			k.Expiring = fmt.Sprintf("its certificate for %s expires on %s", c.For, end)
+			k.Expiring = fmt.Sprintf("its %s expires on %s", c.Ending(), end)
 		}
 	}
 	return k

@@ -133,7 +133,7 @@ var usageMetrics = []metric[usage]{
 		add(float64(u.filter), "filter")
 		add(float64(u.index), "index")
 	}, "kind"),
-	family("certificate_expires_timestamp_seconds", "Expiry of the certificate that this node presents to clients (and operators) or to nodes.", func(u *usage, add addSeries) {
+	family("certificate_expires_timestamp_seconds", "Expiry of the certificate that this node presents to clients (and operators) or to nodes, or of an authority that their connections need, if that is sooner.", func(u *usage, add addSeries) {
 		for _, c := range u.Certificates {
 			add(float64(c.Ends.Unix()), c.For)
 		}

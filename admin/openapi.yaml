@@ -1599,6 +1599,7 @@ components:
           description: The state of the node's secrets and certificates.
           properties:
             mismatched: {type: array, items: {type: string}, description: the nodes with which a new connection fails because of the keys of one side}
+            missing_host: {type: string, description: 'the advertised host, if the certificate does not cover it'}
             unloadable: {type: string, description: why changed files cannot be loaded}
             expired: {type: string, description: a certificate that has ended}
             expiring: {type: string, description: a certificate that ends soon}
@@ -1774,6 +1775,8 @@ components:
         hosts: {type: array, items: {type: string}}
         begins: {type: string, format: date-time}
         ends: {type: string, format: date-time}
+        limited_by: {type: string, description: 'an authority that ends sooner; begins and ends are then its own'}
+        missing_host: {type: string, description: 'the advertised host, if the certificate does not cover it'}
         error: {type: string, description: 'why the changed files cannot be loaded; the node keeps using this certificate'}
     Disk:
       type: object

@@ -323,6 +323,12 @@ var nodeConditions = []condition[Health]{{
 	text:   func(h *Health) string { return h.Keys.Expiring },
 	remedy: "replace the certificate's files on NODE, which then loads them by itself",
 }, {
+	kind: "certificate_lacks_host", level: LevelAdvice,
+	text: func(h *Health) string {
+		return because("its certificate does not cover the host that it advertises to TLS clients", h.Keys.MissingHost)
+	},
+	remedy: "unless a proxy ends TLS there, give NODE a certificate with that name, or correct advertised.tls_host",
+}, {
 	kind: "node_silent", level: LevelWarning,
 	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },
 	remedy: "run millrace status on NODE, and check its load and network",

@@ -82,7 +82,7 @@ func (n *Node) Status() admin.Status {
 	return admin.Status{
 		Node: n.config.NodeName, Version: n.version, Started: n.started.UTC(), DataDir: n.config.DataDir, Addresses: n.Addresses(),
 		DefinitionsFile: n.config.DefinitionsFile,
-		Disk:            n.storage.diskStatus(), DamagedSegments: store.Damaged, SharedLog: store.Shared, Certificates: describeKeys(n.certificates, n.network.keys),
+		Disk:            n.storage.diskStatus(), DamagedSegments: store.Damaged, SharedLog: store.Shared, Certificates: n.describeKeys(),
 		Scrub: admin.Scrub{
 			Rounds: scrub.Rounds, RoundBegan: scrub.RoundBegan.UTC(), RoundBytes: scrub.RoundBytes, RoundDone: scrub.RoundDone,
 			Bytes: scrub.Bytes, Damaged: scrub.Damaged, Unread: scrub.Unread, Compared: compared, Differing: differing,

@@ -3,12 +3,14 @@ package node
 import (
 	"crypto/x509"
 	"errors"
+	"net"
 	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/replication/link"
 )
 
 // This file holds the certificates and secrets that a node uses.
@@ -26,26 +28,30 @@ func checkKeys(c config.Config) error {
 	return err
 }
 
-// describeKeys lists the certificates that the node presents. Both arguments may be nil.
-func describeKeys(clients *certificates, nodes *peerSecurity) (all []admin.Certificate) {
-	if clients != nil {
-		all = append(all, clients.status())
+// describeKeys lists the certificates that the node presents.
+func (n *Node) describeKeys() (all []admin.Certificate) {
+	if n.certificates != nil {
+		c := n.certificates.status()
+		if host, _, err := net.SplitHostPort(n.Addresses().AdvertisedTLS); err == nil && n.certificates.current().leaf.VerifyHostname(host) != nil {
+			c.MissingHost = host
+		}
+		all = append(all, c)
 	}
-	if nodes != nil {
-		if pair, _, err := nodes.Certificate(); err == nil && pair != nil {
-			all = append(all, certificateOf("nodes", pair.Leaf))
+	if keys := n.network.keys; keys != nil {
+		if pair, _, err := keys.Certificate(); err == nil && pair != nil {
+			all = append(all, admin.DescribeCertificate("nodes", pair.Leaf, keys.ownAuthorities()))
 		}
 	}
 	return all
 }
 
-func certificateOf(whom string, leaf *x509.Certificate) admin.Certificate {
-	c := admin.Certificate{
-		For: whom, Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Hosts: slices.Clone(leaf.DNSNames),
-		Begins: leaf.NotBefore.UTC(), Ends: leaf.NotAfter.UTC(),
-	}
-	for _, ip := range leaf.IPAddresses {
-		c.Hosts = append(c.Hosts, ip.String())
-	}
-	return c
+// chainOf returns the certificates of a file, and those of the trusted authorities that have signed one of them.
+// Both texts have been loaded, so they parse.
+func chainOf(certPEM, trustedPEM []byte) []*x509.Certificate {
+	chain, _ := link.ParseCertificates(certPEM)
+	trusted, _ := link.ParseCertificates(trustedPEM)
+	signers := slices.DeleteFunc(trusted, func(a *x509.Certificate) bool {
+		return !slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return c.CheckSignatureFrom(a) == nil })
+	})
+	return append(chain, signers...)
 }

@@ -38,6 +38,7 @@ type certificates struct {
 type keyMaterial struct {
 	streams, operators *tls.Config
 	leaf               *x509.Certificate
+	authorities        []*x509.Certificate // of leaf, and of the clients
 }
 
 const (
@@ -107,7 +108,7 @@ func (t *certificates) parse(texts [3][]byte) (*keyMaterial, error) {
 		// Without session tickets, every connection must present a valid certificate.
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 	}
-	m := &keyMaterial{streams: base, operators: base.Clone(), leaf: pair.Leaf}
+	m := &keyMaterial{streams: base, operators: base.Clone(), leaf: pair.Leaf, authorities: chainOf(texts[0], texts[2])}
 	m.operators.NextProtos = []string{"http/1.1"}
 	if t.clientCA == "" {
 		return m, nil
@@ -116,6 +117,10 @@ func (t *certificates) parse(texts [3][]byte) (*keyMaterial, error) {
 		return nil, fmt.Errorf("tls.client_ca %s: %w", t.clientCA, err)
 	}
 	base.ClientAuth = clientAuths[t.verify]
+	if t.verify != config.VerifyNone {
+		ofClients, _ := link.ParseCertificates(texts[2]) // parsed above
+		m.authorities = append(m.authorities, ofClients...)
+	}
 	return m, nil
 }
 
@@ -217,7 +222,7 @@ func (t *certificates) reload() {
 func (t *certificates) status() admin.Certificate {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := certificateOf("clients", t.now.leaf)
+	c := admin.DescribeCertificate("clients", t.now.leaf, t.now.authorities)
 	c.Error = admin.ErrorText(t.fault)
 	return c
 }

@@ -29,6 +29,7 @@ type peerSecurity struct {
 	loaded  string     // the fingerprint of the loaded files
 	pair    *tls.Certificate
 	roots   *x509.CertPool
+	chain   []*x509.Certificate // what other nodes need to accept pair
 	secrets [][]byte
 	trusted int // the number of authorities in roots
 }
@@ -55,6 +56,12 @@ func (s *peerSecurity) Secrets() ([][]byte, error) {
 	defer s.mu.Unlock()
 	err := s.refresh()
 	return s.secrets, err
+}
+
+func (s *peerSecurity) ownAuthorities() []*x509.Certificate {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.chain
 }
 
 // rejected returns why the files that are on disk now can't be loaded, or nil.
@@ -113,6 +120,7 @@ func (s *peerSecurity) load() error {
 	var pair *tls.Certificate
 	var roots *x509.CertPool
 	var secrets [][]byte
+	var chain []*x509.Certificate
 	trusted := 0
 	if s.cert != "" {
 		var texts [3][]byte
@@ -130,6 +138,7 @@ func (s *peerSecurity) load() error {
 			return fmt.Errorf("node.tls.ca %s: %w", s.authorities, err)
 		}
 		pair = &both
+		chain = chainOf(texts[0], texts[2])
 		trusted = bytes.Count(texts[2], []byte("-----BEGIN CERTIFICATE-----"))
 	}
 	if s.secret != "" {
@@ -140,6 +149,7 @@ func (s *peerSecurity) load() error {
 	}
 	s.pair, s.roots, s.secrets = pair, roots, secrets
 	s.trusted = trusted
+	s.chain = chain
 	return nil
 }
 

@@ -40,7 +40,7 @@ func (n *Node) watchKeys(ctx context.Context) {
 	}
 	var shakes handshakes
 	for running := true; running; running = wait.Sleep(ctx, keysCheckEvery) {
-		report := admin.JudgeCertificates(describeKeys(n.certificates, n.network.keys), time.Now())
+		report := admin.JudgeCertificates(n.describeKeys(), time.Now())
 		if n.certificates != nil {
 			report.Unloadable = n.certificates.status().Error
 		}

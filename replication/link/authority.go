@@ -192,7 +192,7 @@ type CertificateView struct {
 
 // Show describes the first certificate in a PEM file.
 func Show(certPEM []byte) (CertificateView, error) {
-	certs, err := parseCertificates(certPEM)
+	certs, err := ParseCertificates(certPEM)
 	if err != nil {
 		return CertificateView{}, err
 	}
@@ -221,7 +221,7 @@ func Check(p Pair, authorities []byte, cluster string, node protocol.NodeID, now
 	if err != nil {
 		problems = append(problems, err)
 	}
-	certs, err := parseCertificates(p.CertPEM)
+	certs, err := ParseCertificates(p.CertPEM)
 	if err != nil {
 		return append(problems, err), nil
 	}
@@ -246,7 +246,7 @@ func Check(p Pair, authorities []byte, cluster string, node protocol.NodeID, now
 // ParseAuthorities reads the certificates of the trusted authorities. There are several
 // during a rotation.
 func ParseAuthorities(authorities []byte) (*x509.CertPool, error) {
-	certs, err := parseCertificates(authorities)
+	certs, err := ParseCertificates(authorities)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +260,8 @@ func ParseAuthorities(authorities []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
+// ParseCertificates returns all certificates of a PEM text.
+func ParseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
 		if block, text = pem.Decode(text); block == nil {
@@ -292,7 +293,7 @@ func (a *Authority) Cluster() string {
 // ClusterOf returns the first cluster that a certificate names, "" if it names
 // none.
 func ClusterOf(certPEM []byte) string {
-	certs, err := parseCertificates(certPEM)
+	certs, err := ParseCertificates(certPEM)
 	if err != nil {
 		return ""
 	}

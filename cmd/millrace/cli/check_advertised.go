@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -36,6 +37,9 @@ is unreachable, or a different node answers there.`,
 				return err
 			}
 			port, settings := plainPort, (*tls.Config)(nil)
+			if !cmd.Flags().Changed("tls") { // the password must not leave TLS unless the user says so
+				secure = strings.HasPrefix(p.Addr, "https://")
+			}
 			if secure {
 				port = securePort
 				if settings, err = p.Trust.Settings(); err != nil {
@@ -53,7 +57,7 @@ is unreachable, or a different node answers there.`,
 			judgeAdvertised(f, port, c.Members, reached)
 			return nil
 		})
-	cmd.Flags().BoolVar(&secure, "tls", false, "try the addresses for TLS clients instead of the unencrypted ones")
+	cmd.Flags().BoolVar(&secure, "tls", false, "try the addresses for TLS clients instead of the unencrypted ones; the default with an https address")
 	return cmd
 }
 
@@ -65,7 +69,7 @@ type advertisedPort struct {
 
 var (
 	plainPort  = advertisedPort{key: "stream", advice: "see advertised.host and advertised.port, or add --tls if clients use only TLS"}
-	securePort = advertisedPort{key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port"}
+	securePort = advertisedPort{key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port, or add --tls=false if clients use no TLS"}
 )
 
 // reach connects like a client and checks that the node at addr advertises addr.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,8 +28,9 @@ func checkTLS(t *terminal.Terminal) *cobra.Command {
 		Use: "tls [HOST:PORT]", Short: "are the certificates good, and for how long?", Args: command.Arguments(0, 1),
 		Long: `Says how long the certificates of a node are valid. With HOST:PORT the command connects
 there as a client does, and checks the certificate with --ca. Without HOST:PORT it asks
-the node about its certificates for clients and for other nodes. Exit 0: all are valid;
-1: one expires within --warning; 2: one expires within --critical, can't be trusted, or was
+the node about its certificates for clients and for other nodes. An authority that ends
+sooner counts too. Exit 0: all are valid; 1: one expires within --warning, or lacks the
+advertised host; 2: one expires within --critical, can't be trusted, or was
 replaced by a file that can't be read; 3: unknown.`,
 		Example: command.Examples(
 			"millrace check tls", "the node's own, by its HTTP API",
@@ -92,12 +94,9 @@ func (l *apiCall) servedCertificate(ctx context.Context, addr string) ([]admin.C
 		return nil, unknown(terminal.Fail(terminal.Unreachable, "no answer from %s: %w", addr, err))
 	}
 	defer conn.Close()
-	leaf := conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
-	c := admin.Certificate{For: "clients", Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Hosts: leaf.DNSNames, Ends: leaf.NotAfter.UTC()}
-	for _, ip := range leaf.IPAddresses {
-		c.Hosts = append(c.Hosts, ip.String())
-	}
-	return []admin.Certificate{c}, nil
+	state := conn.(*tls.Conn).ConnectionState()
+	chains := slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...))
+	return []admin.Certificate{admin.DescribeCertificate("clients", state.PeerCertificates[0], chains)}, nil
 }
 
 // judgeCertificates gives the exit code and its reasons.
@@ -107,13 +106,17 @@ func judgeCertificates(list []admin.Certificate, now time.Time, warning, critica
 		switch {
 		case left <= 0:
 			code = checkCritical
-			findings = append(findings, fmt.Sprintf("the certificate for %s expired on %s", c.For, c.Ends.Format(time.DateTime)))
+			findings = append(findings, fmt.Sprintf("the %s expired on %s", c.Ending(), c.Ends.Format(time.DateTime)))
 		case left < critical, left < warning:
 			if left < critical {
 				code = checkCritical
 			}
 			code = max(code, checkWarning)
-			findings = append(findings, fmt.Sprintf("the certificate for %s ends in %s", c.For, daysLeft(c.Ends, now)))
+			findings = append(findings, fmt.Sprintf("the %s ends in %s", c.Ending(), daysLeft(c.Ends, now)))
+		}
+		if c.MissingHost != "" {
+			code = max(code, checkWarning)
+			findings = append(findings, "the certificate for clients does not cover the advertised host "+c.MissingHost)
 		}
 		if c.Error != "" {
 			code = checkCritical
