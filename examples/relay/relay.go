@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -38,8 +40,12 @@ func (p *publishers) of(ctx context.Context, partition string) (*client.Client, 
 	if c, ok := p.clients.Load(partition); ok {
 		return c.(*client.Client), nil
 	}
+	name := "invoicing-" + partition // the same in every worker
+	if err := checkInput(ctx, p.cfg, partition, name); err != nil {
+		return nil, err
+	}
 	c, err := client.Open(ctx, p.cfg, client.Options{
-		Reference: "invoicing-" + partition, // the same in every worker
+		Reference: name,
 		StableIDs: true,
 		Patience:  3 * time.Second, // after that, Retry logs the outage and repeats the batch
 	})
@@ -53,4 +59,19 @@ func (p *publishers) close() {
 	for _, c := range p.clients.Range {
 		c.(*client.Client).Close()
 	}
+}
+
+// checkInput refuses a partition that was created again, because its results would count as duplicates.
+func checkInput(ctx context.Context, cfg client.Config, partition, name string) error {
+	conn, err := client.Dial(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	relayed, queryErr := conn.QuerySequence(ctx, name, "invoices")
+	stats, err := conn.Stats(ctx, partition)
+	if last, ok := stats["committed_offset"]; ok && int64(relayed) > max(last+1, stats["gap_end"]) {
+		err = fmt.Errorf("%s has fewer messages than %s has relayed; choose new publisher names", partition, name)
+	}
+	return errors.Join(queryErr, err)
 }

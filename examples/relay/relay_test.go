@@ -97,6 +97,25 @@ func TestRelay_exactlyOnceThroughFaults(t *testing.T) {
 	s.checkInvoices(10_000)
 }
 
+func TestRelay_refusesARecreatedInput(t *testing.T) {
+	s := newSite(t)
+	w := s.startWorker()
+	s.order(100)
+	s.awaitInvoices()
+	s.stop(w)
+	conn, err := client.Dial(s.ctx, client.Config{Addr: s.node.Addr})
+	s.must(err)
+	defer conn.Close()
+	s.must(conn.DeleteSuperStream(s.ctx, "orders"))
+	s.started = 0
+	w = s.startWorker() // it declares the input again
+	shop, err := client.Open(s.ctx, client.Config{Addr: s.node.Addr}, client.Options{})
+	s.must(err)
+	defer shop.Close()
+	s.must(shop.Publish(s.ctx, "orders", client.Message{RoutingKey: "1"}))
+	s.await("the worker refuses", func() bool { return w.logged("choose new publisher names") > 0 })
+}
+
 func TestRelay_isTheGuidesRecipe(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/go.md")
 	if err != nil {
