@@ -19,6 +19,15 @@ import (
 func TestRabbitMQ_servesOurClient(t *testing.T) {
 	addr := "127.0.0.1:" + freePort()
 	startRabbit(t, "stream.listeners.tcp.1 = "+addr, "stream.advertised_host = 127.0.0.1")
+	servesOurClient(t, addr, client.ErrExpression)
+}
+
+func TestLastRelease_servesOurClient(t *testing.T) {
+	t.Parallel()
+	servesOurClient(t, harness.LastRelease.Start(t).Stream, nil)
+}
+
+func servesOurClient(t *testing.T, addr string, expressionErr error) {
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	defer cancel()
 	rig.Retry(t, hangs, func() error {
@@ -87,9 +96,22 @@ func TestRabbitMQ_servesOurClient(t *testing.T) {
 		if letter := first(t, "dead", "", client.BatchOptions{})[0]; letter.ID != "eu" || letter.Properties["dead_letter_reason"] != "bad" {
 			t.Errorf("the dead letter is %+v", letter)
 		}
+		if expressionErr == nil {
+			return
+		}
 		err := c.ConsumeBatch(ctx, "regions", "app", client.BatchOptions{Filter: "region = 'eu'"}, nil)
-		if t.Log(err); !errors.Is(err, client.ErrExpression) {
+		if t.Log(err); !errors.Is(err, expressionErr) {
 			t.Error("an expression is not refused")
+		}
+	})
+	t.Run("stable ids", func(t *testing.T) {
+		harness.Must(t, c.DeclareStream(ctx, "stable", nil))
+		publisher := open(client.Options{Reference: "r", StableIDs: true})
+		for _, count := range []int{10, 5, 20} {
+			harness.Must(t, publisher.Publish(ctx, "stable", identifiedMessages(count)...))
+		}
+		if batch := first(t, "stable", "app", client.BatchOptions{Size: 20, Linger: hangs}); batch[19].ID != "20" {
+			t.Errorf("message %s is the 20th", batch[19].ID)
 		}
 	})
 	t.Run("a group", func(t *testing.T) { handOverAFailingPartition(ctx, t, c) })
