@@ -182,6 +182,14 @@ func TestTracking_stale(t *testing.T) {
 			}
 			d.Until("the reader is overtaken", func(s *admin.Stream) bool { return s.FirstOffset > 11 })
 			publishUntilRolled(d)
+			if !row.stays {
+				d.Conn.Close() // it has stored the name, and so keeps it in use
+				d.Conn = rig.Dial(t, d.Node)
+				d.Until("the offset is evicted", func(s *admin.Stream) bool {
+					publishUntilRolled(d)
+					return s.StoredOffsets == 0
+				})
+			}
 			check := func(when string) {
 				t.Helper()
 				if !row.stays {
