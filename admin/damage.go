@@ -162,7 +162,7 @@ func (j *copyJudge) downRemedy() string {
 	for _, name := range j.down {
 		node := protocol.NodeID(name)
 		if lost := j.view.LostWithout(node, j.up); len(lost) > 0 {
-			return fmt.Sprintf("start %s, because there is no quorum for %s without it; if it is gone for good, see millrace stream recover --help", node, firstOf(lost))
+			return fmt.Sprintf("start %s%s, because there is no quorum for %s without it; if it is gone for good, see millrace stream recover --help", node, scaleBack, firstOf(lost))
 		}
 		var needy []string
 		after, streams := j.view.Shrinking(&catalog.MarkNode{ID: node, Draining: true, Leaving: true})

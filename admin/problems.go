@@ -122,6 +122,9 @@ func (c *condition[T]) remedyFor(t *T) string {
 
 const shortDiskRemedy = "free or add space on NODE, shorten a stream with millrace stream retention, or delete its oldest messages with millrace stream trim"
 
+// scaleBack comes before any offer of a recovery, because a StatefulSet keeps the volumes of the pods that it drops.
+const scaleBack = " (on Kubernetes, raise replicas again if it was lowered)"
+
 // nodeConditions are the problems of a single node.
 var nodeConditions = []condition[Health]{{
 	kind: "node_failed", level: LevelCritical, unready: true,
@@ -140,7 +143,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "no_majority", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return when(!h.Withdrawn, because("it has lost quorum", h.NoMajority)) },
-	remedy: "start the missing nodes or repair the network; if they are lost for good, see millrace cluster recover --help",
+	remedy: "start the missing nodes" + scaleBack + " or repair the network; if they are lost for good, see millrace cluster recover --help",
 }, {
 	kind: "node_stale", level: LevelCritical, unready: true,
 	text: func(h *Health) string {
@@ -350,7 +353,7 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "node_down", level: LevelWarning,
 	text:       (*Cluster).downText,
-	remedy:     "start the node, or use millrace cluster remove if it is gone for good",
+	remedy:     "start the node" + scaleBack + ", or use millrace cluster remove if it is gone for good",
 	particular: func(c *Cluster) string { return cmp.Or(c.linkRemedy(), c.copies.downRemedy) },
 }, {
 	kind: "stream_damaged", level: LevelCritical,
@@ -375,7 +378,7 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.Seen && c.stranded.count > 0, "streams that have lost quorum: "+some(c.stranded.names, c.stranded.count))
 	},
-	remedy:     "start the nodes that are down; if their data is lost for good, millrace stream recover --all shows what may be lost before it changes anything",
+	remedy:     "start the nodes that are down" + scaleBack + "; if their data is lost for good, millrace stream recover --all shows what may be lost before it changes anything",
 	particular: (*Cluster).linkRemedy,
 }, {
 	kind: "stream_restoring", level: LevelWarning,
