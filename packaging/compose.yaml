@@ -11,10 +11,12 @@ x-node: &node
   stop_grace_period: 90s
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  # The secrets belong to root's group, because some engines fail to copy one that has a uid.
+  group_add: ["0"]
   secrets:
-    - {source: cluster, target: /run/secrets/cluster, uid: "10001", gid: "10001", mode: 0400}
+    - {source: cluster, target: /run/secrets/cluster, mode: 0440}
     # A secret needs its variable. Without ADMIN_PASSWORD this repeats the one above, and nothing reads it.
-    - {source: "cluster${ADMIN_PASSWORD:+-admin}", target: /run/secrets/admin, uid: "10001", gid: "10001", mode: 0400}
+    - {source: "cluster${ADMIN_PASSWORD:+-admin}", target: /run/secrets/admin, mode: 0440}
 
 x-settings: &settings
   MILLRACE_BOOTSTRAP__EXPECT: "3"

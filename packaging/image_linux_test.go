@@ -63,6 +63,7 @@ func TestImage(t *testing.T) {
 	}
 	m.createOrders()
 	m.publish("kept")
+	contains(t, m.log(), "streams 0.0.0.0:5552 · console http://0.0.0.0:7080")
 	stop(m)
 	m.start()
 	m.await(health...)
@@ -145,6 +146,18 @@ func TestImage_oneCommand(t *testing.T) {
 	}
 }
 
+// An engine creates a missing folder of the host as root.
+func TestImage_mountOfRoot(t *testing.T) {
+	t.Parallel()
+	m, _ := container(t, "single", "")
+	call(t, "chown", "0:0", m.root+"/var/lib/millrace")
+	for _, mode := range []string{"755", "700"} {
+		call(t, "chmod", mode, m.root+"/var/lib/millrace")
+		said, _ := m.command(m.server...).CombinedOutput()
+		contains(t, string(said), "chown -R 10001 FOLDER")
+	}
+}
+
 // TestImage_secretOfRoot mounts the cluster's secret as Kubernetes does.
 func TestImage_secretOfRoot(t *testing.T) {
 	t.Parallel()
@@ -182,8 +195,11 @@ func TestCompose(t *testing.T) {
 		}
 		for _, secret := range service.Secrets {
 			m.write(secret.Target, variables[project.Secrets[secret.Source].Environment], fs.FileMode(*secret.Mode))
-			call(t, "chown", secret.UID+":"+secret.GID, m.root+secret.Target)
+			if secret.UID+secret.GID != "" {
+				t.Fatalf("%s has an owner, with which Docker 20.10 starts no container", secret.Target)
+			}
 		}
+		m.gid = service.GroupAdd[0] // a machine's commands have only one group
 		machines, published = append(machines, m), append(published, fmt.Sprintf(`"localhost:%s"`, service.Ports[0].Published))
 	}
 	introduce(machines, "")

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/password"
@@ -157,6 +158,9 @@ func processStart() time.Time {
 // readyLine lists the node's addresses and a first command to try. integration/harness parses it.
 func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	a := n.Addresses()
+	if inImage() {
+		a = showWildcards(a, c)
+	}
 	parts := []string{fmt.Sprintf("millrace is ready after %d ms: streams %s", after.Milliseconds(), a.Stream), "console http://" + a.HTTP}
 	for _, s := range []struct{ what, at string }{{"over TLS ", a.StreamTLS}, {"console over TLS https://", a.HTTPTLS}} {
 		if s.at != "" {
@@ -174,11 +178,27 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	if a.AMQPTLS != "" {
 		parts = append(parts, "AMQP over TLS "+a.AMQPTLS)
 	}
-	try := "try: " + invocation() + " stream create orders" + addrFlag(c, a.HTTP)
+	try := "try: " + invocation() + " stream create orders" + addrFlag(c, n.Addresses().HTTP)
 	if c.Dev {
 		parts = append(parts, loginHints(n.AdminParts().Cluster.View(), c)...)
 	}
 	return strings.Join(append(parts, try), " · ")
+}
+
+func inImage() bool { return os.Getenv(config.ImageVariable) != "" }
+
+// showWildcards writes 0.0.0.0 for the ports that listen on all interfaces. In a container's log,
+// "localhost" would suggest that nobody else can connect.
+func showWildcards(a admin.Addresses, c config.Config) admin.Addresses {
+	for shown, setting := range map[*string]string{
+		&a.Stream: c.StreamAddr, &a.StreamTLS: c.StreamTLSAddr, &a.AMQP: c.AMQPAddr, &a.AMQPTLS: c.AMQPTLSAddr,
+		&a.HTTP: c.HTTPAddr, &a.HTTPTLS: c.HTTPTLSAddr, &a.Management: c.ManagementAddr,
+	} {
+		if strings.HasPrefix(setting, ":") {
+			*shown = strings.Replace(*shown, "localhost", "0.0.0.0", 1)
+		}
+	}
+	return a
 }
 
 // loginHints says how a client can log in, as far as the node knows a login that works.
@@ -253,6 +273,9 @@ func startProblem(err error, c config.Config) error {
 	case errors.Is(err, context.Canceled):
 	case node.CheckFiles(c) != nil:
 		return forGood(p)
+	case errors.Is(err, os.ErrPermission) && errors.As(err, new(*fs.PathError)) && inImage():
+		return forGood(p).Because(fmt.Sprintf("the container runs as user %d, which must own the folder that is mounted for %s", os.Geteuid(), c.DataDir)).
+			Suggest(fmt.Sprintf("sudo chown -R %d FOLDER    on the host", os.Geteuid()))
 	case errors.Is(err, os.ErrPermission) && holdsNode(c.DataDir):
 		return forGood(p).Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
 			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), terminal.ShellWord(c.DataDir)))
