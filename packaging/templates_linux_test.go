@@ -13,6 +13,7 @@ import (
 	"text/template"
 
 	"github.com/Masterminds/sprig/v3"
+	"github.com/santhosh-tekuri/jsonschema/v6"
 	"sigs.k8s.io/yaml"
 )
 
@@ -197,7 +198,7 @@ func TestTemplates_releasesStayApartInPrometheus(t *testing.T) {
 
 // running returns a cluster with an installation, and a pod for each state.
 func running(t *testing.T, states ...string) map[string][]byte {
-	cluster := installation{}.objects(t)
+	cluster := installation{values: fmt.Sprint("replicas: ", len(states))}.objects(t)
 	for i, state := range states {
 		cluster[fmt.Sprint("Pod/millrace-", i)] = []byte(map[string]string{
 			"ready":    `{metadata: {}, status: {conditions: [{type: Ready, status: "True"}, {type: Other, status: "False"}]}}`,
@@ -245,10 +246,16 @@ func TestTemplates_largerVolumes(t *testing.T) {
 }
 
 // `helm upgrade --reuse-values` gives the templates the old chart's defaults.
-func TestTemplates_upgradeFrom02(t *testing.T) {
-	objects := installation{defaults: "testdata/values-0.2.yaml"}.objects(t)
-	if !maps.EqualFunc(objects, installation{}.objects(t), slices.Equal) {
-		t.Error("the values of 0.2 give other objects than today's defaults")
+func TestTemplates_releasedValues(t *testing.T) {
+	objects := installation{}.objects(t)
+	schema, err := jsonschema.NewCompiler().Compile("helm/millrace/values.schema.json")
+	check(t, err)
+	files, _ := filepath.Glob("testdata/values-*.yaml")
+	for _, file := range files {
+		check(t, schema.Validate(parse(t, read(t, file))))
+		if !maps.EqualFunc(objects, installation{defaults: file}.objects(t), slices.Equal) {
+			t.Errorf("%s gives other objects than today's defaults", file)
+		}
 	}
 	const selector = `{"matchLabels":{"app.kubernetes.io/instance":"millrace","app.kubernetes.io/name":"millrace"}}`
 	for _, fixed := range [][3]string{
@@ -261,6 +268,94 @@ func TestTemplates_upgradeFrom02(t *testing.T) {
 	} {
 		if got := field(t, objects[fixed[0]], "spec", fixed[1]); got != fixed[2] {
 			t.Errorf("%s has the %s %s, which Kubernetes can't change from %s", fixed[0], fixed[1], got, fixed[2])
+		}
+	}
+}
+
+func TestTemplates_fewerReplicas(t *testing.T) {
+	for _, row := range []struct{ states, values, without, remove string }{
+		{states: "ready ready ready ready ready", remove: "millrace-3 millrace-4"},
+		{states: "ready ready ready ready ready", values: "replicas: 4", remove: "millrace-4"},
+		{states: "ready ready ready down ready", values: "upgradeWhileDown: true", remove: "millrace-4"},
+		{states: "ready ready ready ready", without: "StatefulSet/millrace", remove: "millrace-3"},
+		{states: "ready ready ready ready", without: "ConfigMap/millrace-members", remove: "millrace-3"},
+		{states: "ready ready ready down missing", values: "image: {tag: newer}"},
+		{states: "ready"},
+	} {
+		cluster := running(t, strings.Fields(row.states)...)
+		delete(cluster, row.without)
+		_, err := installation{values: row.values, cluster: cluster}.run(t, "*.yaml")
+		if row.remove == "" {
+			check(t, err)
+		} else {
+			contains(t, fmt.Sprint(err), "kubectl -n shop exec millrace-0 -- millrace cluster remove "+row.remove+" --yes")
+		}
+	}
+}
+
+func TestTemplates_racksFromZones(t *testing.T) {
+	const variable = `{"name":"MILLRACE_DEFAULT_NODE__RACK","valueFrom":{"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"}}}`
+	const members, set = "ConfigMap/millrace-members", "StatefulSet/millrace"
+	fresh := installation{}.objects(t)
+	old := map[string][]byte{set: fresh[set], members: []byte("metadata: {name: millrace-members}")}
+	for name, row := range map[string]struct {
+		in   installation
+		want bool
+	}{
+		"new":                      {installation{}, true},
+		"new, upgraded":            {installation{cluster: fresh}, true},
+		"new, StatefulSet deleted": {installation{cluster: map[string][]byte{members: fresh[members]}}, true},
+		"turned off":               {installation{cluster: fresh, values: "racks: none"}, false},
+		"old":                      {installation{cluster: old}, false},
+		"old, upgraded twice":      {installation{cluster: installation{cluster: old}.objects(t)}, false},
+		"old, StatefulSet deleted": {installation{cluster: map[string][]byte{members: old[members]}}, false},
+		"old, without a ConfigMap": {installation{cluster: map[string][]byte{set: old[set]}}, false},
+		"old, opted in":            {installation{cluster: old, values: "racks: zone"}, true},
+	} {
+		if got := strings.Contains(string(row.in.objects(t)[set]), variable); got != row.want {
+			t.Errorf("%s: racks come from zones: %t", name, got)
+		}
+	}
+}
+
+func TestTemplates_racksFromAList(t *testing.T) {
+	objects := installation{values: "racks: [a, b, 3]"}.objects(t)
+	contains(t, string(objects["ConfigMap/millrace-racks"]), `"millrace-0":"node.rack = \"a\""`, `"millrace-2":"node.rack = \"3\""`)
+	contains(t, string(objects["StatefulSet/millrace"]), `"--config","/etc/millrace/rack.toml"`, `"subPathExpr":"$(POD_NAME)"`, `"a,b,3"`)
+	if _, err := (installation{values: "racks: [a, b]"}).run(t, "*.yaml"); err == nil {
+		t.Error("the chart accepts a pod without a rack")
+	}
+}
+
+func TestTemplates_podTemplate(t *testing.T) {
+	pod := func(template string) string {
+		return field(t, installation{values: "podTemplate: " + template}.objects(t)["StatefulSet/millrace"], "spec", "template")
+	}
+	if pod("{spec: {containers: [{name: millrace}]}}") != pod("{}") {
+		t.Error("merging nothing changes the pods")
+	}
+	node := func(fields string) string { return "{spec: {containers: [{name: millrace, " + fields + "}]}}" }
+	for _, row := range [][2]string{
+		{"{metadata: {labels: {app.kubernetes.io/name: other, team: shop}}}", `"app.kubernetes.io/name":"millrace","team":"shop"`},
+		{"{spec: {affinity: {nodeAffinity: {}}}}", `"affinity":{"nodeAffinity":{},"podAntiAffinity":{"`},
+		{"{spec: {tolerations: [{key: a}, {key: b}]}}", `"tolerations":[{"key":"a"},{"key":"b"}]`},
+		{"{spec: {containers: [{name: sidecar}]}}", `]},{"name":"sidecar"}]`},
+		{"{spec: {volumes: [{name: cluster, csi: {driver: vault}}]}}", `"volumes":[{"csi":{"driver":"vault"},"name":"cluster"}]`},
+		{node("args: [dev]"), `"args":["dev"]`},
+		{node("securityContext: {readOnlyRootFilesystem: false}"), `{"drop":["ALL"]},"readOnlyRootFilesystem":false`},
+		{node("env: [{name: POD_NAME, value: a}]"), `"env":[{"name":"POD_NAME","value":"a"},{"name":"POD_IP"`},
+		{node("envFrom: [{secretRef: {name: keys}}]"), `"millrace-members"}},{"secretRef"`},
+		{node("volumeMounts: [{name: data, mountPath: /again}]"), `"readOnly":true},{"mountPath":"/again"`},
+	} {
+		contains(t, pod(row[0]), row[1])
+	}
+}
+
+func TestTemplates_networkPolicy(t *testing.T) {
+	for clients, lists := range map[string]int{"[]": 1, "[{podSelector: {}}]": 2} {
+		policy := installation{values: "networkPolicy: {clients: " + clients + "}"}.objects(t)["NetworkPolicy/millrace"]
+		if strings.Count(string(policy), `"from"`) != lists {
+			t.Errorf("the clients %s give %s", clients, policy)
 		}
 	}
 }

@@ -31,3 +31,7 @@ userId: 1000620000
 extraVolumes: [{name: authorities, configMap: {name: authorities}}]
 extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]
 extraEnv: [{name: AWS_PROFILE, value: prod}]
+podTemplate:
+  spec:
+    topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}]
+    containers: [{name: sidecar, image: localhost/sidecar}, {name: millrace, readinessProbe: {periodSeconds: 2}}]

@@ -7,7 +7,7 @@ image:
   pullSecrets: []
 
 # The number of nodes, not the replication factor of streams. High availability needs at least three.
-# Before you lower it, run `millrace cluster remove` for the last pods.
+# Helm refuses to lower it until you have run `millrace cluster remove` for the last pods.
 replicas: 3
 
 # Required: a Secret whose key "secret" holds the secret that the nodes share.
@@ -68,6 +68,13 @@ upgradeWhileDown: false
 # With "required", each pod needs a machine of its own. "preferred" lets pods share one.
 antiAffinity: required
 
+# The nodes' racks, over which each stream's replicas spread. A node.rack in settings or extraEnv wins.
+#   zone       the pod's label topology.kubernetes.io/zone, where Kubernetes provides it
+#   [a, b, c]  a rack for each pod, in the order of their numbers
+#   none       no racks
+#   auto       zone, unless Helm finds that the release already runs without racks
+racks: auto
+
 # Services for clients outside Kubernetes.
 external:
   enabled: false
@@ -117,3 +124,8 @@ extraVolumeMounts: []
 
 # Further variables in the form of a container's env, such as HTTPS_PROXY or AWS_PROFILE.
 extraEnv: []
+
+# Merges into the pods' template, for node affinity, spread constraints, sidecars and the like.
+# Lists are appended, except that a container merges with one of the same name, another named item
+# replaces its namesake, and args are replaced. The node's container is called millrace.
+podTemplate: {}

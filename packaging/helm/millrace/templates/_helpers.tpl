@@ -139,15 +139,54 @@ labels:
 {{- $down := "" }}
 {{- range until (int (last .).spec.replicas) }}
   {{- $pod := printf "%s-%d" (include "millrace.name" $top) . }}
-  {{- $found := lookup "v1" "Pod" $top.Release.Namespace $pod }}
-  {{- $ready := false }}
-  {{- range dig "status" "conditions" list $found }}
-    {{- $ready = or $ready (and (eq .type "Ready") (eq .status "True") (not $found.metadata.deletionTimestamp)) }}
-  {{- end }}
-  {{- if not $ready }}
+  {{- if not (include "millrace.ready" (list $top $pod)) }}
     {{- $down = $pod }}
   {{- else if $down }}
     {{- fail (printf "%s is not ready, and this upgrade would stop %s too. Bring it back first, or add --set upgradeWhileDown=true" $down $pod) }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "millrace.ready" -}}
+{{- $pod := lookup "v1" "Pod" (first .).Release.Namespace (last .) }}
+{{- range dig "status" "conditions" list $pod }}
+  {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}yes{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* A removed node is not ready, so a surplus pod that is ready still counts towards quorums.
+     The ConfigMap knows the number of pods while the StatefulSet is deleted to resize the volumes. */}}
+{{- define "millrace.checkSurplus" -}}
+{{- $top := first . }}
+{{- $name := include "millrace.name" $top }}
+{{- $namespace := $top.Release.Namespace }}
+{{- $members := lookup "v1" "ConfigMap" $namespace (print $name "-members") }}
+{{- $count := max (dig "spec" "replicas" 0 (last .)) (dig "data" "MILLRACE_BOOTSTRAP__EXPECT" 0 $members) | int }}
+{{- $serving := list }}
+{{- range untilStep (int $top.Values.replicas) $count 1 }}
+  {{- $pod := printf "%s-%d" $name . }}
+  {{- if include "millrace.ready" (list $top $pod) }}
+    {{- $serving = append $serving $pod }}
+  {{- end }}
+{{- end }}
+{{- with join " " $serving }}
+  {{- fail (join "\n" (list
+    (printf "replicas=%d would stop pods that still serve, and streams could lose their quorum." (int $top.Values.replicas))
+    (printf "To keep them, add --reuse-values or --set replicas=%d. To shrink the cluster, first run:" $count)
+    (printf "  kubectl -n %s exec %s-0 -- millrace cluster remove %s --yes --wait" $namespace $name .)
+    (printf "  kubectl -n %s wait pod %s --for condition=Ready=false --timeout 2m" $namespace .))) }}
+{{- end }}
+{{- end }}
+
+{{/* The source of the nodes' racks: zone, list or none. New racks move replicas, so with "auto"
+     an existing release uses zones only if its ConfigMap says that it has had racks. */}}
+{{- define "millrace.racks" -}}
+{{- $racks := .Values.racks | default "auto" }}
+{{- if kindIs "slice" $racks }}list
+{{- else if ne $racks "auto" }}{{ $racks }}
+{{- else }}
+  {{- $name := include "millrace.name" . }}
+  {{- $existing := or (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+  {{- if and $existing (eq (dig "metadata" "annotations" "millrace/racks" "none" $existing) "none") }}none{{ else }}zone{{ end }}
 {{- end }}
 {{- end }}

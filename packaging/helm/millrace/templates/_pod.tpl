@@ -1,10 +1,16 @@
 {{/* The template of the pods. Each change of it restarts them. */}}
 {{- define "millrace.pod" -}}
 {{- $bucketSecret := (.Values.bucket | default dict).credentialsSecret -}}
+{{- $racks := include "millrace.racks" . -}}
+{{- $annotations := .Values.podAnnotations -}}
+{{- if eq $racks "list" -}}
+  {{- /* A node reads its rack only when it starts. */ -}}
+  {{- $annotations = merge (dict "millrace/racks" (join "," .Values.racks)) ($annotations | default dict) -}}
+{{- end -}}
 metadata:
   {{- /* The selector wins, because it can't change. */}}
   labels: {{ merge (include "millrace.selector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
-  annotations: {{ toJson .Values.podAnnotations }}
+  annotations: {{ toJson $annotations }}
 spec:
   # On SIGTERM a node waits for its quorum check, drains, and then needs at most 30 s.
   terminationGracePeriodSeconds: {{ add .Values.stop.quorumSeconds .Values.stop.drainSeconds 45 }}
@@ -50,7 +56,7 @@ spec:
     - name: millrace
       image: "{{ required "set image.repository to the repository that you pushed the image to" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: [server]
+      args: [server{{ if eq $racks "list" }}, --config, /etc/millrace/rack.toml{{ end }}]
       envFrom:
         - configMapRef: {name: {{ include "millrace.name" . }}-members}
       env:
@@ -60,6 +66,12 @@ spec:
         - name: POD_IP
           valueFrom:
             fieldRef: {fieldPath: status.podIP}
+        {{- if eq $racks "zone" }}
+        # This only changes the default, so any other rack wins. Without the label, the node has no rack.
+        - name: MILLRACE_DEFAULT_NODE__RACK
+          valueFrom:
+            fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+        {{- end }}
         {{- include "millrace.settings" . | trim | nindent 8 }}
         {{- range .Values.extraEnv }}
         - {{ toJson . }}
@@ -114,6 +126,9 @@ spec:
         {{- if $bucketSecret }}
         - {name: bucket, mountPath: /etc/millrace/bucket, readOnly: true}
         {{- end }}
+        {{- if eq $racks "list" }}
+        - {name: racks, mountPath: /etc/millrace/rack.toml, subPathExpr: $(POD_NAME), readOnly: true}
+        {{- end }}
         {{- range .Values.extraVolumeMounts }}
         - {{ toJson . }}
         {{- end }}
@@ -129,6 +144,10 @@ spec:
         secretName: {{ quote $secret }}
         defaultMode: 0440
     {{- end }}
+    {{- end }}
+    {{- if eq $racks "list" }}
+    - name: racks
+      configMap: {name: {{ include "millrace.name" . }}-racks}
     {{- end }}
     {{- range .Values.extraVolumes }}
     - {{ toJson . }}

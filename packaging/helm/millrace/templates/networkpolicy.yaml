@@ -14,8 +14,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "millrace.selector" . | nindent 14 }}
-    - from: {{ toJson .Values.networkPolicy.clients }}
-      ports:
+    - ports:
         - port: 5552
         - port: 7080
         {{- if .Values.tlsSecret }}
@@ -31,4 +30,8 @@ spec:
         {{- if include "millrace.management" . }}
         - port: 15672
         {{- end }}
+      {{- /* Kubernetes drops an empty list, and `kubectl diff` would then always find a change. */}}
+      {{- with .Values.networkPolicy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
 {{- end }}

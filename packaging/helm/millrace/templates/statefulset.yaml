@@ -1,8 +1,9 @@
 {{- $name := include "millrace.name" . -}}
-{{- $pod := include "millrace.pod" . -}}
+{{- $pod := include "millrace.mergedPod" . -}}
 {{- /* Helm finds the running StatefulSet only if it has a cluster to ask. */ -}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $size := .Values.storage.size -}}
+{{- include "millrace.checkSurplus" (list . $running) -}}
 {{- if $running }}
   {{- if and (ne (sha256sum $pod) (dig "metadata" "annotations" "millrace/pod-checksum" "" $running)) (not .Values.upgradeWhileDown) }}
     {{- include "millrace.checkPods" (list . $running) }}

@@ -1,0 +1,51 @@
+{{/* The template of the pods, with the value podTemplate. The selector wins, because it can't change. */}}
+{{- define "millrace.mergedPod" -}}
+{{- if .Values.podTemplate }}
+  {{- $pod := include "millrace.pod" . | fromYaml }}
+  {{- include "millrace.merge" (list $pod (deepCopy .Values.podTemplate)) }}
+  {{- include "millrace.merge" (list $pod.metadata.labels (include "millrace.selector" . | fromYaml)) }}
+  {{- toJson $pod }}
+{{- else }}
+  {{- include "millrace.pod" . }}
+{{- end }}
+{{- end }}
+
+{{/* Merges the second object into the first. Helm's own merge replaces lists, so a sidecar would replace the node. */}}
+{{- define "millrace.merge" -}}
+{{- $base := first . }}
+{{- range $key, $new := last . }}
+  {{- $old := get $base $key }}
+  {{- if and (kindIs "map" $old) (kindIs "map" $new) }}
+    {{- include "millrace.merge" (list $old $new) }}
+  {{- else if and (kindIs "slice" $old) (kindIs "slice" $new) (ne $key "args") }}
+    {{- range $new }}
+      {{- include "millrace.mergeItem" (list $base $key .) }}
+    {{- end }}
+  {{- else }}
+    {{- $_ := set $base $key $new }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Adds an item to an object's list. A container merges with one of the same name. Any other item
+     replaces its namesake, because a variable or a volume can have only one source. */}}
+{{- define "millrace.mergeItem" -}}
+{{- $base := first . }}
+{{- $key := index . 1 }}
+{{- $new := last . }}
+{{- $id := eq $key "volumeMounts" | ternary "mountPath" "name" }}
+{{- $items := list }}
+{{- $found := false }}
+{{- range $item := get $base $key }}
+  {{- if and (kindIs "map" $new) (hasKey $new $id) (eq (get $item $id) (get $new $id)) }}
+    {{- $found = true }}
+    {{- if eq $key "containers" }}
+      {{- include "millrace.merge" (list $item $new) }}
+    {{- else }}
+      {{- $item = $new }}
+    {{- end }}
+  {{- end }}
+  {{- $items = append $items $item }}
+{{- end }}
+{{- $_ := set $base $key ($found | ternary $items (append $items $new)) }}
+{{- end }}
