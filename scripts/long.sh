@@ -7,6 +7,7 @@
 #   LIST=1 long.sh   lists the last results, the oldest first
 #
 # With HOURS, no step starts after that many hours. A failed step does not stop the others.
+# A step that exits with 77 can't run on this machine. It counts as skipped, and stays due.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 trap 'exit 130' INT
@@ -117,6 +118,8 @@ step race scripts/race.sh -short=false -count 1
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh
 step helm scripts/helm.sh
+step kubernetes scripts/deployments.sh kubernetes
+step docker scripts/deployments.sh docker
 step alerts scripts/alerts.sh
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
 step defects make defects QUICK=1 RESULTS="$notes/defects.results"
@@ -135,7 +138,7 @@ list() { # name…
   local name result text hours
   for name; do
     text='never ran'
-    for result in passed failed; do
+    for result in passed failed skipped; do
       [ -e "$notes/$name.$result" ] || continue
       hours=$((($(date +%s) - $(date -r "$notes/$name.$result" +%s)) / 3600))
       text="$result $((hours / 24)) d $((hours % 24)) h ago, $(cat "$notes/$name.$result")"
@@ -149,8 +152,11 @@ run() { # name
   local name=$1 begin=$SECONDS result=passed on
   on=$(commit)
   echo "=== $name: ${commands[$name]}"
-  eval "${commands[$name]}" 2>&1 | tee "$notes/$name.log" || result=failed
-  rm -f "$notes/$name".{passed,failed}
+  eval "${commands[$name]}" 2>&1 | tee "$notes/$name.log" || case $? in
+    77) result=skipped ;;
+    *) result=failed ;;
+  esac
+  rm -f "$notes/$name".{passed,failed,skipped}
   echo "on $on, in $((SECONDS - begin)) s" >"$notes/$name.$result"
   echo "--- $name: $result, $((SECONDS - begin)) s"
   [ "$result" = passed ] && rm -f "$notes/$name.results" # only an unfinished step resumes

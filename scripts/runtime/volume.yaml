@@ -1,0 +1,12 @@
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: folder-NUMBER}
+spec:
+  storageClassName: folders
+  capacity: {storage: 100Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: FOLDER}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]
