@@ -59,11 +59,13 @@ func (c Config) at(addr string) Config {
 // is ample for a healthy broker, yet short for a waiting user.
 const dialStagger = 300 * time.Millisecond
 
-// The first address may be a load balancer that has chosen a frozen broker. So while nobody answers, it is
-// dialed again every redialAfter, at most redialsMax times.
+// The first address may be a load balancer that has chosen a frozen or vanished broker. So while nobody
+// answers, it is dialed again. Up to redialsMax such attempts run at once, redialAfter apart, and a new
+// one replaces each after redialTimeout.
 const (
-	redialAfter = time.Second
-	redialsMax  = 2
+	redialAfter   = time.Second
+	redialTimeout = 4 * time.Second
+	redialsMax    = 2
 )
 
 // greeting is a connection that has exchanged peer properties but has not logged in. Dial races
@@ -85,7 +87,7 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 	}
 	results := make(chan result, len(addrs)+1) // and one redial that succeeds
 	var answered atomic.Bool
-	attempt := func(addr string, reportsFailure bool) {
+	attempt := func(ctx context.Context, addr string, reportsFailure bool) {
 		g, err := greetOne(ctx, cfg.at(addr))
 		if err == nil && answered.Swap(true) {
 			g.raw.Close() // another one was first
@@ -95,11 +97,19 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 	}
 	begun := 0
 	begin := func() {
-		go attempt(addrs[begun], true)
+		go attempt(ctx, addrs[begun], true)
 		begun++
 	}
+	redial := func() {
+		for ctx.Err() == nil {
+			turn, end := context.WithTimeout(ctx, redialTimeout)
+			attempt(turn, addrs[0], false)
+			<-turn.Done()
+			end()
+		}
+	}
 	for i := range time.Duration(redialsMax) {
-		defer time.AfterFunc((i+1)*redialAfter, func() { attempt(addrs[0], false) }).Stop()
+		defer time.AfterFunc((i+1)*redialAfter, redial).Stop()
 	}
 	begin()
 	next := time.NewTicker(dialStagger)

@@ -86,6 +86,16 @@ func TestDial_frozenNodeBehindABalancer(t *testing.T) {
 	server.dial(nil)
 }
 
+// For a while, a Service of Kubernetes passes all connections to pods that are gone.
+func TestDial_balancerIsSilentForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFakeServer(t)
+		back := time.Now().Add(20 * time.Second)
+		server.answerTo(wire.KeyPeerProperties, func(*fakeSession, wire.Command) bool { return time.Now().Before(back) })
+		server.dial(func(cfg *Config) { cfg.Timeout = 30 * time.Second })
+	})
+}
+
 func TestDial_defaultName(t *testing.T) {
 	server := newFakeServer(t)
 	server.dial(func(cfg *Config) { cfg.Name = "" })
