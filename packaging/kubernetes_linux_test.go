@@ -38,7 +38,7 @@ func newNamespace(t *testing.T) *namespace {
 	s.env = append(s.env, "KUBECONFIG="+s.dir+"/kubeconfig", "HELM_NAMESPACE="+name, "HELM_KUBECONTEXT=", "HELM_KUBEAPISERVER=", "HELM_DRIVER=", "REGISTRY=localhost")
 	s.run("kubectl config set-context --current --namespace " + name + "; kubectl create namespace " + name)
 	s.finally("kubectl get pods,pvc -o wide; cat publisher.log; kubectl logs app | grep -v '^[0-9]*$'; kubectl logs --prefix --tail 40"+allPods+"; "+onNode+"status",
-		"kubectl delete statefulsets,pods --all --now --wait=false; kubectl delete namespace "+name)
+		"kubectl delete statefulsets --all --cascade=orphan; kubectl delete pods --all --now; kubectl delete namespace "+name)
 	s.await("kubectl get serviceaccount default")
 	return &namespace{shell: s}
 }
@@ -105,7 +105,11 @@ func TestKubernetes_lostPodsAndVolumes(t *testing.T) {
 	n.app.finish()
 
 	// Only the volume that was refilled above survives.
-	t.Log(n.run(guide(t, "disaster.md", "kubectl run recover") + guide(t, "disaster.md", "kubectl delete pvc")))
+	said := n.run(guide(t, "disaster.md", "kubectl run recover") + documented(t, "disaster.md", "`(recover --i.*?)`"))
+	if strings.Count(said, "18 kept") != 2 {
+		t.Errorf("the dry run and the recovery must both show the plan:\n%s", said)
+	}
+	n.run(guide(t, "disaster.md", "kubectl delete pvc"))
 	n.awaitHealthy()
 	n.members(3)
 	n.app.checkStored()
