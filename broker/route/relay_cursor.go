@@ -120,6 +120,9 @@ func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) 
 			c.passed(&v.Header)
 			return v, true, nil
 		}
+		if err == nil && c.reader != nil && c.reader.Jumps() > 0 {
+			return v, false, c.endAt(c.reader.Offset())
+		}
 		if err == nil || errors.Is(err, segstore.ErrNotAdmitted) || errors.Is(err, segstore.ErrNotReady) || !c.relay.failOver(c.source, err) {
 			return v, false, err
 		}
@@ -127,6 +130,19 @@ func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) 
 		c.detour = time.Now().Add(shunFor)
 	}
 	return c.fromBlock(q)
+}
+
+var errEndIsGone = errors.New("the stream's last messages are deleted or accepted as lost")
+
+// endAt moves the Reader over the offsets that the cursor has skipped on its way to the stream's end. No later chunk
+// shows that jump, so a client that reads up to the end would wait for the next message.
+func (c *cursor) endAt(end chunk.Offset) error {
+	if end <= c.given {
+		return nil
+	}
+	c.at = end
+	c.given = end
+	return &segstore.LackError{Next: end, Cause: errEndIsGone, Accepted: true}
 }
 
 // stepBack returns to the last chunk, for which moveTo would search the disk or the block.
@@ -198,7 +214,7 @@ func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
 	return v, true, nil
 }
 
-// take holds the block with the cursor's offset. It returns nil without one at the stream's end.
+// take holds the block with the cursor's offset. It returns the result of endAt without one at the stream's end.
 //
 // Errors: segstore.ErrNotReady, or why no node supplies the block.
 func (c *cursor) take(q *segstore.Demand) error {
@@ -218,7 +234,7 @@ func (c *cursor) take(q *segstore.Demand) error {
 	for {
 		if _, next := r.Committed(); c.at >= next {
 			r.blocks.awaited = true
-			return nil
+			return c.endAt(c.at)
 		}
 		b := r.blocks.find(c.at)
 		if b == nil {

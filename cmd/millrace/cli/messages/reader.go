@@ -124,7 +124,8 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 				if !caughtUp || r.storesSkips() {
 					caughtUp = r.hasAllDue(ctx)
 				}
-				if caughtUp && r.sparse {
+				passedEnd := r.end > 0 && r.readTo.Load() >= r.end // the last messages are accepted as lost
+				if mayEnd := r.sparse || passedEnd; caughtUp && mayEnd {
 					return r.finish(ctx)
 				}
 				r.store()
