@@ -101,9 +101,13 @@ func (b *BucketHealth) unreadableText() string {
 	return "consumers can't read the tiered messages of " + firstOf(b.Unreadable)
 }
 
+// ReplacedRemedy is the advice for a cluster whose bucket another one has taken over.
+const ReplacedRemedy = "keep applications away from this cluster; millrace mirror create FEED --all --replace makes it the new cluster's standby and names " +
+	"the messages that only it has; then run millrace bucket off, so that it uploads to a folder of its own"
+
 // bucketReport is what the catalog says is wrong with the bucket.
 type bucketReport struct {
-	url, halt, unmatched               string
+	url, halt, replaced, unmatched     string
 	halted, damaged, strays, differing tally
 }
 
@@ -113,6 +117,10 @@ func bucketReportOf(view *catalog.State) (r bucketReport) {
 		return r
 	}
 	r.url = b.URL
+	if b.Replaced != 0 { // the folder is another cluster's now, so nobody here must repair it
+		r.replaced = b.Halt
+		return r
+	}
 	r.halt = b.WhyNotSaving()
 	r.unmatched = UnmatchedStreams(view)
 	for s := range view.Streams() {

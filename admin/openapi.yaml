@@ -586,6 +586,7 @@ paths:
                   url: {type: string}
                   folder: {type: string, description: The cluster's own below url.}
                   halt: {type: string, description: Why nothing is written or deleted.}
+                  replaced_at: {type: string, format: date-time, description: When another cluster took the folder over.}
                   keep_deleted_ms: {type: integer}
                   unmatched: {type: string, description: Present if bucket.streams matches no stream.}
                   configured_nodes: {type: array, items: {type: string}, description: The nodes that have a bucket.url.}
@@ -680,7 +681,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/bucket/resume:
     post:
-      summary: Ends a halt, and repairs streams whose objects are missing or corrupt. 412 while another cluster writes claims, or if the folder lacks both claims and tiered messages.
+      summary: Ends a halt, and repairs streams whose objects are missing or corrupt. 412 while another cluster writes claims, after a take-over by another, or if the folder lacks both claims and tiered messages.
       x-tag: administrator
       requestBody:
         required: true
@@ -690,6 +691,7 @@ paths:
               type: object
               properties:
                 dry_run: {type: boolean}
+                force: {type: boolean, description: Takes the folder back from a cluster that has taken it over.}
                 accept_loss: {type: boolean, description: Readers and restores skip what is missing now while it stays missing.}
                 damaged: {type: array, items: {type: string}, description: Keys that a verification has named.}
                 accepted: {type: array, items: {type: object}, description: 'The changes of a dry run. If they are given, no stream gives up more.'}
@@ -715,6 +717,7 @@ paths:
                         gives_up: {type: array, items: &offsetRange {type: object, properties: {first_offset: {type: integer}, next_offset: {type: integer}}}}
                         missing: {type: array, items: *offsetRange, description: Readers stop at these offsets.}
                         lost: {type: array, items: *offsetRange, description: Missing offsets whose loss this resume accepts.}
+                        recovered: {type: array, items: *offsetRange, description: Offsets whose parts return from aside/.}
                         uploads_again: *offsetRange
                         objects_aside: {type: integer}
         default: {$ref: '#/components/responses/Failure'}

@@ -411,6 +411,10 @@ var clusterConditions = []condition[Cluster]{{
 	text:   func(c *Cluster) string { return c.sharedOffsets },
 	remedy: "give each pipeline its own user with the tag resume, and only one consumer for each stream",
 }, {
+	kind: "cluster_replaced", level: LevelCritical,
+	text:   func(c *Cluster) string { return c.bucket.replaced },
+	remedy: ReplacedRemedy,
+}, {
 	kind: "bucket_halted", level: LevelWarning,
 	text:   func(c *Cluster) string { return c.bucket.haltText() },
 	remedy: "check bucket.url and its mount, and stop any clone of this cluster; if uploads stay halted, run millrace bucket resume, which shows its plan first",

@@ -95,7 +95,11 @@ func (l local) batchOf(point *replication.RestorePoint, withStarts bool) *archiv
 
 func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
 	s := l.stream
-	body := l.batchOf(point, r.Query("starts") == "true").Encode() // commands and mirrors of release 0.3 can't read starts
+	batch := l.batchOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
+	if r.Query("checkpoint") == "true" {
+		batch.Description.Checkpoint = point.Checkpoint
+	}
+	body := batch.Encode()
 	if len(body) > forwardedRestorePointBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
 			"%q has more consumer names and publisher names than one node can pass to another", s.Name)
@@ -176,12 +180,26 @@ func (l local) chunks(r *admin.Request) (any, error) {
 // are accepted as lost. It reports whether it has.
 func CoverLoss(c *archive.Chunk, due chunk.Offset, accepted chunk.Holes) bool {
 	start := c.Start()
-	if due >= start || accepted.Between(due, start) != uint64(start-due) {
+	if !IsLost(due, start, accepted) {
 		return false
 	}
 	c.Hole += start - due
 	c.MarksLost = true
 	return true
+}
+
+// IsLost reports whether there are offsets from one up to another, and all of them are accepted as lost.
+func IsLost(from, to chunk.Offset, accepted chunk.Holes) bool {
+	return from < to && accepted.Between(from, to) == uint64(to-from)
+}
+
+// SkipLostEnd returns the offset gaps for a copy that ends at next, because the stream's later messages are lost. The
+// copy must not reuse their offsets.
+func SkipLostEnd(stream *archive.Description, next chunk.Offset) chunk.Holes {
+	if next >= stream.Next {
+		return stream.Skips
+	}
+	return stream.Skips.With(chunk.Hole{From: next, To: max(stream.Next, stream.Skips.Reached(stream.Next).End())})
 }
 
 func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
@@ -209,6 +227,9 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 	reader.Done = ctx.Done()
 	for size := 0; reader.Offset() < to; {
 		view, ok, err := reader.Next(last)
+		if err == nil && !ok && reader.Offset() >= to { // the stream ends with an accepted loss
+			break
+		}
 		if err != nil || !ok {
 			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
 		}

@@ -64,6 +64,16 @@ type Stream struct {
 	Timeline catalog.Timeline `json:"timeline,omitzero"`
 	// Skips are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
 	Skips chunk.Holes `json:"skips,omitzero"`
+	// Adopted is set from 0.6 on if a take-over has continued a lost cluster's stream of the same incarnation.
+	Adopted *Adopted `json:"adopted,omitempty"`
+}
+
+// Adopted says when a take-over created a stream, and where the lost cluster's messages end.
+type Adopted struct {
+	At   chunk.Timestamp `json:"at"`
+	Next chunk.Offset    `json:"next"`
+	// Skips include the offset gaps of earlier take-overs.
+	Skips chunk.Holes `json:"skips,omitempty"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -186,11 +196,15 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{
+	stream := &Stream{
 		VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Origin: s.Origin.ID, Restoring: s.Restoring(),
 		Mirror: s.Mirrored(), Home: s.Mirror.Home, Readable: true, Nodes: nodesOf(s), SavedNext: s.Stored.Next, TrimmedBefore: new(s.Trim.Before),
 		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted,
 	}
+	if s.Origin.Adopted {
+		stream.Adopted = &Adopted{At: s.Created, Next: s.Origin.AdoptedNext, Skips: s.Holes}
+	}
+	return stream
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.

@@ -85,7 +85,7 @@ func explain(err error) error {
 		return nil
 	case errors.Is(err, catalog.ErrOldMember):
 		return err
-	case busy, errors.Is(err, saving.ErrWrongFolder), errors.Is(err, saving.ErrOldLeader):
+	case busy, errors.Is(err, saving.ErrReplaced), errors.Is(err, saving.ErrWrongFolder), errors.Is(err, saving.ErrOldLeader):
 		return fmt.Errorf("%w: %w", catalog.ErrUnsafe, err)
 	case errors.Is(err, saving.ErrNotHere):
 		return fmt.Errorf("%w: %w", admin.ErrNoBucket, err)
@@ -188,6 +188,8 @@ func (s *Service) verify(r *admin.Request, q Verify) (_ any, err error) {
 // the streams whose objects are missing or flawed.
 type Resume struct {
 	DryRun bool `json:"dry_run,omitempty"`
+	// Force takes the folder back from a cluster that has taken it over.
+	Force bool `json:"force,omitempty"`
 	// AcceptLoss lets readers and restores skip what is missing now, for as long as it stays missing.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Damaged are keys that a verification has named.
@@ -219,7 +221,7 @@ func (s *Service) resume(r *admin.Request, q Resume) (any, error) {
 	if b := r.View.Bucket(); b != nil && b.TakingOver { // a resume would move aside the streams that are not adopted yet
 		return nil, fmt.Errorf("%w: %s", catalog.ErrUnsafe, catalog.UnfinishedTakeOver)
 	}
-	request := &saving.Resume{Dry: q.DryRun, AcceptLoss: q.AcceptLoss, Damaged: q.Damaged, Accepted: q.Accepted}
+	request := &saving.Resume{Dry: q.DryRun, Force: q.Force, AcceptLoss: q.AcceptLoss, Damaged: q.Damaged, Accepted: q.Accepted}
 	if err := s.awaitQuiet(r.Context(), request); err != nil {
 		return nil, explain(err)
 	}

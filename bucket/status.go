@@ -18,6 +18,8 @@ type Status struct {
 	Folder        string `json:"folder,omitempty"`
 	Halt          string `json:"halt,omitempty"`
 	KeepDeletedMS int64  `json:"keep_deleted_ms,omitempty"`
+	// ReplacedAt is when another cluster took the folder over.
+	ReplacedAt time.Time `json:"replaced_at,omitzero"`
 	// Unmatched is set if bucket.streams selects none of the streams.
 	Unmatched string `json:"unmatched,omitempty"`
 	// Configured are the nodes that have a bucket.url.
@@ -109,6 +111,9 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	status.URL = b.URL
 	status.Folder = b.Cluster
 	status.Halt = b.WhyNotSaving()
+	if b.Replaced != 0 {
+		status.ReplacedAt = time.UnixMilli(int64(b.Replaced)).UTC()
+	}
 	status.Unmatched = admin.UnmatchedStreams(view)
 	status.KeepDeletedMS = view.BucketKeepMillis()
 	status.Unknown = all.Unknown

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // `millrace restore --take-over` makes these calls around those of package backup. Like those, they are not
@@ -29,6 +30,8 @@ type TakeOver struct {
 	Folder string `json:"folder"`
 	// Quiet, if set, begins the take-over unless the folder has a newer claim than this one.
 	Quiet *catalog.Claim `json:"quiet,omitempty"`
+	// Complete comes with Quiet, and is the time up to which the folder is complete. Without it, the last claim decides.
+	Complete chunk.Timestamp `json:"complete,omitempty"`
 }
 
 // TakeOverState is the answer to a TakeOver.
@@ -38,6 +41,8 @@ type TakeOverState struct {
 	// Begun means that the take-over has begun and is not halted. Claimed means that it has written its claim.
 	Begun   bool `json:"begun"`
 	Claimed bool `json:"claimed"`
+	// RecordsOutage means that all nodes know TakeOver.Complete.
+	RecordsOutage bool `json:"records_outage,omitempty"`
 }
 
 // FinishTakeOver asks to let saving go on.
@@ -86,10 +91,16 @@ func (s *Service) takeOver(r *admin.Request, q TakeOver) (any, error) {
 		return TakeOverState{Begun: true, Claimed: b.Held.Random != 0}, nil
 	}
 	seen, err := s.ownership(r, q)
+	recordsOutage := r.View.Agreed() >= catalog.Release06
 	if err != nil || q.Quiet == nil || *q.Quiet != seen.Newest {
-		return TakeOverState{Ownership: seen}, err
+		return TakeOverState{Ownership: seen, RecordsOutage: recordsOutage}, err
 	}
-	result, err := s.parts.Cluster.Propose(r.Context(), &catalog.BeginTakeOver{URL: s.store.Location.String(), Cluster: q.Folder, Serial: seen.Newest.Serial})
+	begin := &catalog.BeginTakeOver{URL: s.store.Location.String(), Cluster: q.Folder, Serial: seen.Newest.Serial}
+	if recordsOutage {
+		now := chunk.Timestamp(s.parts.Replicas.Running.Time().UnixMilli())
+		begin.Outages = append(seen.Outages, catalog.Outage{From: cmp.Or(q.Complete, seen.Complete), To: now})
+	}
+	result, err := s.parts.Cluster.Propose(r.Context(), begin)
 	s.saving.ClaimNow()
 	return TakeOverState{Begun: true}, cmp.Or(err, result.Err())
 }

@@ -16,13 +16,10 @@ import (
 // An application reads orders, publishes invoices, and then stores its offset. Mirrors copy independently, so
 // that offset can arrive before the invoices. If the source is lost in between, the application would resume
 // after orders that have no invoice. So each mirror keeps a checkpoint: the newest stored offsets after which all
-// other mirrors have caught up (watermark.go). A forced promotion rewinds to it.
+// other mirrors have caught up (watermark.go). A forced promotion rewinds to it, and so does a restore.
 //
 // The checkpoint is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
 // names that have changed since, under their digests. An entry is written before the change that it undoes.
-
-// completeKey is present in a stored checkpoint if rewinding to it leaves no consumer ahead of any mirror.
-const completeKey = "complete"
 
 // checkpoint decides which entries a mirror's log holds. It does no I/O. All its maps are by digest.
 type checkpoint struct {
@@ -43,11 +40,11 @@ type offsetsAt struct {
 func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{storedOffsets{}, now}}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		c.latest.offsets[digestOf(o.Ref)] = o.Offset
+		c.latest.offsets[archive.NameDigest(o.Ref)] = o.Offset
 	}
 	c.safe = maps.Clone(c.latest.offsets)
 	maps.Copy(c.safe, c.stored)
-	_, marked := c.stored[completeKey]
+	_, marked := c.stored[archive.CompleteKey]
 	c.complete = marked || len(c.latest.offsets) == 0
 	return c
 }
@@ -55,7 +52,7 @@ func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 // observe takes offsets that have arrived from the source.
 func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time) {
 	for _, change := range changes {
-		key := digestOf(change.Reference)
+		key := archive.NameDigest(change.Reference)
 		if change.Forget {
 			delete(c.latest.offsets, key)
 		} else {
@@ -67,7 +64,7 @@ func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time
 
 // settled reports whether no watermark can improve the checkpoint.
 func (c *checkpoint) settled() bool {
-	_, marked := c.stored[completeKey]
+	_, marked := c.stored[archive.CompleteKey]
 	onlyMark := marked && len(c.stored) == 1
 	return len(c.latest.offsets) == 0 || onlyMark
 }
@@ -87,7 +84,7 @@ func (c *checkpoint) advance(w watermark) {
 // entries returns what the log must hold. They count towards the stream's limit of stored offsets, and must
 // never evict a real one. So a stream with too many consumer names has no checkpoint.
 func (c *checkpoint) entries(offsetsMax int) storedOffsets {
-	const reserved = 2 // completeKey and the mirror's position
+	const reserved = 2 // archive.CompleteKey and the mirror's position
 	entries := storedOffsets{}
 	if n := len(c.latest.offsets); n == 0 || 2*n+reserved > offsetsMax {
 		return entries
@@ -100,33 +97,33 @@ func (c *checkpoint) entries(offsetsMax int) storedOffsets {
 		}
 	}
 	if c.complete {
-		entries[completeKey] = 0
+		entries[archive.CompleteKey] = 0
 	}
 	return entries
 }
 
-// takeChanges returns what to write. A crash may keep only the first changes, so completeKey is the first entry
+// takeChanges returns what to write. A crash may keep only the first changes, so archive.CompleteKey is the first entry
 // to go and the last to come.
 func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.TrackingChange) {
 	entries := c.entries(offsetsMax)
-	_, was := c.stored[completeKey]
-	_, is := entries[completeKey]
+	_, was := c.stored[archive.CompleteKey]
+	_, is := entries[archive.CompleteKey]
 	if was && !is {
-		changes = append(changes, replication.TrackingChange{Reference: completeKey, Forget: true})
+		changes = append(changes, replication.TrackingChange{Reference: archive.CompleteKey, Forget: true})
 	}
 	for key := range c.stored {
-		if _, kept := entries[key]; !kept && key != completeKey {
+		if _, kept := entries[key]; !kept && key != archive.CompleteKey {
 			changes = append(changes, replication.TrackingChange{Reference: key, Forget: true})
 		}
 	}
 	for key, offset := range entries {
 		old, ok := c.stored[key]
-		if unchanged := ok && old == offset; !unchanged && key != completeKey {
+		if unchanged := ok && old == offset; !unchanged && key != archive.CompleteKey {
 			changes = append(changes, replication.TrackingChange{Reference: key, Offset: offset})
 		}
 	}
 	if is && !was {
-		changes = append(changes, replication.TrackingChange{Reference: completeKey})
+		changes = append(changes, replication.TrackingChange{Reference: archive.CompleteKey})
 	}
 	c.stored = entries
 	return changes
@@ -135,21 +132,16 @@ func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.Tracking
 // planRewind returns the changes that take a mirror back to its checkpoint, and the consumers that may still be
 // ahead of another stream. No consumer moves forward, or further back than the stream's first offset.
 func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
-	var newest, earlier []archive.Offset
+	var newest []archive.Offset
 	for _, o := range end.Offsets {
-		safe, changed := end.Checkpoint[digestOf(o.Ref)]
-		if !changed {
-			safe = o.Offset
-		}
 		newest = append(newest, archive.Offset{Reference: o.Ref, Offset: o.Offset})
-		earlier = append(earlier, archive.Offset{Reference: o.Ref, Offset: safe})
 	}
-	_, complete := end.Checkpoint[completeKey]
-	for i, o := range archive.Lower(newest, earlier, first) {
+	saved := archive.Checkpoint(end.Checkpoint)
+	for i, o := range saved.Rewind(newest, first) {
 		if o != newest[i] {
 			changes = append(changes, replication.TrackingChange{Reference: o.Reference, Offset: o.Offset})
 		}
-		if !complete && !o.AtStart() && o.Offset >= first {
+		if !saved.Complete() && !o.AtStart() && o.Offset >= first {
 			ahead = append(ahead, []byte(o.Reference))
 		}
 	}

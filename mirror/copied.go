@@ -2,23 +2,18 @@ package mirror
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/base64"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 )
 
-const (
-	// digestLength is the length of the hash under which the catalog records one copied consumer name.
-	digestLength = 8
-	// recordTimeout bounds the pause in copying while the metadata has no majority.
-	recordTimeout = 2 * time.Second
-)
+// recordTimeout bounds the pause in copying while the metadata has no majority.
+const recordTimeout = 2 * time.Second
 
 // copiedReferences are the consumer names that a mirror has from its source. They are deleted when
 // the source forgets them, and those of the mirror's own consumers stay. The log does not tell the
@@ -30,19 +25,14 @@ type copiedReferences struct {
 	retryAt  time.Time
 }
 
-func digestOf(reference string) string {
-	sum := sha256.Sum256([]byte(reference))
-	return base64.RawURLEncoding.EncodeToString(sum[:digestLength*3/4])
-}
-
 // recognize adds those of the mirror's references that an earlier worker has recorded.
 func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
 	digests := map[string]bool{}
-	for digest := range slices.Chunk([]byte(c.recorded), digestLength) {
+	for digest := range slices.Chunk([]byte(c.recorded), archive.NameDigestLength) {
 		digests[string(digest)] = true
 	}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		if digests[digestOf(o.Ref)] {
+		if digests[archive.NameDigest(o.Ref)] {
 			c.names[o.Ref] = true
 		}
 	}
@@ -60,8 +50,8 @@ func (c *copiedReferences) forgetOthers(offsets map[string]replication.TrackingC
 func (c *copiedReferences) digests() string {
 	var list strings.Builder
 	names := slices.Sorted(maps.Keys(c.names))
-	for _, name := range names[:min(len(names), catalog.ReferencesBytesMax/digestLength)] {
-		list.WriteString(digestOf(name))
+	for _, name := range names[:min(len(names), catalog.ReferencesBytesMax/archive.NameDigestLength)] {
+		list.WriteString(archive.NameDigest(name))
 	}
 	return list.String()
 }
@@ -88,7 +78,7 @@ func (w *worker) recordReferences(ctx context.Context, changes []replication.Tra
 	}
 	c.recorded = digests
 	c.grown = false
-	if len(c.names)*digestLength > catalog.ReferencesBytesMax/8 { // large records must not fill the metadata's log
+	if len(c.names)*archive.NameDigestLength > catalog.ReferencesBytesMax/8 { // large records must not fill the metadata's log
 		c.retryAt = time.Now().Add(readEvery)
 	}
 }

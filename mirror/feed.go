@@ -166,8 +166,8 @@ func obstacle(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o *of
 	switch other := view.FeedOf(there); {
 	case other != nil && other.Name != f.Name:
 		return fmt.Errorf("%w, and follows feed %q", errNameTaken, other.Name)
-	case there.Incarnation == o.Incarnation:
-		return fmt.Errorf("%w, and is the source itself", errNameTaken)
+	case there.Incarnation == o.Incarnation && !o.succeeds(there):
+		return fmt.Errorf("%w, and is the source itself or has replaced it", errNameTaken)
 	case there.Mirrored():
 		return nil
 	case !f.Replace:
@@ -261,16 +261,26 @@ func (o *offer) has(at qualifiedName) bool {
 }
 
 // noteKept adds to each mirror's row the new name of the stream that the mirror has replaced.
-func noteKept(rows []Mirror, before, now *catalog.State) {
+func noteKept(rows []Mirror, o *offer, before, now *catalog.State) {
 	for i, m := range rows {
 		old, existed := before.Stream(m.VHost, m.Stream)
 		if !existed {
 			continue
 		}
 		if kept, ok := now.Incarnation(old.Incarnation); ok && kept.Name != old.Name {
-			rows[i].Reason = strings.TrimSuffix(fmt.Sprintf("the former stream is kept as %q; %s", kept.Name, m.Reason), "; ")
+			rows[i].Reason = strings.TrimSuffix(fmt.Sprintf("the former stream is kept as %q%s; %s", kept.Name, o.forkText(old), m.Reason), "; ")
 		}
 	}
+}
+
+// forkText says which messages of a stream the source has missed in a take-over, or returns "".
+func (o *offer) forkText(s *catalog.Stream) string {
+	for i := range o.streams {
+		if source := &o.streams[i]; source.succeeds(s) {
+			return fmt.Sprintf(", and the source lacks its messages from offset %d on", source.forkFrom(s))
+		}
+	}
+	return ""
 }
 
 func (a adoption) setAside(ctx context.Context, view *catalog.State, s *catalog.Stream) error {
@@ -357,7 +367,7 @@ func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
 		err := s.err
 		if there, exists := view.Stream(s.VHost, s.Name); exists && err == nil {
 			if err = obstacle(view, f, there, s); !there.Mirrored() {
-				row.Reason = fmt.Sprintf("the present stream would be kept as %q", keptName(view, o, there))
+				row.Reason = fmt.Sprintf("the present stream would be kept as %q%s", keptName(view, o, there), o.forkText(there))
 			}
 		}
 		if err != nil {

@@ -35,6 +35,7 @@ type fromMillrace struct {
 	checkedIn chunk.Epoch       // the epoch of the source's leader at that check; 0 if unknown
 	aliases   map[uint32]string // of long references, in the source's present segment
 	sequences map[string]uint64 // after the last round
+	lostEnd   chunk.Hole        // the source's last offsets, if it has accepted them as lost
 	recountAt time.Time         // the earliest next try of followReplicas
 }
 
@@ -81,7 +82,7 @@ func (f *fromMillrace) round(ctx context.Context) error {
 	if halt := t.ends(extent.Next); halt != nil {
 		return halt
 	}
-	if err := f.adoptHoles(ctx, point.Description.Skips, t.next); err != nil {
+	if err := f.adoptHoles(ctx, f.sourceHoles(), t.next); err != nil {
 		return err
 	}
 	if err := t.begins(extent.First); err != nil {
@@ -157,7 +158,32 @@ func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetche
 			return err
 		}
 	}
-	return f.source.chunks(ctx, f.remote.incarnation, from, point.Description.Next, use)
+	err := f.source.chunks(ctx, f.remote.incarnation, from, point.Description.Next, use)
+	if errors.Is(err, errNoChunks) {
+		return f.passLostEnd(ctx, err)
+	}
+	return err
+}
+
+// passLostEnd returns the failure of a transfer, unless the source has accepted its last messages as lost. No chunk
+// shows that gap until the source gets another message.
+func (f *fromMillrace) passLostEnd(ctx context.Context, failure error) error {
+	next, end := f.tail.next, f.remote.point.Description.Next
+	stream, err := f.source.lookUp(ctx, f.stream.Name)
+	if err != nil || stream.Incarnation != f.remote.incarnation || !backup.IsLost(min(next, end-1), end, stream.Lost) {
+		return failure
+	}
+	f.lostEnd = chunk.Hole{From: next, To: end}
+	return f.adoptHoles(ctx, f.sourceHoles(), next)
+}
+
+// sourceHoles returns the offsets that the mirror must not assign after a promotion.
+func (f *fromMillrace) sourceHoles() chunk.Holes {
+	source := f.remote.point.Description
+	if f.lostEnd == (chunk.Hole{From: f.tail.next, To: source.Next}) {
+		return backup.SkipLostEnd(source, f.tail.next)
+	}
+	return source.Skips
 }
 
 // sequencesOf returns the sequences that a chunk carries. Its marks (each publisher's last
@@ -243,6 +269,8 @@ func (s *source) chunks(ctx context.Context, stream chunk.Incarnation, from, to 
 	return err
 }
 
+var errNoChunks = errors.New("it no longer has offset")
+
 // transfer makes one request, and returns the end of its chunks, which is after from.
 func (s *source) transfer(ctx context.Context, stream chunk.Incarnation, from, to chunk.Offset, use func([]archive.Chunk) error) (chunk.Offset, error) {
 	if err := s.transfers.take(ctx); err != nil {
@@ -255,7 +283,7 @@ func (s *source) transfer(ctx context.Context, stream chunk.Incarnation, from, t
 		return backup.ReadChunks(res.Header.Get("Content-Type"), res.Body, group.add)
 	})
 	if err == nil && group.next <= from {
-		err = sourceFailed(fmt.Errorf("it no longer has offset %d", from))
+		err = sourceFailed(fmt.Errorf("%w %d", errNoChunks, from))
 	}
 	return group.next, cmp.Or(group.flush(), err) // a failure of use is not the source's
 }

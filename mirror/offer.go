@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // offer is the result of reading a source's definitions: what a feed, the link to that source, can mirror.
@@ -33,11 +34,27 @@ type offered struct {
 	// incarnation is 0 for RabbitMQ.
 	catalog.Stream
 	mirrored bool
+	adopted  *backup.Adopted
 	replicas int    // 0 for RabbitMQ
 	home     string // see catalog.Mirror.Home
 	err      error  // why its limits can't be read
 	note     string // a warning
 	tie      string // says that its limits are assumed; see assumeLongest
+}
+
+// succeeds reports whether the stream has replaced one of this cluster in a take-over of its bucket.
+func (o *offered) succeeds(s *catalog.Stream) bool {
+	return o.Incarnation == s.Incarnation && o.adopted != nil && o.adopted.At > s.Created
+}
+
+// forkFrom returns the offset from which the stream lacks the messages of one that it succeeds.
+func (o *offered) forkFrom(s *catalog.Stream) chunk.Offset {
+	for _, h := range o.adopted.Skips {
+		if !slices.Contains(s.Holes, h) {
+			return min(h.From, o.adopted.Next)
+		}
+	}
+	return o.adopted.Next
 }
 
 // qualifiedName names a stream or an exchange.
@@ -169,6 +186,7 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 			s.Trim.Before = *before
 		}
 		s.mirrored = known[there].Mirror
+		s.adopted = known[there].Adopted
 		s.home = cmp.Or(known[there].Home, all.Site)
 		o.streams = append(o.streams, s)
 	}

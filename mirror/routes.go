@@ -217,7 +217,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 			m.State, m.Reason, m.Next = Copying, "", m.First
 		}
 	}
-	noteKept(report.Mirrors, before, r.View)
+	noteKept(report.Mirrors, o, before, r.View)
 	return admin.Reply{Status: http.StatusCreated, Body: report}, err
 }
 

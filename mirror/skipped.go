@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup/archive"
@@ -71,7 +72,7 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 			}
 			return nil
 		})
-		if err != nil {
+		if err != nil && !errors.Is(err, errNoChunks) { // no chunk follows a loss at the stream's end
 			return 0, err
 		}
 	}

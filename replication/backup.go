@@ -25,6 +25,8 @@ type RestorePoint struct {
 	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
 	Epoch  chunk.Epoch
 	Digest chunk.Digest
+	// Checkpoint is that of MirrorEnd. It is nil unless the replica leads a mirror.
+	Checkpoint map[string]chunk.Offset
 	Tracked
 }
 
@@ -50,6 +52,9 @@ func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
 			return
 		}
 		point.addPast(r.core.pastOf(log, point.Skips))
+		if r.core.stream.Settings.Mirror {
+			point.Checkpoint = r.pacing.checkpoint()
+		}
 		r.requests.awaitTail(func(err error) { answer(point, err) })
 	})
 }

@@ -73,6 +73,8 @@ type Description struct {
 	// Skips are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
 	// They may also lie before First, or from Next on.
 	Skips chunk.Holes `json:"skips,omitempty"`
+	// Checkpoint is set in a mirror's restore points in a bucket.
+	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	Extent
 }
 

@@ -97,7 +97,7 @@ func (r *rewinder) rewind(c *Contents) {
 // RewindOffsets moves the stored offsets beyond the stream's end back to its last message, or to the start.
 func (c *Contents) RewindOffsets() {
 	for i, o := range c.Offsets {
-		if o.resumesAt() > c.Next {
+		if o.ResumesAt() > c.Next {
 			c.Offsets[i].Offset = tracking.Before(c.Next)
 		}
 	}
@@ -111,19 +111,19 @@ func (c *Contents) RewindOffsets() {
 func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
 	resumed := make(map[string]chunk.Offset, len(earlier))
 	for _, o := range earlier {
-		resumed[o.Reference] = o.resumesAt()
+		resumed[o.Reference] = o.ResumesAt()
 	}
 	lowered := slices.Clone(newest)
 	for i, o := range lowered {
-		if at := max(resumed[o.Reference], first); at < o.resumesAt() {
+		if at := max(resumed[o.Reference], first); at < o.ResumesAt() {
 			lowered[i].Offset = tracking.Before(at)
 		}
 	}
 	return lowered
 }
 
-// resumesAt returns the offset that the consumer reads next.
-func (o Offset) resumesAt() chunk.Offset {
+// ResumesAt returns the offset that the consumer reads next.
+func (o Offset) ResumesAt() chunk.Offset {
 	if o.AtStart() {
 		return 0
 	}

@@ -1,6 +1,7 @@
 package restoring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,7 +12,8 @@ import (
 
 // Each stream has restore points of its own, so one stream's stored offsets may be newer than another's
 // messages. A consumer would then skip work whose results are lost. So a restore takes all messages,
-// but the stored offsets of a time up to which every stream is complete.
+// but the stored offsets of a time up to which every stream is complete. A mirror goes further back, to its
+// checkpoint of that time, because the cluster itself may have lacked the results.
 
 // Alignment says which stored offsets are safe to restore.
 type Alignment struct {
@@ -19,47 +21,104 @@ type Alignment struct {
 	Time chunk.Timestamp
 	// Behind are the streams that may lack messages from before Time, such as halted ones.
 	Behind []Stream
+	// Lagging has the stream that decides Time, and then others whose uploads were overdue. It is empty if no
+	// stream is older than the definitions.
+	Lagging []Lagging
 }
 
-// Align considers all streams of the state, because the others may be restored by another run.
-// Errors: ErrStore.
-func (st *State) Align(ctx context.Context) (Alignment, error) {
+// Lagging is a stream that holds the stored offsets of all others back.
+type Lagging struct {
+	Stream
+	Complete chunk.Timestamp
+}
+
+// overdueIntervals is more than a stream lags while its leader uploads it.
+const overdueIntervals = 3
+
+// Align considers all streams of the state, because the others may be restored by another run. The ignored ones count
+// as Behind. Errors: ErrStore.
+func (st *State) Align(ctx context.Context, ignored ...chunk.Incarnation) (Alignment, error) {
 	if st.source.Aside || st.Unclaimed != nil { // without a claim, an idle stream looks like one that has lost changes
 		return Alignment{Time: archive.Forever, Behind: st.Streams}, nil
 	}
 	a := Alignment{Time: st.Complete}
+	var lagging []Lagging
 	for _, stream := range st.Streams {
 		switch p, err := st.Plan(ctx, stream); {
 		case err != nil && !errors.Is(err, ErrRestorePointGone):
 			return a, err
-		case p == nil || p.Doubt() != "":
+		case p == nil || p.Doubt() != "" || slices.Contains(ignored, stream.Incarnation):
 			a.Behind = append(a.Behind, stream)
-		case !p.Deleted:
+		case !p.Deleted && p.Complete < st.Complete:
 			a.Time = min(a.Time, p.Complete)
+			lagging = append(lagging, Lagging{stream, p.Complete})
+		}
+	}
+	slices.SortStableFunc(lagging, func(a, b Lagging) int { return cmp.Compare(a.Complete, b.Complete) })
+	due := min(st.Complete, st.query.Until) - chunk.Timestamp(overdueIntervals*st.claim.IntervalMillis)
+	for i, l := range lagging {
+		if named := i == 0 || l.Complete < due; named && l.Complete < st.query.Until {
+			a.Lagging = append(a.Lagging, l)
 		}
 	}
 	return a, nil
 }
 
+// Offsets says what a Plan has done to the stored offsets of its restore point.
+type Offsets struct {
+	Rewound []Rewind
+	// Earlier means that an earlier restore point has limited them, and Checkpoint that a mirror's checkpoint has.
+	Earlier, Checkpoint bool
+	// MayBeAhead means that the stream was a mirror without a complete checkpoint.
+	MayBeAhead bool
+}
+
+// Rewind moves one consumer back. From and To are the offsets that it would read next.
+type Rewind struct {
+	Reference string
+	From, To  chunk.Offset
+	Messages  uint64
+}
+
 // LimitOffsets makes Scan return no stored offset that is above the consumer's offset at a time.
 func (p *Plan) LimitOffsets(at chunk.Timestamp) { p.offsetsUntil = at }
 
-// limitedOffsets passes over damaged restore points, because older offsets only repeat more work.
-func (p *Plan) limitedOffsets(ctx context.Context, newest []archive.Offset) ([]archive.Offset, error) {
-	if p.Saved <= p.offsetsUntil || len(newest) == 0 {
-		return newest, nil
+// limitedOffsets returns the stored offsets to restore in place of those of the chosen restore point, and sets p.Offsets.
+func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]archive.Offset, error) {
+	if len(chosen.Offsets) == 0 {
+		return nil, nil
 	}
-	for _, point := range slices.Backward(p.restorePoints[:p.chosen]) {
-		if point.time > p.offsetsUntil {
+	aligned, err := p.alignedPoint(ctx, chosen)
+	if err != nil {
+		return nil, err
+	}
+	earlier := archive.Lower(chosen.Offsets, aligned.Offsets, p.first)
+	limited := aligned.Checkpoint.Rewind(earlier, p.first)
+	p.Offsets = Offsets{
+		Earlier: !slices.Equal(earlier, chosen.Offsets), Checkpoint: !slices.Equal(limited, earlier),
+		MayBeAhead: aligned.Checkpoint != nil && !aligned.Checkpoint.Complete(),
+	}
+	for i, o := range limited {
+		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {
+			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Reference, from, to, uint64(from-to) - chosen.Skips.Between(to, from)})
+		}
+	}
+	return limited, nil
+}
+
+// alignedPoint returns the last restore point up to the time of LimitOffsets, or empty contents. It passes over those
+// inside an outage, whose consumers' results may be lost, and over damaged ones. Older offsets only repeat more work.
+func (p *Plan) alignedPoint(ctx context.Context, chosen *archive.Contents) (*archive.Contents, error) {
+	for i, point := range slices.Backward(p.restorePoints[:p.chosen+1]) {
+		if point.time > p.offsetsUntil || outageAt(p.outages, point.time) != nil {
 			continue
 		}
-		earlier := p.source.read(ctx, &point)
-		if earlier.err == nil {
-			return archive.Lower(newest, earlier.Offsets, p.first), nil
+		if i == p.chosen {
+			return chosen, nil
 		}
-		if _, damaged := errors.AsType[*Damage](earlier.err); !damaged {
-			return nil, earlier.err
+		if earlier := p.source.read(ctx, &point); !errors.As(earlier.err, new(*Damage)) {
+			return earlier.Contents, earlier.err
 		}
 	}
-	return archive.Lower(newest, nil, p.first), nil
+	return new(archive.Contents), nil
 }

@@ -1,6 +1,7 @@
 package restoring
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/millrace/millrace/backup/archive"
@@ -46,6 +47,44 @@ func TestAlign(t *testing.T) {
 		f.must(err)
 		if c.Next != 10 || c.Offsets[0].Offset != row.offset || len(aligned.Behind) != row.behind {
 			t.Errorf("%s: messages up to %d, %v and %+v", name, c.Next, c.Offsets, aligned)
+		}
+	}
+}
+
+// Offsets come neither from beyond a mirror's checkpoint, nor from inside an outage.
+func TestAlign_mirrorsAndOutages(t *testing.T) {
+	t.Parallel()
+	const (
+		invoices = "stream 2 invoices; cut 60 0 0 5; claim 110 60"
+		lost     = "cut 50 0 0 5; cut 100 0 0 10; outage 60 200; "
+		replaced = lost + "epoch 2; cut 300 0 0 12; stream 2 invoices; cut 60 0 0 5; cut 300 0 0 6; claim 400 400"
+	)
+	for name, row := range map[string]struct {
+		folder string
+		until  chunk.Timestamp
+		want   string // the offset, whether it may be ahead, and up to when the folder is complete
+	}{
+		"the checkpoint of that time":  {"mirror 2 1; cut 50 0 0 5; mirror 8 0; cut 100 0 0 10; " + invoices, 500, "2 false 60"},
+		"an incomplete checkpoint":     {"mirror 2 0; cut 50 0 0 5; mirror 8 1; cut 100 0 0 10; " + invoices, 500, "2 true 60"},
+		"a checkpoint beyond the end":  {"mirror 99 1; cut 50 0 0 5; " + invoices, 500, "4 false 60"},
+		"before an outage":             {replaced, 60, "4 false 60"},
+		"inside it":                    {replaced, 150, "4 false 60"},
+		"before a new restore point":   {replaced, 250, "4 false 250"},
+		"after one":                    {replaced, 350, "11 false 350"},
+		"a second loss before a claim": {lost + invoices + "; epoch 2; cut 300 0 0 5", 500, "4 false 60"},
+	} {
+		f := write(t, "manifest 0 orders=1 invoices=2; "+row.folder)
+		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(row.until)})
+		f.must(err)
+		aligned, err := state.Align(t.Context())
+		f.must(err)
+		p, err := state.Plan(t.Context(), state.Streams[0])
+		f.must(err)
+		p.LimitOffsets(aligned.Time)
+		c, err := p.Scan(t.Context(), func(*archive.Chunk) error { return nil })
+		f.must(err)
+		if got := fmt.Sprint(c.Offsets[0].Offset, p.Offsets.MayBeAhead, int64(min(aligned.Time, row.until))); got != row.want || c.Checkpoint != nil {
+			t.Errorf("%s: got %s, want %s", name, got, row.want)
 		}
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -62,13 +64,56 @@ func (st *State) loadClaim(ctx context.Context) error {
 	return err
 }
 
+// endedOutages returns the outages after which a new cluster has written more than the lost one's claim. Until then,
+// that claim still tells how far each stream is complete.
+func (st *State) endedOutages() []catalog.Outage {
+	if len(st.claim.Outages) == 0 {
+		return nil
+	}
+	last := st.lastUpload()
+	return slices.DeleteFunc(slices.Clone(st.claim.Outages), func(o catalog.Outage) bool { return last <= o.To })
+}
+
+// lastUpload returns the time of the newest claim, manifest or restore point.
+func (st *State) lastUpload() chunk.Timestamp {
+	last := st.claim.Time
+	for _, m := range st.listing.own.Manifests {
+		last = max(last, m.Time)
+	}
+	for _, i := range st.listing.streams() {
+		point, _ := st.listing.own.Of(i).LastRestorePoint()
+		last = max(last, point.Time)
+	}
+	return last
+}
+
+// outageAt returns the union of the outages that contain a time, or nil.
+func outageAt(outages []catalog.Outage, t chunk.Timestamp) (union *catalog.Outage) {
+	for _, o := range outages {
+		if o.Contains(t) {
+			union = cmp.Or(union, &o)
+			*union = catalog.Outage{From: min(union.From, o.From), To: max(union.To, o.To)}
+		}
+	}
+	return union
+}
+
+// beforeOutage corrects a time up to which something seems complete. The objects of a new cluster prove nothing
+// about the outage before it.
+func (st *State) beforeOutage(complete chunk.Timestamp) chunk.Timestamp {
+	if o := cmp.Or(st.Outage, outageAt(st.outages, complete)); o != nil {
+		return min(complete, o.From)
+	}
+	return complete
+}
+
 // judgeManifests sets st.Complete, the time up to which the saved definitions are known to be complete. It returns a
 // Damage if the claim names a manifest newer than last, and the restore may need that vanished manifest.
 func (st *State) judgeManifests(last layout.Manifest) error {
 	stated := st.claim.Manifest
-	st.Complete = last.Time
+	st.Complete = st.beforeOutage(last.Time)
 	if cmp.Or(cmp.Compare(last.ClockMillis, stated.ClockMillis), cmp.Compare(last.Time, stated.Time)) >= 0 {
-		st.Complete = max(last.Time, stated.Complete)
+		st.Complete = st.beforeOutage(max(last.Time, stated.Complete))
 	} else if st.query.Until > last.Time {
 		return &Damage{Key: layout.ManifestsPrefix, Why: "lacks the definitions that were saved at " + TimeText(stated.Time)}
 	}

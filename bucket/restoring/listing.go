@@ -22,6 +22,7 @@ type Listing struct {
 	// givenUp lists aside/ if own lists the main folder.
 	givenUp  layout.Inventory
 	hasAside bool
+	bytes    uint64 // of the objects in own
 }
 
 func (l *Listing) add(o objects.Object) {
@@ -29,6 +30,7 @@ func (l *Listing) add(o objects.Object) {
 	l.hasAside = l.hasAside || aside
 	if aside == l.aside {
 		l.own.Add(key, o.Size)
+		l.bytes += uint64(o.Size)
 	} else if l.aside {
 		l.shared.Add(key, o.Size)
 	} else {

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -57,6 +58,9 @@ type Plan struct {
 	// Lost is set by Scan. It is a gap after the restore point that no later restore point needs, and the stream ends
 	// before it. Retention leaves such a gap if it outruns the uploads, and so does a crash among them.
 	Lost *layout.Range
+	// Offsets and Mirror are set by Scan too. Mirror means that the stream was one.
+	Offsets Offsets
+	Mirror  bool
 
 	// accepted are the ranges that the operator has accepted as lost, and skipped those that Scan could not read.
 	accepted chunk.Holes
@@ -64,6 +68,7 @@ type Plan struct {
 
 	vanished *saving.UploadStatus
 	givenUp  *layout.RestorePoint
+	outages  []catalog.Outage
 
 	source        *Source
 	bounds        Bounds

@@ -38,6 +38,8 @@ import (
 //	epoch EPOCH                 of the following objects; at first 1
 //	log FIRST                   a new log begins at that offset, with LSN 1
 //	claim TIME COMPLETE         names the last manifest and the last restore points so far
+//	outage FROM TO              is stated by the following claims
+//	mirror OFFSET COMPLETE      the checkpoint of "reader" in the following restore points
 //	late MILLIS                 is added to the timestamps of the following messages
 //
 // The message at offset n has the timestamp 10n, and the publishing id n+1 of "writer". Only offset 0
@@ -53,8 +55,10 @@ type folder struct {
 	clock  int64
 	epoch  chunk.Epoch
 
-	created  chunk.Timestamp
-	logFirst chunk.Offset
+	created    chunk.Timestamp
+	logFirst   chunk.Offset
+	outages    []catalog.Outage
+	checkpoint archive.Checkpoint
 }
 
 // chunkBytes is what each chunk adds to the running totals.
@@ -104,6 +108,13 @@ func (f *folder) add(script string) {
 			f.logFirst = offset(0)
 		case "claim":
 			f.claim(chunk.Timestamp(n[0]), chunk.Timestamp(n[1]))
+		case "outage":
+			f.outages = append(f.outages, catalog.Outage{From: chunk.Timestamp(n[0]), To: chunk.Timestamp(n[1])})
+		case "mirror":
+			f.checkpoint = archive.Checkpoint{archive.NameDigest("reader"): offset(0)}
+			if n[1] == 1 {
+				f.checkpoint[archive.CompleteKey] = 0
+			}
 		case "late":
 			f.late = n[0]
 		default:
@@ -142,6 +153,7 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock), Created: f.created}}
 	if isRestorePoint && next > 0 {
 		end.Description.Skips = f.skips
+		end.Description.Checkpoint = f.checkpoint
 		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
 		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
 		end.Description.LogFirst = f.logFirst
@@ -172,7 +184,7 @@ func (f *folder) claim(at, complete chunk.Timestamp) {
 	v, err := saving.List(f.t.Context(), f)
 	f.must(err)
 	m := v.Manifests[len(v.Manifests)-1]
-	s := saving.Statement{Time: at, Manifest: saving.UploadStatus{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
+	s := saving.Statement{Time: at, Outages: f.outages, Manifest: saving.UploadStatus{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
 	s.Streams = map[chunk.Incarnation]saving.UploadStatus{}
 	if c, ok := v.Of(f.stream).LastRestorePoint(); ok {
 		s.Streams[f.stream] = saving.UploadStatus{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}

@@ -44,7 +44,9 @@ func (p *Plan) savedState(ctx context.Context) (_ *archive.Contents, err error) 
 	if point.err != nil {
 		return nil, p.withEarlier(point.err)
 	}
-	point.Offsets, err = p.limitedOffsets(ctx, point.Offsets)
+	point.Offsets, err = p.limitedOffsets(ctx, point.Contents)
+	p.Mirror = point.Checkpoint != nil
+	point.Checkpoint = nil // the restored stream is an ordinary one
 	return point.Contents, err
 }
 

@@ -74,9 +74,6 @@ func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Sour
 	if err != nil {
 		return nil, err
 	}
-	if name := path.Base(location.Path); len(names) == 0 && layout.IsCluster(name) {
-		return []*Source{{URL: location.String(), Cluster: name, Aside: aside, Named: true, folder: client, timeout: timeout}}, nil
-	}
 	var sources []*Source
 	for _, name := range names {
 		s := &Source{URL: location.String() + "/" + name, Cluster: name, folder: objects.Within(client, name), timeout: timeout}
@@ -85,7 +82,18 @@ func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Sour
 		}
 		sources = append(sources, s)
 	}
-	return sources, nil
+	name := path.Base(location.Path)
+	if !layout.IsCluster(name) {
+		return sources, nil
+	}
+	// Earlier releases began a folder inside another one if bucket.url named that. An empty one must not hide it.
+	named := &Source{URL: location.String(), Cluster: name, Aside: aside, Named: true, folder: client, timeout: timeout}
+	if len(sources) > 0 && !aside {
+		if err := named.glance(ctx); err != nil || !named.HasStreams || slices.ContainsFunc(sources, func(s *Source) bool { return s.HasStreams }) {
+			return sources, err
+		}
+	}
+	return []*Source{named}, nil
 }
 
 // clustersIn finds the clusters' folders in a store, with one request for each folder.

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -47,6 +48,8 @@ type State struct {
 	Inexact bool
 	// Complete is the time up to which the bucket is known to have all changes of the definitions.
 	Complete chunk.Timestamp
+	// Outage is set if Bounds.Until lies between the loss of a cluster and its take-over.
+	Outage *catalog.Outage
 	// Unclaimed is set if the folder has no claim, the object in which a cluster states what it has uploaded.
 	Unclaimed error
 	// Definitions has a queue for each of Streams. Other queues were not saved.
@@ -66,6 +69,7 @@ type State struct {
 	listing *Listing
 	claim   *saving.Statement
 	query   Query
+	outages []catalog.Outage
 	// existed has the streams of the oldest manifest by name, with 0 for an unsaved one. It is nil if that can't be read.
 	existed map[[2]string]chunk.Incarnation
 }
@@ -137,6 +141,8 @@ func (s *Source) newState(ctx context.Context, q Query, prefixes ...string) (_ *
 		return nil, err
 	}
 	st.Foreign = st.listing.own.Foreign
+	st.outages = st.endedOutages()
+	st.Outage = outageAt(st.outages, q.Until)
 	return st, nil
 }
 
@@ -336,6 +342,8 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	p.source = st.source
 	p.Halt = stream.Halt
 	p.judge(st.claim)
+	p.outages = st.outages
+	p.Complete = st.beforeOutage(p.Complete)
 	p.findGivenUp(l.givenUp.Of(i))
 	for _, key := range l.own.Foreign {
 		if strings.HasPrefix(key, layout.RestorePointsOf(i)) || strings.HasPrefix(key, layout.PartsOf(i)) {

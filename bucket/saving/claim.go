@@ -84,6 +84,10 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 		return interval / 4, err
 	}
 	c.rivals.see(b, listed)
+	// If the rival's claim can't be read, the cluster halts as for a clone, and the next call looks again.
+	if at, _ := c.config.replacedAt(ctx, b, listed); at != b.Replaced && c.config.Metadata.View().Agreed() >= catalog.Release06 {
+		return 0, c.haltBy(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: replacedError(at).Error(), Replaced: at})
+	}
 	if b.Halt != "" {
 		c.upkeep.forget()
 		if b.Temporary && b.URL == c.config.URL && layout.JudgeClaims(b, listed) == "" {
@@ -118,6 +122,9 @@ func (c *claimer) record(ctx context.Context) (*catalog.Bucket, error) {
 	view, err := c.config.current(ctx)
 	if b := view.Bucket(); err != nil || b.Started() || b != nil && b.URL == c.config.URL {
 		return b, err
+	}
+	if err := c.config.checkNesting(ctx); err != nil {
+		return nil, err
 	}
 	start := &catalog.StartBucket{URL: c.config.URL, Cluster: layout.ClusterName(random())}
 	if err := c.config.do(ctx, start); err != nil {
@@ -193,9 +200,13 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim, why string) error {
 	_, rival := layout.Rival(b, listed)
 	temporary := !rival && b.Held.Random != 0 && c.config.Metadata.View().Agreed() >= catalog.Release05
-	err := c.config.do(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why, Temporary: temporary})
+	return c.haltBy(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why, Temporary: temporary})
+}
+
+func (c *claimer) haltBy(ctx context.Context, halt *catalog.HaltBucket) error {
+	err := c.config.do(ctx, halt)
 	if err == nil {
-		c.config.Logger.Warn("uploads are halted", "reason", why)
+		c.config.Logger.Warn("uploads are halted", "reason", halt.Why)
 	}
 	return err
 }

@@ -101,6 +101,9 @@ func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 	for _, s := range point.Sequences {
 		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.Reference))
 	}
+	if point.Checkpoint != nil {
+		sum += hash(fmt.Append(nil, point.Checkpoint)) // fmt sorts the keys
+	}
 	return sum | 1
 }
 

@@ -167,7 +167,9 @@ func (l *lease) find(ctx context.Context, before *catalog.Bucket) error {
 // FindClaim checks that this node reaches the store in which its cluster holds a claim, if there is one.
 func (s *Service) FindClaim(ctx context.Context) error {
 	switch b := s.config.Metadata.View().Bucket(); {
-	case b == nil || b.Halt != "" || b.Held.Random == 0:
+	case b == nil:
+		return s.config.checkNesting(ctx)
+	case b.Halt != "" || b.Held.Random == 0:
 		return nil
 	case b.URL != s.config.URL:
 		_, err := s.lease.fresh()

@@ -23,6 +23,8 @@ import (
 // Resume is the request that the steps share.
 type Resume struct {
 	Dry bool `json:"dry"`
+	// Force lets a replaced cluster take its folder back. Only BeginResume needs it.
+	Force bool `json:"-"`
 	// AcceptLoss lets readers and restores skip what is missing now, for as long as it stays missing.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Damaged are keys that `bucket verify --read` has named. They are read again before they are given up.
@@ -51,6 +53,8 @@ type Change struct {
 	// the missing offsets whose loss this resume accepts.
 	Missing []layout.Range `json:"missing,omitempty"`
 	Lost    []layout.Range `json:"lost,omitempty"`
+	// Recovered is what returns from aside/.
+	Recovered []layout.Range `json:"recovered,omitempty"`
 	// Again is what is uploaded again from the log.
 	Again layout.Range `json:"uploads_again,omitzero"`
 	Aside int          `json:"objects_aside"`
@@ -93,7 +97,7 @@ var ErrWrongFolder = errors.New("this does not look like the cluster's folder")
 var ErrOldLeader = errors.New("a stream's leader runs release 0.4")
 
 // BeginResume fills in r with what the metadata's leader sees of the bucket. It returns a *BusyError while another
-// cluster may still be using the folder, and ErrNotHere if this node can't use the folder.
+// cluster may still be using the folder, ErrReplaced after a take-over, and ErrNotHere if this node can't use the folder.
 func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 	view, err := s.readable(ctx)
 	if err != nil {
@@ -108,6 +112,11 @@ func (s *Service) BeginResume(ctx context.Context, r *Resume) error {
 	}
 	if r.Claims, err = listClaims(ctx, s.config.folder(b)); err != nil {
 		return err
+	}
+	if at, err := s.config.replacedAt(ctx, b, r.Claims); err != nil {
+		return err
+	} else if at != 0 && !r.Force {
+		return fmt.Errorf("%w; a resume would take that cluster's messages from its readers", replacedError(at))
 	}
 	// After that time, no node of another cluster has a fresh claim.
 	needed := max(millis(b.FreshMillis()), 3*s.config.Interval) + s.config.tick()
@@ -216,11 +225,17 @@ func (s *Service) ResumeStreams(ctx context.Context, r *Resume) (changes []Chang
 			return changes, err
 		}
 		o.Condemn(corrupt)
+		var recovered []layout.Range
+		if inventory.Aside > 0 && after.Agreed() >= catalog.Release06 { // older nodes refuse a Change that names them
+			if recovered, err = recoverParts(ctx, folder, old, o, r.Dry); err != nil {
+				return changes, fmt.Errorf("stream %q: %w", stream.Name, err)
+			}
+		}
 		found := o.Assess(old, stream, after)
-		if !r.Halted && stream.Stored.Halt == "" && len(found.Faults) == 0 && found.Note(stream) == nil {
+		if !r.Halted && stream.Stored.Halt == "" && len(found.Faults)+len(recovered) == 0 && found.Note(stream) == nil {
 			continue
 		}
-		change, err := s.resumeStream(ctx, r, o, corrupt)
+		change, err := s.resumeStream(ctx, r, o, corrupt, recovered)
 		if err != nil {
 			return changes, fmt.Errorf("stream %q: %w", stream.Name, err)
 		}
@@ -241,12 +256,12 @@ func (r *Resume) suspects(s *catalog.Stream, halting []string) []string {
 
 // resumeStream returns nil if the stream needs and lacks nothing. It halts the stream before it changes
 // anything, so neither uploads nor the deletion of expired objects can interfere.
-func (s *Service) resumeStream(ctx context.Context, r *Resume, o *layout.Objects, corrupt []string) (*Change, error) {
+func (s *Service) resumeStream(ctx context.Context, r *Resume, o *layout.Objects, corrupt []string, recovered []layout.Range) (*Change, error) {
 	stream, plan, err := s.planResume(ctx, o, objects.Within(s.config.Store, r.Ref.Cluster), nil, true)
 	if err != nil {
 		return nil, err
 	}
-	change := &Change{Stream: stream.Incarnation, VHost: stream.VHost, Name: stream.Name, GivesUp: plan.GivesUp, Aside: len(plan.Aside)}
+	change := &Change{Stream: stream.Incarnation, VHost: stream.VHost, Name: stream.Name, GivesUp: plan.GivesUp, Recovered: recovered, Aside: len(plan.Aside)}
 	if r.AcceptLoss {
 		change.Lost = plan.Missing
 	} else {
@@ -255,7 +270,7 @@ func (s *Service) resumeStream(ctx context.Context, r *Resume, o *layout.Objects
 	if plan.Stored.Next < stream.Stored.Next {
 		change.Again = layout.Range{First: plan.Stored.Next, Next: stream.Stored.Next}
 	}
-	needed := plan.Needed || len(change.Lost) > 0 || !plan.Stored.Damage().Equal(stream.Stored.Damage())
+	needed := plan.Needed || len(change.Lost)+len(recovered) > 0 || !plan.Stored.Damage().Equal(stream.Stored.Damage())
 	if !needed && len(change.Missing) == 0 {
 		return nil, nil
 	}

@@ -190,6 +190,9 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 	case s.Stored != before.Stored:
 		return nil, nil, nil, errAgain
 	}
+	if s.Mirror.Demoted { // its offsets are its own, and never ahead
+		point.Checkpoint = nil
+	}
 	return view, s, point, nil
 }
 
@@ -321,6 +324,7 @@ func (r *round) description() *archive.Description {
 func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *catalog.SavedRestorePoint) error {
 	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
 	end.Description.Skips = r.restorePoint.Skips
+	end.Description.Checkpoint = r.restorePoint.Checkpoint
 	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {
 		return err

@@ -82,6 +82,7 @@ type RestorePoint struct {
 	Skips       chunk.Holes
 	Offsets     []archive.Offset
 	Sequences   []archive.Sequence
+	Checkpoint  archive.Checkpoint
 }
 
 // Chunk is a chunk with the log's running digests before and after it.
@@ -269,6 +270,8 @@ func (s *Service) Report() Report {
 	}
 	switch b, interval := s.config.Metadata.View().Bucket(), s.config.Interval; {
 	case s.config.Store == nil:
+	case b == nil && errors.Is(s.claimer.failure.lasting(0), errNested):
+		r.Upkeep = s.claimer.failure.lasting(0)
 	case s.ticksOff.Load() > startTicks:
 		r.Upkeep = errors.New("uploads have not begun; all nodes need release 0.4 and bucket.url")
 	case b != nil && s.config.leads() && !b.Started():

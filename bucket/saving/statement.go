@@ -32,6 +32,10 @@ type Statement struct {
 	Lost map[chunk.Incarnation]chunk.Holes `json:"lost,omitempty"`
 	// KeepMillis is bucket.keep_deleted. Release 0.4 does not state it.
 	KeepMillis int64 `json:"keep_ms,omitempty"`
+	// Outages are the times that the folder's take-overs have lost, oldest first.
+	Outages []catalog.Outage `json:"outages,omitempty"`
+	// Mirrors counts the mirrors among Streams.
+	Mirrors int `json:"mirrors,omitempty"`
 }
 
 // UploadStatus describes the last restore point of a stream, or the last manifest.
@@ -122,6 +126,9 @@ func (s *Service) Lags() (lags []Lag) {
 func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
 	if b.TakingOver {
 		_, inherited, err := newestStatement(ctx, c.config.folder(b))
+		if err == nil && len(b.Outages) > 0 {
+			inherited.Outages = b.Outages
+		}
 		return inherited, err
 	}
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
@@ -134,10 +141,14 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 		return nil, err
 	}
 	s.KeepMillis = view.BucketKeepMillis()
+	s.Outages = b.Outages
 	s.Lost = map[chunk.Incarnation]chunk.Holes{}
 	for stream := range view.Streams() {
 		if lost := stream.Stored.Damage().Accepted; len(lost) > 0 {
 			s.Lost[stream.Incarnation] = lost
+		}
+		if stream.Saved() && stream.Mirrored() {
+			s.Mirrors++
 		}
 		if point := &stream.Stored.RestorePoint; stream.Saved() {
 			s.Streams[stream.Incarnation] = UploadStatus{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}

@@ -1,15 +1,20 @@
 package saving
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // During a take-over the cluster writes nothing but claims, and those repeat what the lost cluster has
@@ -21,10 +26,16 @@ type Ownership struct {
 	Newest catalog.Claim `json:"newest"`
 	// QuietMillis is how long Newest must stay the same until no node of its cluster may write.
 	QuietMillis int64 `json:"quiet_ms"`
+	// Outages are those that Newest states. Complete is the earliest of its times of that name.
+	Outages  []catalog.Outage `json:"outages,omitempty"`
+	Complete chunk.Timestamp  `json:"complete,omitempty"`
 }
 
 // OwnershipOf looks at a folder beside the cluster's own. url is where the caller expects it. Errors: ErrNotHere.
 func (s *Service) OwnershipOf(ctx context.Context, url, cluster string) (o Ownership, _ error) {
+	if s.config.Store != nil && url == s.config.URL {
+		return o, fmt.Errorf("%w: %w", ErrNotHere, s.config.nested())
+	}
 	if s.config.Store == nil || url != s.config.URL+"/"+cluster {
 		return o, fmt.Errorf("%w: its bucket.url is %q, which does not hold %s", ErrNotHere, s.config.URL, url)
 	}
@@ -34,6 +45,11 @@ func (s *Service) OwnershipOf(ctx context.Context, url, cluster string) (o Owner
 		return o, err
 	}
 	o.Newest = newest
+	o.Outages = statement.Outages
+	o.Complete = statement.Manifest.Complete
+	for _, stream := range statement.Streams {
+		o.Complete = min(o.Complete, cmp.Or(stream.Complete, o.Complete))
+	}
 	o.QuietMillis = (3*statement.interval(newest, s.config.Interval) + s.config.tick()).Milliseconds()
 	for _, err := range folder.List(ctx, layout.ManifestsPrefix, "", 1) {
 		return o, err
@@ -71,6 +87,49 @@ func newestStatement(ctx context.Context, folder objects.Store) (newest catalog.
 		}
 	}
 	return newest, s, err
+}
+
+// ErrReplaced means that another cluster has taken the folder over.
+var ErrReplaced = errors.New("this cluster was replaced")
+
+func replacedError(at chunk.Timestamp) error {
+	return fmt.Errorf("%w at %s by one that has taken over its bucket", ErrReplaced, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339))
+}
+
+// replacedAt returns when another cluster took the folder over, or 0. A clone's claim states the same outages as
+// this cluster's, and a successor's claim has one more.
+func (c *Config) replacedAt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) (chunk.Timestamp, error) {
+	if _, rival := layout.Rival(b, listed); !rival || b.TakingOver || b.Replaced != 0 {
+		return b.Replaced, nil
+	}
+	_, statement, err := newestStatement(ctx, c.folder(b))
+	if err != nil {
+		return 0, err
+	}
+	for _, o := range statement.Outages {
+		if !slices.ContainsFunc(b.Outages, func(own catalog.Outage) bool { return o.To <= own.To && o.From >= own.From }) {
+			return o.To, nil
+		}
+	}
+	return 0, nil
+}
+
+var errNested = errors.New("bucket.url names the folder of one cluster")
+
+func (c *Config) nested() error {
+	return fmt.Errorf("%w; set it to %s", errNested, strings.TrimSuffix(c.URL, "/"+path.Base(c.URL)))
+}
+
+// checkNesting refuses to begin a folder inside another cluster's. Commands print the URLs of such folders, so
+// operators copy them.
+func (c *Config) checkNesting(ctx context.Context) error {
+	if !layout.IsCluster(path.Base(c.URL)) {
+		return nil
+	}
+	for _, err := range c.Store.List(ctx, layout.ManifestsPrefix, "", 1) {
+		return cmp.Or(err, c.nested())
+	}
+	return nil
 }
 
 // ClaimNow renews the claim without waiting for the interval, if this node leads the metadata.

@@ -31,6 +31,10 @@ type Bucket struct {
 	SweepAfterMillis int64 `json:"sweep-after-ms,omitempty" since:"6"`
 	// TakingOver means that the cluster is adopting the folder's streams, and writes only claims there.
 	TakingOver bool `json:"taking-over,omitempty" since:"6"`
+	// Outages has one entry for each take-over of the folder, oldest first.
+	Outages []Outage `json:"outages,omitempty" since:"7"`
+	// Replaced is when another cluster took the folder over, or 0. This cluster is then halted.
+	Replaced chunk.Timestamp `json:"replaced,omitempty" since:"7"`
 	// ClockMillis is the time for which the cluster has held claims. It never goes back.
 	ClockMillis int64 `json:"clock-ms,omitempty"`
 	// IntervalMillis and Streams are settings of the node that wrote Held.
@@ -254,13 +258,17 @@ type HaltBucket struct {
 	Ref       BucketRef `json:"ref"`
 	Why       string    `json:"why"`
 	Temporary bool      `json:"temporary,omitempty" since:"6"`
+	// Replaced is that of the Bucket. Such a halt supersedes any other.
+	Replaced chunk.Timestamp `json:"replaced,omitempty" since:"7"`
 }
 
 func (*HaltBucket) kind() string { return "bucket.halt" }
 
 func (c *HaltBucket) apply(e *edit) []Outcome {
-	return e.changeClaims(c.Ref, false, func(b *Bucket) *Refusal {
+	supersedes := c.Replaced != 0 && e.bucket != nil && e.bucket.Halt != ""
+	return e.changeClaims(c.Ref, supersedes, func(b *Bucket) *Refusal {
 		b.Halt = c.Why
+		b.Replaced = c.Replaced
 		b.Temporary = c.Temporary
 		return nil
 	})
@@ -331,6 +339,7 @@ func (c *ResumeBucket) apply(e *edit) []Outcome {
 		b.Pending = nil
 		b.Halt = ""
 		b.Temporary = false
+		b.Replaced = 0
 		b.Findings = nil
 		b.ClockMillis = max(b.ClockMillis, c.ClockMillis)
 		return nil

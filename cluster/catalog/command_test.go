@@ -156,7 +156,7 @@ func story() []Body {
 		&HoldClaim{BucketRef{"c1", 1}, 5, 1000, "^rest"},
 		&SaveStreams{"c1", []chunk.Incarnation{0xbac}},
 		&StoreStreams{[]StoreStep{{0xbac, 4, NewParts{7, 20, 0xd, Totals{900, 13}}, SavedRestorePoint{4, 1, 5, 21, 20, Totals{60, 1}, 3, 4}, 9, Totals{100, 2}, "why"}}},
-		&HaltBucket{BucketRef{"c1", 2}, "why", false},
+		&HaltBucket{BucketRef{"c1", 2}, "why", false, 0},
 		&ResumeStream{0xbac, 4, 9, 20, Stored{Since: 5, First: 9, Next: 15, Digest: 0xe, Totals: Totals{500, 8}}},
 		&ResumeBucket{BucketRef{"c1", 3}, "s3://b/q", 4, 8000},
 		&NoteSweep{"c1", []SweepFinding{{0xbac, "what"}}, []chunk.Incarnation{0xbac}},
@@ -164,7 +164,7 @@ func story() []Body {
 		&EndBalance{1},
 		&RecordAuditEntry{AuditEntry{SettingEvent, "set a stored offset of stream", "/", "full", "reference “app”, to 7"}},
 		&NoteBucketDamage{0xbac, 5, BucketDamage{}, BucketDamage{"what", 12, []string{"key"}, chunk.Holes{{From: 9, To: 10}}}},
-		&HaltBucket{BucketRef{"c1", 4}, "why", true},
+		&HaltBucket{BucketRef{"c1", 4}, "why", true, 0},
 		&LiftBucketHalt{BucketRef{"c1", 5}},
 		&PauseSweep{"c1", 100},
 	}

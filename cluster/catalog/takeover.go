@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"regexp"
+	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -11,6 +12,28 @@ import (
 
 // UnfinishedTakeOver says why a cluster saves nothing while Bucket.TakingOver is set.
 const UnfinishedTakeOver = "a take-over has not finished; if millrace restore --take-over has stopped, run it again, or give up with millrace bucket off"
+
+// Outage is the time for which a folder may lack changes, because its cluster was lost.
+type Outage struct {
+	// From is the time up to which the folder was complete, and To the time at which a take-over began.
+	From chunk.Timestamp `json:"from"`
+	To   chunk.Timestamp `json:"to"`
+}
+
+// Contains reports whether the folder may lack changes up to a time.
+func (o Outage) Contains(t chunk.Timestamp) bool { return o.From < t && t <= o.To }
+
+// outagesMax bounds Bucket.Outages.
+const outagesMax = 32
+
+// boundOutages merges the oldest outages, so that no time inside one is ever taken for complete.
+func boundOutages(list []Outage) []Outage {
+	list = slices.Clone(list)
+	for ; len(list) > outagesMax; list = list[1:] {
+		list[1] = Outage{From: min(list[0].From, list[1].From), To: max(list[0].To, list[1].To)}
+	}
+	return list
+}
 
 // WhyNotSaving returns why the cluster writes no messages to its folder, or "".
 func (b *Bucket) WhyNotSaving() string {
@@ -51,6 +74,8 @@ type BeginTakeOver struct {
 	Cluster string `json:"cluster"`
 	// Serial is the highest one of the folder's claims.
 	Serial uint64 `json:"serial"`
+	// Outages are those of the folder's last claim, and the one that this take-over ends.
+	Outages []Outage `json:"outages,omitempty" since:"7"`
 }
 
 func (*BeginTakeOver) kind() string { return "bucket.take" }
@@ -66,11 +91,13 @@ func (c *BeginTakeOver) apply(e *edit) []Outcome {
 	case b.TakingOver && b.Halt == "":
 		return one(nil)
 	case b.TakingOver:
+		e.bucket = new(*b)
+		e.bucket.Outages = boundOutages(c.Outages)
 		return (&ResumeBucket{Ref: b.Ref(), URL: c.URL, Serial: c.Serial}).apply(e)
 	default:
 		(&StopBucket{Cluster: b.Cluster}).apply(e)
 	}
-	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Claim{Serial: c.Serial + 1}, TakingOver: true, pattern: regexp.MustCompile("")}
+	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Claim{Serial: c.Serial + 1}, TakingOver: true, Outages: boundOutages(c.Outages), pattern: regexp.MustCompile("")}
 	return one(nil)
 }
 

@@ -1,6 +1,11 @@
 package catalog
 
-import "testing"
+import (
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 func adoptedStream() NewStream {
 	n := newStream("adopted", "n1")
@@ -53,4 +58,31 @@ func TestTakeOver(t *testing.T) {
 		t.Errorf("the bucket is %+v", b)
 	}
 	w.refused(begin, ErrUnsafe)
+}
+
+func TestTakeOver_outagesStayCovered(t *testing.T) {
+	var all []Outage
+	for i := range chunk.Timestamp(2 * outagesMax) {
+		all = append(all, Outage{From: 10 * i, To: 10*i + 5})
+	}
+	kept := boundOutages(all)
+	for _, o := range all {
+		if len(kept) > outagesMax || !slices.ContainsFunc(kept, func(k Outage) bool { return k.Contains(o.From+1) && k.Contains(o.To) }) {
+			t.Fatalf("%v is not in %v", o, kept)
+		}
+	}
+}
+
+// A cluster that is halted already still learns that it was replaced.
+func TestTakeOver_supersedesAHalt(t *testing.T) {
+	w := newWorld(t)
+	w.ok(&RaiseVersion{To: Release06})
+	w.ok(&StartBucket{URL: "u", Cluster: "own"})
+	w.ok(&HaltBucket{Ref: w.state.Bucket().Ref(), Why: "no claim", Temporary: true})
+	w.ok(&HaltBucket{Ref: w.state.Bucket().Ref(), Why: "replaced", Replaced: 5})
+	w.refused(&LiftBucketHalt{w.state.Bucket().Ref()}, ErrUnsafe)
+	w.ok(&ResumeBucket{Ref: w.state.Bucket().Ref(), URL: "u"})
+	if b := w.state.Bucket(); b.Replaced != 0 {
+		t.Errorf("after a resume the record is %+v", b)
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -25,8 +26,9 @@ func bucketCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace server --bucket-url s3://backups/prod", "turns it on",
 			"millrace bucket check", "test the bucket from every node",
 			"millrace bucket status", "the upload status of each stream",
+			"millrace bucket list s3://backups/prod", "what a restore would bring back",
 			"millrace bucket verify orders --read", "check every byte"),
-		bucketStatus(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t), messages.BucketCatCommand(t))
+		bucketStatus(t), bucketList(t), bucketCheck(t), bucketVerify(t), bucketResume(t), bucketOff(t), messages.BucketCatCommand(t))
 }
 
 // fetchBucket fails unless the cluster saves to a bucket.
@@ -73,6 +75,8 @@ stream is late, damaged or without its leader.`,
 			return err
 		case status.Halt == catalog.UnfinishedTakeOver:
 			return terminal.Fail(terminal.Degraded, "%s", status.Halt)
+		case !status.ReplacedAt.IsZero():
+			return terminal.Fail(terminal.Degraded, "%s", status.Halt).Suggest(admin.ReplacedRemedy)
 		case status.Halt != "":
 			return terminal.Fail(terminal.Degraded, "uploads are halted: %s", status.Halt).Suggest("check bucket.url and its mount", "millrace bucket resume")
 		case status.Unmatched != "":

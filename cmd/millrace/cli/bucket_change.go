@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
@@ -46,31 +47,36 @@ func printText(q *apiCall, value any, text string) error {
 
 func bucketResume(t *terminal.Terminal) *cobra.Command {
 	var q bucketChange
-	var read, acceptLoss bool
+	var read, acceptLoss, force bool
 	cmd := &cobra.Command{
 		Use: "resume", Short: "resume uploads after a halt, or after objects were lost", Args: command.Arguments(0, 0),
 		Long: `Compares the bucket with the streams. The nodes upload again what they still have and the bucket lacks.
 Objects that don't match the streams move to aside/ in the cluster's folder, where nothing deletes them.
-The command shows this plan and asks for confirmation.
+The streams' own objects return from there. The command shows this plan and asks for confirmation.
 
 Readers and restores stop at offsets that neither the bucket nor a node has, and the exit code is then 8.
 With --accept-loss they skip those offsets until the objects are back. Nothing is deleted either way.
 
 After a halt of the whole cluster, it first watches the claims for three intervals. It refuses while
 another cluster writes them, and if the folder has neither a claim nor the tiered messages.
-An interrupted run can be repeated.`,
+It also refuses if another cluster has taken the folder over. An interrupted run can be repeated.`,
 		Example: command.Examples("millrace bucket resume --dry-run", "", "millrace bucket resume", "", "millrace bucket resume --read", "also replace damaged objects"),
 	}
 	q.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, 90*time.Minute)
 	cmd.Flags().BoolVar(&read, "read", false, "first download every object, to find those with damaged bytes")
+	cmd.Flags().BoolVar(&force, "force", false, "take the folder back after a take-over; the new cluster's messages move to aside/")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "let readers and restores skip the offsets that are missing now")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		status, err := fetchBucket(cmd, &q.apiCall)
 		if err != nil {
 			return err
 		}
-		request := bucket.Resume{DryRun: q.dry || !q.yes, AcceptLoss: acceptLoss}
+		if !status.ReplacedAt.IsZero() && !force {
+			return terminal.Fail(terminal.Unsafe, "%s", status.Halt).Because("a resume would take that cluster's messages from its readers").
+				Suggest(admin.ReplacedRemedy, "--force    only if that cluster is given up for good")
+		}
+		request := bucket.Resume{DryRun: q.dry || !q.yes, Force: force, AcceptLoss: acceptLoss}
 		if read {
 			if request.Damaged, err = damagedKeys(cmd, &q.apiCall); err != nil {
 				return err
@@ -131,6 +137,9 @@ func changesText(changes []saving.Change) string {
 		var steps []string
 		for _, r := range c.GivesUp {
 			steps = append(steps, "gives up the saved "+r.String())
+		}
+		for _, r := range c.Recovered {
+			steps = append(steps, "gets "+r.String()+" back from aside/")
 		}
 		for _, r := range c.Missing {
 			steps = append(steps, "lacks "+r.String()+", which no node has")
@@ -195,6 +204,9 @@ folder.`,
 		}
 		what := terminal.Sprintf("%s/%s with %s of messages", status.URL, status.Folder, output.Size(bytes))
 		what += onlyThere(status)
+		if !status.ReplacedAt.IsZero() {
+			what += "; the cluster that has taken the folder over keeps all of it"
+		}
 		if len(status.Configured) > 0 {
 			what += terminal.Sprintf("; bucket.url is set on %s, so uploads begin again in a new folder", strings.Join(status.Configured, ", "))
 		}

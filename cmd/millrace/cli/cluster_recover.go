@@ -28,7 +28,8 @@ func clusterRecover(t *terminal.Terminal) *cobra.Command {
 		Use: "recover", Short: "rebuild the cluster from one node after quorum is lost permanently", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
 so many of the nodes that vote on metadata are lost permanently that no quorum can come
-back.
+back. If the cluster has a bucket, millrace restore --take-over may keep more; millrace
+bucket list shows what the bucket has.
 
 You lose the messages, stored offsets and changes that the lost nodes have confirmed and
 this one does not have. You also lose every stream without a replica on this node. A damaged
@@ -83,6 +84,8 @@ type clusterRecovery struct {
 	Streams []admin.RecoveredStream `json:"streams"` // the kept ones
 	Ahead   []output.ConsumerAhead  `json:"consumers_ahead,omitempty"`
 	Warning string                  `json:"warning,omitempty"`
+	// Bucket is the URL of the cluster's folder, which may have more than this node.
+	Bucket string `json:"bucket,omitempty"`
 
 	holes map[chunk.Incarnation]chunk.Holes
 }
@@ -95,6 +98,9 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 	survivors, err := hosting.Survey(ctx, dir, r.Node, r.Catalog)
 	if err != nil {
 		return nil, err
+	}
+	if b := r.Catalog.Bucket(); b.Started() && b.Replaced == 0 {
+		r.Bucket = b.URL + "/" + b.Cluster
 	}
 	if !noGap && r.Catalog.Agreed() < catalog.Release04 {
 		r.Warning = "there is no offset gap, because that needs version 0.4.0 on all nodes; consumers that have read lost messages will skip new ones"
@@ -145,6 +151,10 @@ func recoveryProblem(err error) error {
 }
 
 func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
+	if url := terminal.ShellWord(r.Bucket); r.Bucket != "" {
+		_, _ = terminal.Fprintf(w, "A take-over of the bucket may keep more messages and streams than this node has. Compare before you start it:\n"+
+			"  millrace bucket list %s --streams\n  millrace restore %s --take-over    on a new cluster, in place of this recovery\n\n", url, url)
+	}
 	var nodes []string
 	for _, n := range r.GivenUp {
 		nodes = append(nodes, string(n))

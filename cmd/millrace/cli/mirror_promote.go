@@ -120,6 +120,7 @@ func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
 	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers)
 	fmt.Fprintln(q.prose(), output.NewerConsumers)
 	fmt.Fprintln(q.prose(), output.NewerStreams)
+	fmt.Fprintln(q.prose(), output.ResendFirst)
 	return output.PrintAhead(q.prose(), ahead)
 }
 

@@ -158,6 +158,7 @@ func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []ou
 	if slices.ContainsFunc(streams, isShortened) {
 		fmt.Fprintln(w, output.StopConsumers)
 		fmt.Fprintln(w, output.NewerConsumers)
+		fmt.Fprintln(w, output.ResendFirst)
 	}
 	return output.PrintAhead(w, ahead)
 }

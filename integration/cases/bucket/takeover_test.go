@@ -63,7 +63,7 @@ func takesOver(t *testing.T, store testStore) {
 	s.wantSaved("orders", orders)
 	s.run(0, "bucket verify --read")
 	old.Node.Restart()
-	rig.AwaitProblem(t, old.Node, "bucket_halted")
+	rig.AwaitProblem(t, old.Node, "cluster_replaced")
 	s.storeOffset("orders", 9)
 	s.Node.Kill()
 

@@ -29,7 +29,7 @@ func awaitOffset(s rig.Site, reference string, want uint64) {
 }
 
 // A worker's offset has reached the standby, and its invoices have not. The promotion rewinds the worker, also
-// after the invoices were promoted alone, and after the death of the mirror's leader.
+// after the invoices were promoted alone, and after the death of the mirror's leader. So does a restore of the standby's backup.
 func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	t.Parallel()
 	cluster := harness.StartCluster(t, 3)
@@ -54,9 +54,13 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	a.Run("tracking set orders newer 3")
 	awaitOffset(b, "newer", 3)
 	a.Kill()
+	folder, restored := t.TempDir(), rig.Site{T: t, Node: harness.Start(t)}
+	b.Run("backup", folder)
+	same(t, "a restore names consumers", strings.Contains(restored.Run("restore -o json", folder), "consumers_ahead"), false)
+	same(t, "the restored offsets", rig.Tracking(t, restored.Connect(), "orders", "worker", "newer"), "worker stored 1")
 	same(t, "the end of the invoices", promoteOne(b, "dr --force --stream invoices")[0], 0)
 	b.Expect(0, "2 stored offsets would be rewound", "mirror promote dr --force --dry-run")
-	for _, advice := range []string{`"newer" of "orders"`, "must subscribe at first", "start it before the publishers", "reuses its offsets"} {
+	for _, advice := range []string{`"newer" of "orders"`, "must subscribe at first", "start it before the publishers", "reuses its offsets", "under another name"} {
 		b.Expect(0, advice, "mirror promote dr --force --dry-run")
 	}
 

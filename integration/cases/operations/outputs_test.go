@@ -71,6 +71,8 @@ func TestOutputs_bucket(t *testing.T) {
 	n.Publish(t, "s", []byte("saved"))
 	rig.Eventually(t, "the message is saved", func() bool { return n.Run(t, "bucket", "cat", url, "s").Out != "" })
 	prints(t, n, "millrace bucket cat "+url+" s", `^saved\nnote: "s" is complete up to \S+\n$`)
+	prints(t, n, "millrace bucket list "+url, `FOLDER .* COMPLETE UP TO.*\nfile://\S+ +\S+ \S+ +1 `)
+	prints(t, n, "millrace bucket list --streams "+url, `\ns +/ +\w{16} +0 +1 `)
 	prints(t, n, "millrace bucket off --yes", "forgot file://.* uploads begin again in a new folder")
 }
 

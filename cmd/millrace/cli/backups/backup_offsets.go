@@ -17,6 +17,8 @@ type earlyOffsets map[chunk.Incarnation]*streamOffsets
 type streamOffsets struct {
 	known bool
 	list  []archive.Offset
+	// checkpointed means that list is a mirror's complete checkpoint.
+	checkpointed bool
 }
 
 // readEarlyOffsets passes over a stream that fails, because its export deals with that.
@@ -37,14 +39,17 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 		}
 		var point *archive.Batch
 		from, err := s.awaitSource(ctx, stream)
-		if err == nil {
-			point, err = s.restorePointFrom(ctx, stream, from)
+		if err == nil && from == nil {
+			point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
+		} else if err == nil {
+			point, err = s.survivorRestorePoint(ctx, stream, from)
 		}
 		if errors.Is(err, errNoAnswer) {
 			return about(stream.VHost, stream.Name, err)
 		}
 		if err == nil {
-			*early[stream.Incarnation] = streamOffsets{known: true, list: point.Offsets}
+			checkpoint := point.Description.Checkpoint
+			*early[stream.Incarnation] = streamOffsets{known: true, list: checkpoint.Rewind(point.Offsets, 0), checkpointed: checkpoint.Complete()}
 		}
 		return nil
 	})
@@ -63,10 +68,12 @@ func (e earlyOffsets) lower(stream *backup.Stream, newest []archive.Offset, firs
 	return newest
 }
 
-// aligns reports whether a stream's saved offsets are no newer than any saved stream. That is unknown
-// for a mirror, because each mirror has its own lag.
+// aligns reports whether a stream's saved offsets are no newer than any saved stream. A mirror needs a complete
+// checkpoint for that, because each mirror has its own lag.
 func (e earlyOffsets) aligns(stream *backup.Stream) bool {
 	early := e[stream.Incarnation]
-	lowered := early == nil || early.known
-	return lowered && !stream.Mirror
+	if stream.Mirror {
+		return early != nil && early.checkpointed
+	}
+	return early == nil || early.known
 }

@@ -119,6 +119,12 @@ type clusterReport struct {
 	// Complete is the time up to which a bucket is known to have every change.
 	Complete time.Time              `json:"complete_until,omitzero"`
 	Ahead    []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
+	Rewound  []rewoundConsumer      `json:"consumers_rewound,omitempty"`
+	Lagging  []laggingStream        `json:"lagging_streams,omitempty"`
+	// Tiered counts the streams of which only the bucket has some messages after a take-over.
+	Tiered int `json:"tiered_streams,omitempty"`
+	// Rehearsal says why this cluster could not carry out the take-over that a dry run has checked.
+	Rehearsal string `json:"rehearsal,omitempty"`
 
 	verb string
 	// A restore sets one of these.

@@ -35,7 +35,9 @@ the command lists the backups to choose from and exits with 7. If the backup is 
 
 New messages follow an offset gap, so that consumers that have read lost messages miss no new one.
 Stored offsets are no newer than any stream's messages, or the command names their consumers.
-Stop running consumers first, unless they use Millrace's Go client.
+Stop running consumers first, unless they use Millrace's Go client, because others resume from memory.
+Start consumers before publishers, because one that is newer than the backup has no stored offset.
+A stream that is newer than the backup reuses its offsets when it is declared again.
 
 URL is the bucket.url of the cluster that has uploaded its streams: s3://BUCKET/PREFIX or file:///PATH.
 Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket resume has given up.
@@ -44,7 +46,8 @@ complete. It exits with 8 if a stream is incomplete, or was not uploaded.
 
 With --take-over, a cluster without streams continues the lost cluster's folder, and serves the old
 messages from there. That takes minutes at any size. Its nodes need URL as their bucket.url. The command
-asks first, and refuses while the old cluster still writes to the folder.`,
+asks first, and refuses while the old cluster still writes to the folder. With --dry-run it is a rehearsal,
+which you can run against any cluster, even the one that still uses the folder.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",
@@ -72,6 +75,7 @@ asks first, and refuses while the old cluster still writes to the folder.`,
 			}
 		}
 		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, noGap: noGap, chosen: chosen, until: until.At, retention: guard}
+		r.ignored = bucket.ignored
 		if *takesOver {
 			if err := checkTakeOverFlags(cmd.Flags(), args[0]); err != nil {
 				return nil, err
@@ -99,6 +103,7 @@ type restore struct {
 	chosen       selection
 	until        chunk.Timestamp
 	retention    *retentionGuard
+	ignored      ignoredStreams
 
 	// load sets these.
 	definitions *definitions.File
@@ -109,6 +114,7 @@ type restore struct {
 	// saved names the backup's streams, selected or not. behind names those that lack messages from
 	// before the time of its stored offsets.
 	saved, behind []key
+	lagging       []restoring.Lagging
 
 	empties []*importJob // for the unsaved streams that return; check sets them
 }
@@ -226,10 +232,7 @@ func (r *restore) wasBegun(existing map[key]*backup.Stream) bool {
 
 // check finds damaged files, taken names, refused definitions and a lack of free space.
 func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing map[key]*backup.Stream) error {
-	err := r.each(ctx, len(r.jobs), func(ctx context.Context, s *session, i int) error {
-		return r.checkStream(ctx, s, i, existing[r.jobs[i].key()])
-	})
-	if err != nil {
+	if err := r.checkStreams(ctx, existing); err != nil {
 		return err
 	}
 	if err := r.checkSuperStreams(cluster.Definitions); err != nil {
@@ -238,17 +241,10 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if err := r.tryStreams(ctx, existing); err != nil {
 		return err
 	}
-	r.report.Ahead = r.consumersAhead(ctx, existing)
+	r.reportStreams(ctx, existing)
 	available := map[key]bool{}
-	for _, job := range r.jobs {
-		available[job.key()] = job.report.Outcome != skipped || existing[job.key()] != nil
-		r.report.Streams = append(r.report.Streams, job.report)
-		r.report.incomplete = r.report.incomplete || job.report.MayLack != ""
-	}
-	for _, stream := range r.unsaved {
-		name := key{stream.VHost, stream.Name}
-		available[name] = stream.Outcome != skipped || existing[name] != nil
-		r.report.Streams = append(r.report.Streams, stream)
+	for _, stream := range r.report.Streams {
+		available[stream.key()] = stream.Outcome != skipped || existing[stream.key()] != nil
 	}
 	r.jobs = slices.DeleteFunc(r.jobs, func(j *importJob) bool { return j.report.Outcome == skipped })
 	if _, err := r.keepAvailable(ctx, r.definitions, available); err != nil {
@@ -278,6 +274,22 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 		r.adviseConsumers()
 	}
 	return err
+}
+
+func (r *restore) checkStreams(ctx context.Context, existing map[key]*backup.Stream) error {
+	return r.each(ctx, len(r.jobs), func(ctx context.Context, s *session, i int) error {
+		return r.checkStream(ctx, s, i, existing[r.jobs[i].key()])
+	})
+}
+
+// reportStreams adds the checked streams to the report.
+func (r *restore) reportStreams(ctx context.Context, existing map[key]*backup.Stream) {
+	r.report.Ahead = r.consumersAhead(ctx, existing)
+	for _, job := range r.jobs {
+		r.report.Streams = append(r.report.Streams, job.report)
+		r.report.incomplete = r.report.incomplete || job.report.MayLack != ""
+	}
+	r.report.Streams = append(r.report.Streams, r.unsaved...)
 }
 
 // noteUnfinished names the streams that will still refuse clients after this run.
@@ -325,7 +337,9 @@ func (r *restore) checkStream(ctx context.Context, s *session, i int, existing *
 	case isDamage(err):
 		return terminal.Explain(err).Suggest("--skip-damaged    restores everything else")
 	case hasCode(err, terminal.Conflict) && r.skipExisting && !existing.Restoring:
+		mayLack := job.report.MayLack
 		job.skip()
+		job.report.MayLack = mayLack
 		return nil
 	case hasCode(err, terminal.Conflict) && !existing.Restoring:
 		return terminal.Explain(err).Suggest("--skip-existing    restores the other streams")

@@ -26,7 +26,8 @@ func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.S
 	for _, job := range r.jobs {
 		restored[job.key()] = job.report.Outcome != skipped
 		lost := job.report.Outcome == skipped && existing[job.key()] == nil
-		if lost || job.report.MayLack != "" {
+		incomplete := job.report.Outcome != skipped && job.report.MayLack != ""
+		if lost || incomplete {
 			behind = append(behind, job.savedAs)
 		}
 	}
@@ -65,11 +66,9 @@ func (r *restore) adviseConsumers() {
 	if r.makesCopies() || len(jobs)+len(r.empties) == 0 {
 		return
 	}
-	r.note("%s", output.StopConsumers)
-	r.note("%s", output.NewerConsumers)
-	if r.chosen.isEverything() {
-		r.note("%s", output.NewerStreams)
-	}
+	r.noteRewinds(jobs)
+	r.note("stop running consumers first, unless they use Millrace's Go client, and start them before the publishers")
+	r.note("%s", output.ResendFirst)
 	var atStart []string
 	for _, job := range jobs {
 		for _, name := range job.atStart {

@@ -28,6 +28,7 @@ import (
 type bucketFlags struct {
 	remote.Bucket
 	inexact      bool
+	ignored      []string
 	from, before uint64
 	set          *pflag.FlagSet
 }
@@ -38,6 +39,7 @@ func addBucketFlags(all *pflag.FlagSet, t *terminal.Terminal) *bucketFlags {
 	b.set.BoolVar(&b.inexact, "inexact", false, "accept an --until whose exact state a bucket no longer has, or may not have yet")
 	b.set.Uint64Var(&b.from, "from-offset", 0, "leave out the chunks before this offset; for one stream from a bucket")
 	b.set.Uint64Var(&b.before, "before-offset", 0, "leave out the chunks from this offset on; for one stream from a bucket")
+	b.set.StringArrayVar(&b.ignored, "no-rewind-for", nil, "rewind no consumer for what a bucket may lack of this `STREAM` or VHOST/STREAM; repeatable")
 	all.AddFlagSet(b.set)
 	return b
 }
@@ -147,8 +149,8 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	if cluster.TakingOver {
 		return terminal.Fail(terminal.Unsafe, "%s", catalog.UnfinishedTakeOver)
 	}
-	request := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost))
-	source, err := r.chooseFolder(url, sources, &cluster, request, flags.Stream != 0)
+	request := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost)) ^ r.ignored.checksum()
+	source, err := r.chooseFolder(ctx, url, sources, &cluster, request, flags.Stream != 0)
 	if err != nil {
 		return err
 	}
@@ -206,7 +208,7 @@ func begunFrom(source *restoring.Source, request uint32, streams []backup.Stream
 // chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. After a disaster,
 // the bucket has folders of both the lost cluster and the new one. So the target cluster's own folder is chosen only
 // if the user names it, or asks for a past time or a deleted stream.
-func (r *restore) chooseFolder(url string, all []*restoring.Source, cluster *backup.Catalog, request uint32, byIncarnation bool) (*restoring.Source, error) {
+func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring.Source, cluster *backup.Catalog, request uint32, byIncarnation bool) (*restoring.Source, error) {
 	if all[0].Named || byIncarnation {
 		return all[0], nil
 	}
@@ -221,7 +223,7 @@ func (r *restore) chooseFolder(url string, all []*restoring.Source, cluster *bac
 	chosen := likely[0]
 	switch {
 	case len(likely) > 1:
-		return nil, remote.SeveralClusters(url, likely)
+		return nil, remote.SeveralClusters(ctx, url, likely)
 	case chosen.Cluster == cluster.BucketFolder && (r.until == archive.Forever || !chosen.HasStreams):
 		return nil, terminal.Fail(terminal.NotFound, "%s holds no other cluster's streams", url).Because("the folder "+chosen.Cluster+" is this cluster's own").
 			Suggest("check the URL", "--until @TIME    restores an earlier state of this cluster", terminal.ShellWord(chosen.URL)+"    restores its last saved state")
@@ -251,11 +253,16 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 	if err != nil {
 		return err
 	}
-	alignment, err := state.Align(ctx)
+	ignored, err := r.ignored.in(state)
+	if err != nil {
+		return err
+	}
+	alignment, err := state.Align(ctx, ignored...)
 	if err != nil {
 		return remote.BucketProblem(source, err)
 	}
 	r.saved = names
+	r.lagging = alignment.Lagging
 	r.behind = lackedStreams(state.Skipped)
 	for _, s := range alignment.Behind {
 		r.behind = append(r.behind, key{s.VHost, s.Name})
@@ -411,7 +418,11 @@ func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
 		return nil
 	}
 	at := restoring.TimeText(complete)
-	return terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
-		Because("it may lack later changes of "+what+": the cluster had stopped or halted by then, or has not uploaded them yet").
-		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has", "if the cluster still uploads, try again after a bucket.interval")
+	p := terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
+		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has")
+	if o := state.Outage; o != nil {
+		return p.Because("its cluster was lost after that, and a new one took over at " + restoring.TimeText(o.To))
+	}
+	return p.Because("it may lack later changes of " + what + ": the cluster had stopped or halted by then, or has not uploaded them yet").
+		Suggest("if the cluster still uploads, try again after a bucket.interval")
 }

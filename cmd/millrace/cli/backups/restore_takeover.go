@@ -14,9 +14,11 @@ import (
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/restoring"
+	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // A take-over is a restore whose streams keep their incarnations, and whose parts stay in the bucket.
@@ -27,8 +29,6 @@ import (
 // because the old cluster may have written until the claim.
 
 const (
-	// takeOverRequest is the restoring.Origin.Request of adopted streams.
-	takeOverRequest = 0
 	// quietPolls is how often the claims are listed while they should be quiet.
 	quietPolls = 12
 	// claimPause is the pause between two looks for the cluster's own claim.
@@ -74,11 +74,14 @@ func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (res
 	if err != nil {
 		return nil, err
 	}
-	if finished {
+	if finished && !t.dryRun {
 		t.note("the cluster has taken this folder over already, so nothing is left to do")
-		return &clusterReport{Backup: t.source.URL, DryRun: t.dryRun, Streams: []*streamReport{}, verb: "took over", fromBucket: true}, nil
+		return &clusterReport{Backup: t.source.URL, Streams: []*streamReport{}, verb: "took over", fromBucket: true}, nil
 	}
 	state, err := t.ask(ctx, bucket.TakeOver{})
+	if unfit := hasCode(err, terminal.Unsafe) || hasCode(err, terminal.NotFound); unfit && t.dryRun {
+		return t.rehearse(ctx, terminal.Explain(err).What)
+	}
 	if t.occupied && hasCode(err, terminal.Unsafe) {
 		return nil, terminal.Explain(err).Suggest(
 			"use a new cluster, and keep applications away from it until the take-over has finished",
@@ -97,7 +100,7 @@ func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (res
 			t.note("a dry run does not wait to see whether the old cluster still runs")
 			return &r.report, nil
 		}
-		if err := t.begin(ctx, state, seen); err != nil {
+		if err := t.begin(ctx, state, seen, r.report.Complete); err != nil {
 			return nil, err
 		}
 	}
@@ -125,7 +128,10 @@ func (t *takeOver) chooseFolder(ctx context.Context, url string, flags *bucketFl
 		t.source = sources[own]
 		return !cluster.TakingOver, nil
 	}
-	t.source, err = t.options.chooseFolder(url, sources, &cluster, takeOverRequest, false)
+	if t.dryRun && len(cluster.Streams) > 0 { // a rehearsal may be about the cluster's own folder
+		cluster.BucketFolder = ""
+	}
+	t.source, err = t.options.chooseFolder(ctx, url, sources, &cluster, t.options.ignored.checksum(), false)
 	t.occupied = err == nil && len(cluster.Streams) > 0 && !cluster.TakingOver && t.source.Cluster != cluster.BucketFolder
 	return false, err
 }
@@ -138,7 +144,7 @@ func (t *takeOver) ask(ctx context.Context, q bucket.TakeOver) (state bucket.Tak
 }
 
 // begin asks the operator, and begins the take-over once the claim that was seen at a time has lasted long enough.
-func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen time.Time) error {
+func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen, complete time.Time) error {
 	if !t.confirmed {
 		warning := fmt.Sprintf("This cluster will write to %s, and delete there what its retention no longer covers.\n"+
 			"Stop the old cluster for good first. If it runs again, it uploads nothing, but goes on confirming messages.\n"+
@@ -153,6 +159,9 @@ func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen t
 		var q bucket.TakeOver
 		if time.Since(seen) >= quiet {
 			q.Quiet = &first.Newest
+		}
+		if first.RecordsOutage && !complete.IsZero() {
+			q.Complete = chunk.Timestamp(complete.UnixMilli())
 		}
 		state, err := t.ask(ctx, q)
 		if err != nil || state.Begun {
@@ -186,13 +195,46 @@ func (t *takeOver) awaitClaim(ctx context.Context) error {
 
 // plan lists the folder, and checks that the cluster can take all its streams. It changes nothing.
 func (t *takeOver) plan(ctx context.Context) (*restore, *restoring.State, error) {
-	r := new(t.options)
-	r.retention = newRetentionGuard(r.retention.shorten)
 	cluster, err := t.catalog(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	query := restoring.Query{Bounds: restoring.Bounds{Until: archive.Forever, Before: restoring.NoEnd}, Begun: adoptedBy(&cluster)}
+	r, state, err := t.load(ctx, &cluster)
+	if err == nil {
+		err = r.check(ctx, &cluster, streamsByName(&cluster))
+	}
+	if err == nil && len(r.report.Refused) > 0 {
+		err = terminal.Fail(terminal.Unsafe, "a take-over needs all streams and definitions, and the cluster refuses %v", r.report.Refused[0]).
+			Suggest("remove the cause, and run the same command again")
+	}
+	return r, state, err
+}
+
+// rehearse is a dry run against a cluster that can't take the folder over, such as the one that uses it. It shows
+// what an empty cluster would get.
+func (t *takeOver) rehearse(ctx context.Context, obstacle string) (result, error) {
+	t.note("this rehearsal checks only the bucket, because this cluster could not take it over: %s", obstacle)
+	r, _, err := t.load(ctx, new(backup.Catalog))
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkStreams(ctx, nil); err != nil {
+		return nil, err
+	}
+	r.report.Rehearsal = obstacle
+	r.reportStreams(ctx, nil)
+	r.adviseConsumers()
+	return &r.report, nil
+}
+
+// load lists the folder, and prepares the adoption of each stream.
+func (t *takeOver) load(ctx context.Context, cluster *backup.Catalog) (*restore, *restoring.State, error) {
+	r := new(t.options)
+	r.retention = newRetentionGuard(r.retention.shorten)
+	query := restoring.Query{Bounds: restoring.Bounds{Until: archive.Forever, Before: restoring.NoEnd}, Begun: adoptedBy(cluster)}
+	if slices.ContainsFunc(query.Begun, func(o restoring.Origin) bool { return o.Request != r.ignored.checksum() }) {
+		return nil, nil, terminal.Usage("the take-over has begun with other values of --no-rewind-for").Suggest("repeat the first command")
+	}
 	state, err := t.source.State(ctx, query)
 	if err == nil && len(state.Damaged) > 0 {
 		err = state.Damaged[0]
@@ -200,8 +242,7 @@ func (t *takeOver) plan(ctx context.Context) (*restore, *restoring.State, error)
 	if err != nil {
 		return nil, nil, t.explain(err)
 	}
-	existing := streamsByName(&cluster)
-	if err := r.loadBucket(ctx, t.source, state, takeOverRequest, existing); err != nil {
+	if err := r.loadBucket(ctx, t.source, state, r.ignored.checksum(), streamsByName(cluster)); err != nil {
 		return nil, nil, err
 	}
 	r.report.verb = "would take over"
@@ -210,17 +251,18 @@ func (t *takeOver) plan(ctx context.Context) (*restore, *restoring.State, error)
 		job.bucket.adoption, err = state.Adopt(ctx, job.bucket.Plan)
 		return about(job.vhost, job.name, t.explain(err))
 	})
-	if err == nil {
-		err = r.checkComplete(state, true)
+	if err != nil {
+		return nil, nil, err
 	}
-	if err == nil {
-		err = r.check(ctx, &cluster, existing)
+	for _, job := range r.jobs {
+		if a := job.bucket.adoption; a.Stored.First < a.LogFirst {
+			r.report.Tiered++
+		}
 	}
-	if err == nil && len(r.report.Refused) > 0 {
-		err = terminal.Fail(terminal.Unsafe, "a take-over needs all streams and definitions, and the cluster refuses %v", r.report.Refused[0]).
-			Suggest("remove the cause, and run the same command again")
+	if r.report.Tiered > 0 {
+		t.note("after the take-over, the bucket has the only copy of the older messages of %s; millrace backup makes another", output.Plural(r.report.Tiered, "stream"))
 	}
-	return r, state, err
+	return r, state, r.checkComplete(state, true)
 }
 
 func (t *takeOver) explain(err error) error {

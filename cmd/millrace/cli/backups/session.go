@@ -222,6 +222,10 @@ func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chun
 		if err != nil {
 			return err
 		}
+		if len(batch.Chunks) == 0 && lost != nil && backup.IsLost(from, to, stream.Lost) {
+			lost.lose(from, to)
+			return nil
+		}
 		if len(batch.Chunks) == 0 {
 			return errOvertaken
 		}

@@ -191,6 +191,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	}
 	if j.bucket != nil {
 		j.begin.Origin = j.bucket.originOf(contents, existing)
+		j.aligned = j.aligned && !j.bucket.Offsets.MayBeAhead
 		j.report.Incarnation = j.bucket.Stream
 		j.report.SavedMillis = int64(j.bucket.Saved)
 		j.report.MayLack = j.bucket.mayLack(contents)
@@ -214,7 +215,7 @@ func (j *importJob) checkOrigin(existing *backup.Stream) error {
 	}
 	p := terminal.Fail(terminal.Conflict, "stream %q exists in %q", j.name, j.vhost).Because("an existing stream is never overwritten or extended")
 	if existing.Restoring {
-		p.Why = "it is being restored from another file, or up to another time"
+		p.Why = "it is being restored from another file, or up to another time, or with another --no-rewind-for"
 	}
 	if j.adopts() {
 		return p.Suggest("stop the application that has declared it, delete it, and run the same command again")

@@ -141,7 +141,7 @@ func (c *cat) find(ctx context.Context, url string, sources []*restoring.Source,
 			}
 		}
 		if len(having) > 1 {
-			return nil, nil, remote.SeveralClusters(url, having)
+			return nil, nil, remote.SeveralClusters(ctx, url, having)
 		}
 		if found != nil {
 			c.source = having[0]

@@ -25,6 +25,10 @@ const (
 		"restart its consumers, and reset the offsets that they keep elsewhere"
 )
 
+// ResendFirst is the advice of every command that may lose confirmed messages.
+const ResendFirst = "a named publisher must resend lost messages before it sends new ones, or under another name; " +
+	"after a higher publishing id, they are confirmed but dropped as duplicates"
+
 // StartAtFirst covers the consumers whose rewind to offset 0 the broker can't enforce.
 const StartAtFirst = "a consumer that is moved to the start gets no stored offset when it asks for one; " +
 	"to miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next"

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,13 +26,18 @@ type Bucket struct {
 	getenv func(string) string
 }
 
-// AddFlags declares the flags.
-func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+// AddStoreFlags declares the flags that say how to reach the store.
+func (b *Bucket) AddStoreFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	b.getenv = t.Getenv
 	flags.StringVar(&b.config.Endpoint, "bucket-endpoint", "", "the store's address as https://HOST or http://HOST, with an optional port; default AWS_ENDPOINT_URL, else Amazon's")
 	flags.StringVar(&b.config.Region, "bucket-region", "", "the bucket's region; default AWS_REGION, else the store is asked")
 	flags.StringVar(&b.config.CA, "bucket-ca", "", "CA certificates file for verifying the object store's TLS certificate")
 	flags.StringVar(&b.config.Credentials, "bucket-credentials", "", "env, role, or a file in the form of ~/.aws/credentials; default env")
+}
+
+// AddFlags declares all flags.
+func (b *Bucket) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	b.AddStoreFlags(flags, t)
 	flags.Func("incarnation", "take only the stream with this `ID` from a bucket, even if it was deleted", func(text string) error {
 		if err := b.Stream.UnmarshalText([]byte(text)); err != nil || b.Stream == 0 {
 			return errors.New("give the 16 hexadecimal digits of a stream's incarnation")
@@ -61,21 +68,52 @@ func (b *Bucket) Find(ctx context.Context, url string, timeout time.Duration) ([
 	if b.Stream == 0 || len(sources) == 1 {
 		return sources, nil
 	}
+	var having []*restoring.Source
 	for _, s := range sources {
-		if has, err := s.Has(ctx, b.Stream); has || err != nil {
-			return []*restoring.Source{s}, BucketProblem(s, err)
+		if has, err := s.Has(ctx, b.Stream); err != nil {
+			return nil, BucketProblem(s, err)
+		} else if has {
+			having = append(having, s)
 		}
+	}
+	if len(having) > 1 { // a replaced cluster shares its incarnations with its successor
+		return nil, SeveralClusters(ctx, url, having)
+	} else if len(having) == 1 {
+		return having, nil
 	}
 	return nil, terminal.Fail(terminal.NotFound, "no folder at %s has the stream %s", url, b.Stream).Suggest(url + "/CLUSTER/aside    has what millrace bucket resume gave up")
 }
 
 // SeveralClusters asks the user to choose a folder.
-func SeveralClusters(url string, sources []*restoring.Source) error {
+func SeveralClusters(ctx context.Context, url string, sources []*restoring.Source) error {
 	p := terminal.Usage("%s holds the folders of several clusters; add one to the URL", url)
 	for _, s := range sources {
-		p.Suggest(terminal.ShellWord(s.URL) + "    began to upload about " + output.TimeCell(int64(s.Began)).Text)
+		sum, err := s.Summarize(ctx)
+		if err != nil {
+			p.Suggest(terminal.ShellWord(s.URL) + "    " + err.Error())
+			continue
+		}
+		text := fmt.Sprintf("%s    last upload %s, %s, %s, complete up to %s; %s", terminal.ShellWord(s.URL), output.TimeCell(int64(sum.LastUpload)).Text,
+			output.Plural(len(sum.Streams), "stream"), output.Size(sum.Bytes), output.TimeCell(int64(sum.Complete)).Text, FolderNote(sum))
+		p.Suggest(strings.TrimSuffix(text, "; "))
 	}
 	return p
+}
+
+// FolderNote says why a folder may have less than its complete time suggests, or returns "".
+func FolderNote(sum *restoring.Summary) string {
+	var notes []string
+	if sum.Mirrors > 0 {
+		notes = append(notes, "a standby with "+output.Plural(sum.Mirrors, "mirror"))
+	}
+	lacking := slices.DeleteFunc(slices.Clone(sum.Streams), func(s restoring.StreamSummary) bool { return s.MayLack == "" })
+	if len(lacking) > 0 {
+		notes = append(notes, output.Plural(len(lacking), "stream")+" may be incomplete")
+	}
+	if sum.Damage != "" {
+		notes = append(notes, sum.Damage)
+	}
+	return strings.Join(notes, "; ")
 }
 
 // BucketProblem gives an error of package restoring its exit code.

@@ -27,8 +27,8 @@ const columns = [
   number("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
 ];
 
-/** @param {{status: {url: string, folder: string, halt?: string, streams: Saved[]}}} props */
-function Saving({ status: { url, folder, halt, streams } }) {
+/** @param {{status: {url: string, folder: string, halt?: string, replaced_at?: string, streams: Saved[]}}} props */
+function Saving({ status: { url, folder, halt, replaced_at: replacedAt, streams } }) {
   const sizes = new Map(useLive("/console/streams", 10_000).data?.items.map((s) => [`${s.vhost}\0${s.name}`, s.bytes]));
   const keyOf = (s) => `${s.vhost}\0${s.stream}`;
   const rows = streams.map((s) => ({ ...s, disk_bytes: sizes.get(keyOf(s)) })).sort((a, b) => isTroubled(b) - isTroubled(a));
@@ -39,7 +39,9 @@ function Saving({ status: { url, folder, halt, streams } }) {
   return html`
     ${(halt || needsResume) && html`
       <p class="notice warning">
-        ${halt ? `Uploads are halted: ${halt}.` : "Some streams are halted or damaged."} <code>millrace bucket resume</code> shows its plan before it changes anything.
+        ${halt ? `Uploads are halted: ${halt}.` : "Some streams are halted or damaged."} ${replacedAt
+          ? html`<code>millrace status</code> says how to make it the standby.`
+          : html`<code>millrace bucket resume</code> shows its plan before it changes anything.`}
       </p>`}
     <${Facts} kind="tiles" list=${[
       ["State", halt ? "halted" : troubled.length > 0 ? "incomplete" : "saving"],
