@@ -152,7 +152,8 @@ run() { # name
   local name=$1 begin=$SECONDS result=passed on
   on=$(commit)
   echo "=== $name: ${commands[$name]}"
-  eval "${commands[$name]}" 2>&1 | tee "$notes/$name.log" || case $? in
+  # Without the parentheses, Bash turns every exit code into 1.
+  (eval "${commands[$name]}") 2>&1 | tee "$notes/$name.log" || case $? in
     77) result=skipped ;;
     *) result=failed ;;
   esac
