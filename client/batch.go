@@ -245,7 +245,7 @@ func (b *batcher) call(ctx context.Context, batch []Message) error {
 	err := b.handle(call, batch)
 	sends := call.end()
 	if err == nil && b.reader.name != "" {
-		err = awaitSends(ctx, sends)
+		err = cmp.Or(awaitSends(ctx, sends), b.reader.client.failures.elsewhere.hiddenSince(call.toldUntil.Load()))
 	}
 	if err == nil {
 		return nil

@@ -26,6 +26,7 @@ type Client struct {
 	end      context.CancelFunc
 	running  sync.WaitGroup // the outboxes
 	unsent   unsentIDs
+	claims   sync.Map // a *claim for each stream; it outlives an outbox that has timed out
 	failures failures
 	sources  sync.Map // with StableIDs: for each stream or super stream, the partition whose handlers publish to it
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -116,6 +117,9 @@ type sendFailure struct {
 	err        error
 	failedAt   uint64 // by failureClock
 	reportedAt uint64 // 0: not yet
+	// hidden is the last failure that was cleared before a Flush without a handler's context, and hiddenAt is its failedAt.
+	hidden   error
+	hiddenAt uint64
 }
 
 func (s *sendFailure) note(err error) {
@@ -133,6 +137,42 @@ func (s *sendFailure) note(err error) {
 func (s *sendFailure) report() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.reportLocked()
+}
+
+// reportFirst is report unless somebody has seen the failure. A handler that sends nothing could never clear it.
+func (s *sendFailure) reportFirst() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reportedAt > 0 {
+		return nil
+	}
+	return s.reportLocked()
+}
+
+// reportToAnyone is report for a caller that may be a handler with another context; see hiddenSince. It leaves out
+// ErrTooLarge, which would fail every retry of a handler that has dealt with it.
+func (s *sendFailure) reportToAnyone() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.current.Load() && !errors.Is(s.err, ErrTooLarge) {
+		s.hidden = s.err
+		s.hiddenAt = s.failedAt
+	}
+	return s.reportLocked()
+}
+
+// hiddenSince returns a failure after a time that a Flush has not returned. A handler that ran then may have missed its own.
+func (s *sendFailure) hiddenSince(at uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hiddenAt <= at {
+		return nil
+	}
+	return s.hidden
+}
+
+func (s *sendFailure) reportLocked() error {
 	if !s.current.Load() {
 		return nil
 	}

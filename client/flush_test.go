@@ -151,3 +151,36 @@ func TestSend_noOffsetPassesAnUnconfirmedMessage(t *testing.T) {
 		t.Error("the offset is not stored after the confirm")
 	}
 }
+
+// The failure was reported before the handler began, and the handler sends nothing that could clear it.
+func TestFlush_oldFailureBlocksNoHandler(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", client.Message{}))
+	_, _ = f.Send(f.ctx, "s", tooLarge)
+	_ = f.Flush(f.ctx)
+	running, stop := context.WithCancel(f.ctx)
+	f.must(f.ConsumeBatch(running, "s", "app", client.BatchOptions{}, func(ctx context.Context, _ []client.Message) error {
+		defer stop()
+		return f.Flush(ctx)
+	}))
+}
+
+// A handler uses the service's context, and another goroutine's retry clears its failure before it flushes.
+func TestFlush_noOffsetPassesAFailureThatOthersCleared(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", client.Message{}))
+	f.must(f.DeclareStream(f.ctx, "out", nil))
+	f.request("PUT", "/permissions/%2F/guest", `{"configure": ".*", "read": ".*", "write": "^s$"}`)
+	running, stop := context.WithCancel(f.ctx)
+	err := f.ConsumeBatch(running, "s", "app", client.BatchOptions{}, func(context.Context, []client.Message) error {
+		defer stop()
+		_, _ = f.Send(f.ctx, "out", client.Message{})
+		if f.Flush(f.ctx) == nil || f.Publish(f.ctx, "s", client.Message{}) != nil { // as the other goroutine
+			t.Error("only the result should be refused")
+		}
+		return f.Flush(f.ctx)
+	})
+	if next := f.position("s", "app"); next != 0 || err == nil {
+		t.Errorf("the position is %d: %v", next, err)
+	}
+}

@@ -21,6 +21,7 @@ type outbox struct {
 	stream  string
 	wake    chan struct{} // tells run that unsent has messages
 	stable  *stableIDs    // nil without Options.StableIDs
+	claim   *claim        // nil with Options.StableIDs, whose publishers take the name back
 	attempt lastAttempt
 
 	mu     sync.Mutex // guards what follows
@@ -175,7 +176,7 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	var base atomic.Uint64 // a publishing id less the message's id
 	ended := make(chan error, 1)
 	p, err := o.awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
-		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax,
+		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax, claim: o.claim,
 		Confirmed: func(ids []uint64) { o.settle(base.Load(), nil, ids...) },
 		Refused: func(refused []wire.PublishingError) {
 			for _, r := range refused {

@@ -21,7 +21,7 @@ type Recovery struct {
 	startsInOutage bool
 	// busy, if set, delays a reconnect while it holds a token; see worker.
 	busy chan struct{}
-	// member needs busy, because its reconnect says that its handler has left the previous subscription.
+	// member identifies the consumer in its group. Set busy too, because the broker takes a reconnect to mean that the handler has returned.
 	member member
 	// attempt, if set, gets the result of each attempt to connect.
 	attempt *lastAttempt

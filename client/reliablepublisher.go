@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func NewReliablePublisher(ctx context.Context, cfg Config, how Recovery, publish
 	}
 	p := &ReliablePublisher{cfg: publisher.withDefaults()}
 	p.changed.L = &p.mu
-	p.cfg.claim = newClaim()
+	p.cfg.claim = cmp.Or(p.cfg.claim, newClaim())
 	p.link = recovery{attach: p.declare, stalled: p.stalled, onEnd: p.onEnd}
 	p.link.seek.stream = publisher.Stream
 	if err := p.link.begin(ctx, cfg, how); err != nil {
@@ -279,12 +280,13 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	keptInDoubt := to.last > p.stored || p.hasRefused.Load()
 	switch {
 	case !p.begun:
 		p.begun, p.sent = true, to.last
 	case to.last > p.sent:
 		return ErrTakenOver // the broker would drop our messages as duplicates
-	case p.stableIDs.Load() && (to.last > p.stored || p.hasRefused.Load()):
+	case p.stableIDs.Load() && keptInDoubt:
 		return errRedeclare // a kept sub-batch may be stored in part, or would overtake the refused message
 	case to.last < p.stored && p.ownIDs.Load() && errors.Is(now.continues(p.timeline), errForked):
 		return ErrMessagesLost // after a higher id, the broker would drop the lost messages if they came again

@@ -49,9 +49,9 @@ func (c *Client) Flush(ctx context.Context) error {
 	}
 	elsewhere := &c.failures.elsewhere
 	if call := runningCall(ctx); call != nil {
-		return cmp.Or(call.flush(ctx), elsewhere.report(), elsewhere.since(&call.toldUntil))
+		return cmp.Or(call.flush(ctx), elsewhere.reportFirst(), elsewhere.since(&call.toldUntil))
 	}
-	return cmp.Or(elsewhere.report(), c.failures.inHandlers.report())
+	return cmp.Or(elsewhere.reportToAnyone(), c.failures.inHandlers.report())
 }
 
 // admitIDs refuses messages that would overtake a call that has failed before it was queued.
@@ -199,6 +199,9 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	o := newOutbox(stream)
 	if c.options.StableIDs {
 		o.stable = new(stableIDs)
+	} else if c.options.Reference != "" {
+		kept, _ := c.claims.LoadOrStore(stream, newClaim())
+		o.claim = kept.(*claim)
 	}
 	c.outboxes[stream] = o
 	c.running.Go(func() { c.runOutbox(o) })

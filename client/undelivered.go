@@ -20,7 +20,7 @@ type offsetRange struct{ from, to uint64 }
 type jumps struct {
 	mu     sync.Mutex // guards what follows
 	next   uint64
-	known  bool        // whether next is
+	known  bool        // false until the start or a delivery has set next
 	widest offsetRange // since the last take
 }
 

@@ -114,6 +114,27 @@ func TestTakeOver_returningPublisherIsTold(t *testing.T) {
 	harness.Must(t, successor.Drain(t.Context()))
 }
 
+// The outage outlasts the old Client's timeout, so its next call needs a new publisher.
+func TestTakeOver_outlastsTheTimeout(t *testing.T) {
+	t.Parallel()
+	r := createOrdersOn(t, harness.Start(t))
+	way := newCable(t, r.Node.Stream)
+	old, err := client.Open(t.Context(), client.Config{Addr: way.addr}, client.Options{Reference: "service", Patience: time.Second})
+	harness.Must(t, err)
+	defer old.Close()
+	harness.Must(t, old.Publish(t.Context(), "orders", client.Message{}))
+	way.setCut(true)
+	if err := old.Publish(t.Context(), "orders", client.Message{}); !errors.Is(err, client.ErrNoBroker) {
+		t.Fatal(err)
+	}
+	_, err = r.Conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: "service"})
+	harness.Must(t, err)
+	way.setCut(false)
+	if err := old.Publish(t.Context(), "orders", client.Message{}); !errors.Is(err, client.ErrTakenOver) {
+		t.Errorf("the old client has taken its name back: %v", err)
+	}
+}
+
 // sharedName runs instances of a service under one publisher name, and records their confirms.
 type sharedName struct {
 	t                 *testing.T
