@@ -212,9 +212,13 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadQuery, err)
 	}
 	value, remove, err := body.resolve(r.Context(), replica)
-	if errors.Is(err, errNothingRead) && r.View.Agreed() >= catalog.Release04 && isPartition(r) {
-		remove = true // a move in a super stream must also cover its empty partitions
-		err = nil
+	if errors.Is(err, errNothingRead) && r.View.Agreed() >= catalog.Release04 {
+		// A move in a super stream must cover its empty partitions, and an offset beyond the end needs a remedy.
+		_, stored, _ := replica.QueryOffset(r.PathValue("reference"))
+		if stored || isPartition(r) {
+			remove = true
+			err = nil
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -160,6 +160,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 	swapDisk(t, voter, first)
 	c.Cluster.Restart(voter)
 	awaitQuarantine(t, voter)
+	rig.WantCommand(t, asked, "tracking set --yes -- carts checkout first", 0, "") // as the plan advises
 	awaitHealthy(t, asked)
 	publishOrders(c, c.Cluster.Leader(s.Name), 3, 20)
 	c.Level(s)
