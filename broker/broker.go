@@ -35,7 +35,7 @@ type Broker struct {
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
-	resuming       sync.Map // a Resuming for each such *Follower
+	resuming       sync.Map // maps the *Follower of each consumer with the tag resume to its Resuming
 	groups         *groups
 	waker          socket.Waker
 	changes        changeQueue

@@ -114,7 +114,7 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 		return nil, errAccess
 	case len(name) > referenceMax:
 		return nil, errReferenceTooLong
-	case q.Properties.Len() > propertiesMax:
+	case countProperties(q.Properties) > propertiesMax:
 		return nil, fmt.Errorf("%w: %d properties of a subscription, at most %d", errTooMany, q.Properties.Len(), propertiesMax)
 	}
 	idInUse := s.uses.subscription(q.SubscriptionID) != nil
@@ -259,4 +259,12 @@ func (s *session) unsubscribe(q *wire.Unsubscribe) error {
 	}
 	s.respond(q.Key(), q.Correlation, code)
 	return nil
+}
+
+// countProperties leaves out the one that Millrace's client adds to those of every application.
+func countProperties(all wire.Properties) int {
+	if _, added := all.Get(wire.PropertyCoalesce); added {
+		return all.Len() - 1
+	}
+	return all.Len()
 }
