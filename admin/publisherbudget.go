@@ -62,7 +62,7 @@ func (b *PublisherBudget) route() Route {
 
 // Enforce keeps the names within budget, in bytes, until ctx ends. A budget of 0 means no limit.
 func (b *PublisherBudget) Enforce(ctx context.Context, budget func() int64) {
-	var freed int64 // the growth that was gone again at the last count
+	var freed int64 // bytes freed up to the last count, so growth-freed is an upper bound on the memory
 	for wait.Sleep(ctx, publisherBudgetEvery) {
 		most := budget()
 		growth := b.local.Running.PublisherMemoryGrowth()

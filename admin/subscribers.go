@@ -84,9 +84,9 @@ func (s *Subscribers) collect(view *catalog.State) map[chunk.Incarnation]Positio
 				scans[name] = sub.Scan
 			}
 		}
-		if replica, ok := s.local.Running.Replica(stream); ok && len(scans) > 0 {
-			replica.NoteScans(scans)
-			filtered = true
+		if replica, ok := s.local.Running.Replica(stream); ok {
+			replica.NoteScans(scans, all[stream])
+			filtered = filtered || len(scans) > 0
 		}
 	}
 	s.filtered.Store(filtered)

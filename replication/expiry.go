@@ -73,9 +73,13 @@ func (p *pacing) evictStale() map[string]bool {
 	return evicted
 }
 
-// NoteScans tells a leader how far filtered subscriptions have read, by reference. It changes no stored
-// offset, and does not wait. A later BeginTracked shows the result.
-func (r *Replica) NoteScans(scans map[string]tracking.Scan) {
+// NoteScans tells a leader how far filtered subscriptions have read, and the first offset that each subscription
+// has not processed, by reference. It changes no stored offset, and does not wait.
+// A later BeginTracked shows the result.
+func (r *Replica) NoteScans(scans map[string]tracking.Scan, unprocessed map[string]chunk.Offset) {
+	if len(scans) == 0 && r.counters.scans.Load() == 0 {
+		return
+	}
 	r.inbox.call(func(err error) {
 		p := &r.pacing
 		if err != nil || !p.accepts() {
@@ -83,6 +87,9 @@ func (r *Replica) NoteScans(scans map[string]tracking.Scan) {
 		}
 		p.takeStores()
 		for _, stored := range p.observeExpiry() {
+			if at, ok := unprocessed[stored.Ref]; ok && p.expiry.Unscan(stored.Ref, at) {
+				r.counters.scans.Add(1)
+			}
 			if scan, ok := scans[stored.Ref]; ok && p.expiry.Scan(stored, scan) {
 				r.counters.scans.Add(1)
 			}

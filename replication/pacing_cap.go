@@ -49,7 +49,7 @@ func (p *pacing) query(name string) (chunk.Offset, bool, error) {
 	offset, ok, err := p.lookup(name)
 	if ok && p.accepts() && p.usage.touch(name) {
 		before := p.pending.Version()
-		p.pending.Rescue(p.core.run.log.Tracking(), p.usage.of)
+		p.pending.RewriteUsed(p.core.run.log.Tracking(), p.usage.of)
 		if p.pending.Version() != before {
 			p.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
 		}

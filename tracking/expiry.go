@@ -121,6 +121,17 @@ func (e *Expiry) Scan(r Reference, s Scan) bool {
 	return true
 }
 
+// Unscan takes a Scan back to the first offset that a later subscription has not processed, because its filter
+// may differ. It reports whether the position has moved. Call Observe first.
+func (e *Expiry) Unscan(ref string, unprocessed chunk.Offset) bool {
+	c := e.consumers[ref]
+	if c == nil || unprocessed < After(c.last.Offset) || unprocessed >= c.Scanned {
+		return false
+	}
+	c.Scanned = unprocessed
+	return true
+}
+
 // Progress returns a consumer's progress as of the last Observe.
 func (e *Expiry) Progress(ref string) Progress {
 	if c := e.consumers[ref]; c != nil {

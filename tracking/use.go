@@ -39,23 +39,23 @@ func (p *Pending) Protect(s *State, use func(name string) Use, stores func()) {
 	stores()
 	p.most = most
 	if p.Len() > before {
-		p.Rescue(s, use)
+		p.RewriteUsed(s, use)
 	}
 }
 
-// Rescue is the second half of Protect. Call it when a name has come into use.
-func (p *Pending) Rescue(s *State, use func(name string) Use) {
+// RewriteUsed stores the names in use again that the cap would evict. Call it when a name has come into use.
+func (p *Pending) RewriteUsed(s *State, use func(name string) Use) {
 	if p.Room(s) >= 0 {
 		return
 	}
-	for _, name := range p.endangered(s, use) {
+	for _, name := range p.toRewrite(s, use) {
 		p.rewrite(s, name)
 	}
 	p.trim()
 }
 
-// endangered returns the names that the cap would evict before a name with a weaker use.
-func (p *Pending) endangered(s *State, use func(string) Use) (names []string) {
+// toRewrite returns the names that the cap would evict before a name with a weaker use.
+func (p *Pending) toRewrite(s *State, use func(string) Use) (names []string) {
 	excess := s.offsets.len() - s.forgotten - p.most
 	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
 		if in := s.offsets.byRef[e.ref]; in == nil || in.value.forgotten {

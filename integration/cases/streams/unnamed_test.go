@@ -30,4 +30,9 @@ func TestLag_filteredConsumerWithoutName(t *testing.T) {
 	wantLag(t, r.Node, shownLag{Lag: 2})
 	harness.Must(t, raw.Send(&wire.Subscribe{Stream: "orders", Offset: rig.FromFirst, Credit: 10, Properties: wire.PropertiesOf("filter.0", "eu")}))
 	wantLag(t, r.Node, shownLag{})
+
+	// The filter was a mistake. What it has skipped is lag again once the corrected one delivers it.
+	corrected := &wire.Subscribe{Stream: "orders", Offset: wire.FromOffset(1), Credit: 10, Properties: wire.PropertiesOf("filter.0", "us")}
+	harness.Must(t, raw.Send(&wire.Unsubscribe{}, corrected))
+	wantLag(t, r.Node, shownLag{Lag: 2})
 }
