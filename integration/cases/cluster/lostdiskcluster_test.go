@@ -29,9 +29,7 @@ func TestLostDisk_inACluster(t *testing.T) {
 		t.Fatalf("files %v: %v", files, err)
 	}
 	for _, name := range files {
-		if err := os.RemoveAll(name); err != nil {
-			t.Fatal(err)
-		}
+		rig.Retry(t, rig.UsableWithin, func() error { return os.RemoveAll(name) }) // the node may be creating a file there
 	}
 	rig.Eventually(c.T, "the node says that it has no disk", func() bool {
 		return victim.Request("GET", "/readyz", nil).Status == 503

@@ -36,7 +36,7 @@ func TestRelay_outlivesItsSource(t *testing.T) {
 	c.Start()
 	follower := rig.Follow(t, entry, s)
 	first := follower.Source()
-	entry.Run(t, "consumer", "list").Want(0, "SOURCE\n", " "+first+"\n")
+	entry.Run(t, "consumer", "list").Want(0, "SOURCE", " "+first+" ")
 	for _, fault := range []struct {
 		name       string
 		begin, end func(source *harness.Node)
