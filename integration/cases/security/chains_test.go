@@ -3,7 +3,6 @@
 package security
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -25,12 +24,4 @@ func TestCertificates_everyObstacleIsReported(t *testing.T) {
 	n.Run(t, "check", "tls", "--warning", "1s", "--critical", "1s").Want(2, "127.0.0.2")
 	rig.AwaitProblem(t, n.Node, "certificate_expired")
 	rig.Eventually(t, "the advice", func() bool { return strings.Contains(n.Run(t, "status").Text(), "does not cover") })
-}
-
-// A password that is meant for https must not cross the plain stream port, which is wrong here.
-func TestCheckAdvertised_followsHTTPS(t *testing.T) {
-	t.Parallel()
-	nowhere := harness.StartBalancer(t, func() []string { return nil })
-	n := harness.StartSecure(t, "--advertised-port", fmt.Sprint(nowhere))
-	n.Run(t, "check", "advertised", "--addr", "https://"+n.HTTPTLS, "--ca", n.File("ca.crt")).Want(0)
 }

@@ -53,7 +53,8 @@ func TestSecure_checkAdvertised(t *testing.T) {
 	}
 	n := harness.StartSecure(t, "--advertised-port", "1")
 	api := "--addr=https://" + n.HTTPTLS
-	check(n.Node, api, "--ca", n.File("ca.crt")).Want(2, "connect to localhost:1", "--tls")
+	check(n.Node, api, "--ca", n.File("ca.crt"), "--tls=false").Want(2, "connect to localhost:1", "--tls")
+	check(n.Node, api, "--ca", n.File("ca.crt")).Want(0) // a password for https must not cross the plain port
 	check(n.Node, api, "--ca", n.File("ca.crt"), "--tls").Want(0, "reached the advertised address of 1 node")
 
 	n = harness.StartSecure(t, "--advertised-tls-port", "1")
