@@ -238,7 +238,7 @@ write_commands() {
 remove_cgroups() {
   for h in "${hierarchies[@]}"; do
     dir=$(own_cgroup "$h")/${BOX##*/}
-    [ ! -d "$dir" ] || find "$dir" -depth -type d -delete || return
+    [ ! -d "$dir" ] || find "$dir" -depth -type d -delete || return 1 # in a trap, a bare return gives the exit code of the script
   done
 }
 
