@@ -45,7 +45,7 @@ type browseQuery struct {
 	BytesMax int                   // of each body, and of its properties
 }
 
-func (q *browseQuery) selects(stop <-chan struct{}, raw []byte) (selected, finished bool) {
+func (q *browseQuery) selects(stop func() bool, raw []byte) (selected, finished bool) {
 	if q.Where != nil {
 		if matches, finished := q.Where.MatchUntil(stop, raw, q.NowMS); !matches {
 			return false, finished
@@ -75,7 +75,7 @@ func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) 
 	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
 	timeout, cancel := context.WithTimeout(ctx, bucketTime)
 	defer cancel()
-	s.requestDone = ctx.Done()
+	s.requestDone = func() bool { return ctx.Err() != nil }
 	s.bucketDone = timeout.Done()
 	if q.Backward {
 		page, err = s.readBackward(ctx, stats.First, min(q.From.Offset, stats.Next))
@@ -104,8 +104,9 @@ type scan struct {
 	page     MessagePage
 	unpacker compress.Unpacker
 
-	bucketDone, requestDone <-chan struct{}
-	stopped                 bool // the request has ended during a match
+	bucketDone  <-chan struct{}
+	requestDone func() bool
+	stopped     bool // the request has ended during a match
 }
 
 // readBackward reads ever larger windows before an offset, because a log can only be read forwards.

@@ -119,7 +119,7 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 			if !c.Filter.Exact() {
 				return Message{Entry: *entry}, nil
 			}
-			switch matches, finished := c.Filter.expression.MatchUntil(t.closed, entry.Body, t.now); {
+			switch matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now); {
 			case matches:
 				return Message{Entry: *entry}, nil
 			case !finished:

@@ -64,6 +64,15 @@ type Turn struct {
 // Over reports whether the turn must end.
 func (t *Turn) Over() bool { return t.Bytes >= t.bytesMax || t.AtEnd || t.starved }
 
+func (t *Turn) isClosed() bool {
+	select {
+	case <-t.closed:
+		return true
+	default:
+		return false
+	}
+}
+
 // Keeper gives the Cursors of one connection their turns, and bounds what they keep in between.
 type Keeper struct {
 	Budget  *admission.Budget

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -228,7 +227,9 @@ func (r *Repairer) closeDamagedSegment(ctx context.Context, s *catalog.Stream, r
 				return err
 			}
 		}
-		if !wait.Sleep(ctx, closeSegmentPause) {
+		select {
+		case <-time.After(closeSegmentPause):
+		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}

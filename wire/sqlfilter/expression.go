@@ -21,8 +21,8 @@ func (e *Expression) Match(message []byte, nowMillis int64) bool {
 }
 
 // MatchUntil is Match for a caller that may go away. A long pattern takes seconds on a property of many megabytes.
-// If stop is closed meanwhile, finished is false, and the message must not count as skipped.
-func (e *Expression) MatchUntil(stop <-chan struct{}, message []byte, nowMillis int64) (matches, finished bool) {
+// If stop returns true meanwhile, finished is false, and the message must not count as skipped.
+func (e *Expression) MatchUntil(stop func() bool, message []byte, nowMillis int64) (matches, finished bool) {
 	row := make([]value, fewFields)
 	if len(e.fields.columns) > fewFields {
 		row = make([]value, fieldsMax) // a constant size keeps it on the stack
@@ -36,15 +36,13 @@ func (e *Expression) MatchUntil(stop <-chan struct{}, message []byte, nowMillis 
 // evaluation is the state of one match.
 type evaluation struct {
 	nowMillis int64
-	stop      <-chan struct{}
+	stop      func() bool
 	stopped   bool
 }
 
 func (e *evaluation) shouldStop() bool {
-	select {
-	case <-e.stop:
+	if e.stop != nil && e.stop() {
 		e.stopped = true
-	default:
 	}
 	return e.stopped
 }

@@ -317,11 +317,12 @@ func BenchmarkMatch(b *testing.B) {
 func TestMatchUntil_stops(t *testing.T) {
 	e := mustParse(t, "NOT text LIKE '%a%b%'")
 	message := withProperties("text", "bbb")
-	stop := make(chan struct{})
+	stopped := false
+	stop := func() bool { return stopped }
 	if matches, finished := e.MatchUntil(stop, message, 0); !matches || !finished {
 		t.Errorf("before the stop: %t, %t", matches, finished)
 	}
-	close(stop)
+	stopped = true
 	if matches, finished := e.MatchUntil(stop, message, 0); matches || finished {
 		t.Errorf("after the stop: %t, %t", matches, finished)
 	}
