@@ -18,7 +18,7 @@ type AlarmRule struct {
 	FreeMinPercent int   // of the disk; the higher of the two is Limits.Alarm
 	LowPercent     int   // of Limits.Alarm, from 100 on
 	FloorPercent   int   // of Limits.Alarm, up to 100
-	// FreeMinDefault is the FreeMin that nobody has chosen. It is capped at a quarter of the disk, to suit small volumes.
+	// FreeMinDefault is the default of FreeMin. That value is capped at a quarter of the disk, to suit small volumes.
 	FreeMinDefault int64
 }
 

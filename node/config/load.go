@@ -83,9 +83,6 @@ func (l layers) over(defaults Config) (Config, error) {
 	for _, s := range c.settings() {
 		if g, ok := l.of(s); ok {
 			problems = append(problems, s.put(g))
-			if s.key == "disk.free_min" {
-				c.Disk.FreeMinDefault = 0
-			}
 		}
 	}
 	if _, flagged := l[byFlags]["data.dir"]; !flagged {
