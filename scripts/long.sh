@@ -101,6 +101,9 @@ step pipeline-1 make torture SEED=41 TIME=5m OPERATOR=1 PIPELINE=1
 step pipeline-2 make torture SEED=42 TIME=5m OPERATOR=1 PIPELINE=1 # five nodes
 step pipeline-3 make torture SEED=43 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1
 step pipeline-4 make torture SEED=44 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1 # five nodes
+slow_disks=slow-syncs,blocked-log+kill-leader,power-loss-all,cut-meta-leader
+step slow-disks-1 make torture SEED=45 TIME=5m OPERATOR=1 PIPELINE=1 FAULTS=$slow_disks
+step slow-disks-2 make torture SEED=46 TIME=5m OPERATOR=1 PIPELINE=1 FAULTS=$slow_disks # five nodes
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade-0.1 make torture SEED=15 OLD=0.1
 step torture-upgrade-0.2 make torture SEED=16 OLD=0.2
