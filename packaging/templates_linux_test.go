@@ -325,13 +325,17 @@ func TestTemplates_racksFromAList(t *testing.T) {
 	if _, err := (installation{values: "racks: [a, b]"}).run(t, "*.yaml"); err == nil {
 		t.Error("the chart accepts a pod without a rack")
 	}
+	ownArgs := installation{values: "{racks: [a, b, c], podTemplate: {spec: {containers: [{name: millrace, args: [server]}]}}}"}
+	if _, err := ownArgs.run(t, "*.yaml"); err == nil || !strings.Contains(err.Error(), "rack.toml") {
+		t.Errorf("args that drop the racks give %v", err)
+	}
 }
 
 func TestTemplates_podTemplate(t *testing.T) {
 	pod := func(template string) string {
 		return field(t, installation{values: "podTemplate: " + template}.objects(t)["StatefulSet/millrace"], "spec", "template")
 	}
-	if pod("{spec: {containers: [{name: millrace}]}}") != pod("{}") {
+	if pod("{metadata: {labels: null}, spec: {affinity: null, containers: [{name: millrace, env: null}]}}") != pod("{}") {
 		t.Error("merging nothing changes the pods")
 	}
 	node := func(fields string) string { return "{spec: {containers: [{name: millrace, " + fields + "}]}}" }

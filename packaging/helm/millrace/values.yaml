@@ -126,6 +126,7 @@ extraVolumeMounts: []
 extraEnv: []
 
 # Merges into the pods' template, for node affinity, spread constraints, sidecars and the like.
-# Lists are appended, except that a container merges with one of the same name, another named item
-# replaces its namesake, and args are replaced. The node's container is called millrace.
+# A container merges with the one of the same name; the node's is called millrace. Its args replace
+# the chart's. Other lists are appended, but an item with a known name or mountPath replaces the chart's.
+# To change the kind of a probe, set its httpGet to null. Other empty keys change nothing.
 podTemplate: {}

@@ -172,7 +172,7 @@ labels:
 {{- with join " " $serving }}
   {{- fail (join "\n" (list
     (printf "replicas=%d would stop pods that still serve, and streams could lose their quorum." (int $top.Values.replicas))
-    (printf "To keep them, add --reuse-values or --set replicas=%d. To shrink the cluster, first run:" $count)
+    (printf "To keep them, use --reuse-values --set replicas=%d. To shrink the cluster, first run:" $count)
     (printf "  kubectl -n %s exec %s-0 -- millrace cluster remove %s --yes --wait" $namespace $name .)
     (printf "  kubectl -n %s wait pod %s --for condition=Ready=false --timeout 2m" $namespace .))) }}
 {{- end }}

@@ -4,6 +4,10 @@
   {{- $pod := include "millrace.pod" . | fromYaml }}
   {{- include "millrace.merge" (list $pod (deepCopy .Values.podTemplate)) }}
   {{- include "millrace.merge" (list $pod.metadata.labels (include "millrace.selector" . | fromYaml)) }}
+  {{- $args := (first $pod.spec.containers).args }}
+  {{- if and (eq (include "millrace.racks" .) "list") (not (has "/etc/millrace/rack.toml" $args)) }}
+    {{- fail "with a list of racks, the args in podTemplate must include: --config, /etc/millrace/rack.toml" }}
+  {{- end }}
   {{- toJson $pod }}
 {{- else }}
   {{- include "millrace.pod" . }}
@@ -21,6 +25,8 @@
     {{- range $new }}
       {{- include "millrace.mergeItem" (list $base $key .) }}
     {{- end }}
+  {{- else if and (kindIs "invalid" $new) (not (has $key (list "httpGet" "tcpSocket" "exec"))) }}
+    {{- /* An empty key changes nothing, except that it removes a probe's handler to make room for another. */}}
   {{- else }}
     {{- $_ := set $base $key $new }}
   {{- end }}
