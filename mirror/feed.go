@@ -168,7 +168,7 @@ func obstacle(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o *of
 		return fmt.Errorf("%w, and follows feed %q", errNameTaken, other.Name)
 	case there.Incarnation == o.Incarnation && !o.succeeds(there):
 		return fmt.Errorf("%w, and is the source itself or has replaced it", errNameTaken)
-	case there.Mirrored():
+	case o.canReuse(there):
 		return nil
 	case !f.Replace:
 		return fmt.Errorf("%w; delete it, or create the feed with --replace", errNameTaken)
@@ -197,7 +197,7 @@ func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.S
 	}
 	there, exists := view.Stream(a.stream.VHost, a.stream.Name)
 	if exists {
-		if err := obstacle(view, a.feed, there, a.stream); err != nil || there.Mirrored() {
+		if err := obstacle(view, a.feed, there, a.stream); err != nil || a.stream.canReuse(there) {
 			return there, false, err
 		}
 	}
@@ -366,7 +366,7 @@ func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
 		row := Mirror{Feed: f.Name, VHost: s.VHost, Stream: s.Name, State: Copying, Reason: s.noteFor(mirror.With(limitsFor(mirror, &s.Stream)))}
 		err := s.err
 		if there, exists := view.Stream(s.VHost, s.Name); exists && err == nil {
-			if err = obstacle(view, f, there, s); !there.Mirrored() {
+			if err = obstacle(view, f, there, s); !s.canReuse(there) {
 				row.Reason = fmt.Sprintf("the present stream would be kept as %q%s", keptName(view, o, there), o.forkText(there))
 			}
 		}

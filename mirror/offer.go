@@ -47,6 +47,10 @@ func (o *offered) succeeds(s *catalog.Stream) bool {
 	return o.Incarnation == s.Incarnation && o.adopted != nil && o.adopted.At > s.Created
 }
 
+// canReuse reports whether a stream of this cluster can be the mirror. A mirror that the source has replaced
+// may hold messages that the source lacks.
+func (o *offered) canReuse(s *catalog.Stream) bool { return s.Mirrored() && !o.succeeds(s) }
+
 // forkFrom returns the offset from which the stream lacks the messages of one that it succeeds.
 func (o *offered) forkFrom(s *catalog.Stream) chunk.Offset {
 	for _, h := range o.adopted.Skips {

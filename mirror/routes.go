@@ -189,6 +189,11 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if f.All {
+		if err := refuseReplacedSource(r.View, o); err != nil {
+			return nil, err
+		}
+	}
 	if body.DryRun {
 		f.Created = chunk.Timestamp(time.Now().UnixMilli())
 		feed := describeFeed(f)
@@ -219,6 +224,19 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	}
 	noteKept(report.Mirrors, o, before, r.View)
 	return admin.Reply{Status: http.StatusCreated, Body: report}, err
+}
+
+// refuseReplacedSource keeps a cluster from following the one whose bucket it has taken over. The feed would bring
+// back the old users and permissions.
+func refuseReplacedSource(view *catalog.State, o *offer) error {
+	for i := range o.streams {
+		source := &o.streams[i]
+		own, exists := view.Stream(source.VHost, source.Name)
+		if exists && own.Incarnation == source.Incarnation && !source.succeeds(own) {
+			return fmt.Errorf("%w: this cluster is the source or has replaced it; create the feed on the other cluster", catalog.ErrUnsafe)
+		}
+	}
+	return nil
 }
 
 // try checks that a source can be read.

@@ -159,7 +159,7 @@ func TestDisaster_replacedClusterBecomesTheStandby(t *testing.T) {
 		t.Errorf("the old cluster advises a resume:\n%s", advice)
 	}
 	s.run(0, "status")
-	rig.Site{T: t, Node: s.Node}.Expect(8, string(mirror.NameTaken), mirrorOf(old)+" --dry-run") // the wrong way round
+	rig.Site{T: t, Node: s.Node}.Expect(7, "has replaced it", mirrorOf(old)) // the wrong way round
 
 	standby, failBack := rig.Site{T: t, Node: old.Node}, mirrorOf(s)
 	remedy.Names(failBack)
@@ -175,6 +175,36 @@ func TestDisaster_replacedClusterBecomesTheStandby(t *testing.T) {
 		wantLines(t, site.run(0, "consume orders"), s.Next["orders"])
 		site.run(0, "bucket verify --read")
 	}
+}
+
+// A standby's bucket is taken over. The standby returns, and its mirror has messages that the bucket lacked.
+func TestDisaster_replacedStandbyKeepsItsLastMessages(t *testing.T) {
+	t.Parallel()
+	primary, _ := savedOrders(t, folderStore(t))
+	server := objectstest.NewServer(t)
+	old := startSaver(t, server.Config)
+	standby := rig.Site{T: t, Node: old.Node}
+	standby.Run(mirrorOf(primary))
+	standby.Await("orders", mirror.Level, primary.Describe("orders").NextOffset)
+	fork := primary.Next["orders"]
+	old.Next["orders"] = fork
+	old.awaitSaved("orders")
+	server.Intercept(objectstest.Down)
+	primary.Publish("orders", 5)
+	standby.Await("orders", mirror.Level, primary.Describe("orders").NextOffset)
+	primary.Node.Kill()
+	old.Node.Kill()
+	server.Intercept(nil)
+
+	s := startSaver(t, server.Config)
+	s.restore(server.Config, "", takeOver).Want(0)
+	old.Restart(func() {})
+	standby.Node = old.Node
+	standby.Run("mirror delete dr")
+	standby.Expect(0, fmt.Sprint("offset ", fork), "mirror create back --all --replace --from-http="+strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
+	wantLines(t, old.run(0, fmt.Sprint("consume orders.before-failback --offset ", fork)), 5)
+	s.Publish("orders", 1)
+	standby.Await("orders", mirror.Level, s.Describe("orders").NextOffset)
 }
 
 // The replaced cluster resumes while its successor is down, which needs force. The successor gets its messages back.
