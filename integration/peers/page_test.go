@@ -90,7 +90,7 @@ func pageWith(t *testing.T, measurements string) []byte {
 }
 
 func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {
-	if page := string(pageWith(t, "figures\n")); !strings.Contains(page, pageBegin+"figures\n"+pageEnd) || !strings.Contains(page, "## Method") {
+	if page := string(pageWith(t, "figures\n")); !strings.Contains(page, pageBegin+"figures\n"+pageEnd) || !strings.Contains(page, "## Measure your own setup") {
 		t.Errorf("the page has become:\n%s", page)
 	}
 }
