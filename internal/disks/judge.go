@@ -38,6 +38,10 @@ type Judge struct {
 	syncedAt int64 // the last Reading with a sync
 	waited   int64 // the part of Reading.WaitingMS during which this process ran
 
+	// nearlyStalled: the last sync took over half of StallAfterMS. The disk stays Late until a faster one. Otherwise it
+	// would look sound between two syncs, and a node whose disk is only a little slower would withdraw.
+	nearlyStalled bool
+
 	stalled    bool
 	answeredAt int64 // when the last stall ended
 	probation  int64 // how long the disk is Recovering after a stall; 0 before the first stall
@@ -49,6 +53,9 @@ type Judge struct {
 
 // Observe takes the next Reading and returns the disk's State.
 func (j *Judge) Observe(now int64, r Reading) State {
+	if r.Synced {
+		j.nearlyStalled = min(r.FastestMS, j.waited) > j.StallAfterMS/2
+	}
 	// A process that was paused finds old writes when it continues. That is not the disk's fault,
 	// so a gap between two Readings counts only in part.
 	gap := now - j.readAt
@@ -70,7 +77,7 @@ func (j *Judge) Observe(now int64, r Reading) State {
 	return when(j.late(), Late) | when(j.slow, Slow)
 }
 
-func (j *Judge) late() bool { return j.waited >= j.StallAfterMS/lateDivisor }
+func (j *Judge) late() bool { return j.nearlyStalled || j.waited >= j.StallAfterMS/lateDivisor }
 
 func (j *Judge) judgeStall(now int64, r Reading) {
 	switch {

@@ -51,10 +51,11 @@ func TestJudge(t *testing.T) {
 	}{
 		{"a sound disk", func(m *model) { m.run(60_000) }, ""},
 		{"an idle disk hangs", func(m *model) { m.hang(60_000) }, "1.5 late; 4.0 stalled"},
-		{"a short pause", func(m *model) { m.hang(3_500); m.run(20_000) }, "1.5 late; 3.6 sound"},
+		{"a short pause", func(m *model) { m.hang(3_500); m.run(20_000) }, "1.5 late; 4.7 sound"},
+		{"every sync almost stalls", func(m *model) { m.syncMS = 2_900; m.run(60_000) }, "1.5 late; 11.7 slow, late"},
 		{"a stall ends", func(m *model) { m.hang(5_000); m.run(20_000) }, "1.5 late; 4.0 stalled; 5.2 late, recovering; 8.2 recovering; 11.2 sound"},
 		{"half a stall prolongs the recovery", func(m *model) { m.hang(5_000); m.run(3_400); m.hang(2_000); m.run(20_000) },
-			"1.5 late; 4.0 stalled; 5.2 late, recovering; 8.2 recovering; 8.9 late, recovering; 10.5 recovering; 16.4 sound"},
+			"1.5 late; 4.0 stalled; 5.2 late, recovering; 8.2 recovering; 8.9 late, recovering; 11.6 recovering; 16.4 sound"},
 		{"every sync stalls", func(m *model) { m.syncMS = 3_200; m.run(60_000) }, "1.5 late; 4.0 stalled"},
 		{"a slow disk", func(m *model) { m.syncMS = 300; m.run(30_000); m.syncMS = 0; m.run(30_000) }, "9.1 slow; 39.8 sound"},
 		{"bursts of slow syncs", func(m *model) {
