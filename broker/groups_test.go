@@ -578,6 +578,11 @@ func TestGroup_memberReplacesItself(t *testing.T) {
 		back.join(1, "s", memberProperties("a", "3")...)
 		back.becomes(1, true, fromFirst)
 		back.wantMessages(1, "0", "1", "2")
+		if c, err := old.NextCommand(); err == nil { // the notice to stop may come before the connection ends
+			if update, ok := c.(*wire.ConsumerUpdate); !ok || update.Active {
+				t.Fatalf("the replaced member gets %+v", c)
+			}
+		}
 		old.wantEnd()
 		for _, bad := range [][2]string{{"a", "2"}, {"a", "3"}, {"a", "-1"}, {"a", ""}, {"", "4"}, {"\xff", "4"}, {strings.Repeat("a", 65), "4"}} {
 			properties := append(memberProperties(bad[0], bad[1]), "single-active-consumer", "true", "name", "app")
