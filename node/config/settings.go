@@ -202,7 +202,7 @@ func (c *Config) settings() []setting {
 		row("memory.limit", &c.MemoryLimit, 0, sized(checked(checkMemory)),
 			"the node's memory limit; 0 = GOMEMLIMIT, else three quarters of what the control group or the machine has"),
 		row("disk.free_min", &c.Disk.FreeMin, 2<<30, sized(checked(checkFreeMin)),
-			"free bytes of the disk below which publishers are stopped; 0 = no limit. The default value means at most a quarter of the disk"),
+			"free bytes of the disk below which publishers are stopped; 0 = no limit. Left unchanged, it is at most a quarter of the disk"),
 		row("disk.free_min_percent", &c.Disk.FreeMinPercent, 5, between(0, 90),
 			"disk.free_min as a percentage of the disk; the higher of the two applies"),
 		row("disk.low_water_percent", &c.Disk.LowPercent, 125, between(0, 1000),
