@@ -262,6 +262,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	s.run(0, "policy delete wrong")
 	s.restore(config, "", "--only quiet --as quiet-old"+until).Want(0, incarnations["quiet"].String())
 	s.want("quiet-old", 0, 300, 11)
+	s.awaitManifest(4) // an earlier one still has the policy
 
 	other := saverOf(t, harness.Start(t), config)
 	other.restore(config, "", "--dry-run").Want(0, `a deleted stream "purged"`, "--incarnation "+incarnations["purged"].String())
