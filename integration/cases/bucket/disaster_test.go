@@ -189,6 +189,7 @@ func TestDisaster_replacedStandbyKeepsItsLastMessages(t *testing.T) {
 	fork := primary.Next["orders"]
 	old.Next["orders"] = fork
 	old.awaitSaved("orders")
+	old.awaitManifest(1, `"mover"`)
 	server.Intercept(objectstest.Down)
 	primary.Publish("orders", 5)
 	standby.Await("orders", mirror.Level, primary.Describe("orders").NextOffset)
