@@ -255,6 +255,19 @@ func TestSlowDisk_everywhereMakesNoNodeStale(t *testing.T) {
 	})
 }
 
+// With slow disks, a follower that is only a write or two behind the others is many seconds behind.
+func TestSlowDisk_everywhereAllowsUnevenFollowers(t *testing.T) {
+	inTrio(t, func(c *trio) {
+		defer c.slowDown(c.leader, c.near, c.far)()
+		c.far.syncTime.Store(int64(8 * time.Second))
+		if c.addUsers(c.Context(), c.leader, 1); !c.farIsCurrent() || c.wasStale.Load() {
+			c.Errorf("current %t, was stale %t", c.farIsCurrent(), c.wasStale.Load())
+		}
+		c.far.syncTime.Store(0)
+		time.Sleep(8 * time.Second)
+	})
+}
+
 // New nodes can dial the founder before their own names resolve, as on Kubernetes. Raft needs the other direction.
 func TestVoters_mustBeReachable(t *testing.T) {
 	t.Parallel()

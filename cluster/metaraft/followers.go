@@ -16,6 +16,14 @@ import (
 // change looks at the clock. It is well below the time between StaleAfter and SilenceTimeout.
 const followerCheckEvery = 200 * time.Millisecond
 
+// A commit takes slowCommit only if the leader or a majority is slow. A follower that is a few writes behind
+// the others then lags by more than StaleAfter, so it gets graceCommits commit times more, up to graceMax.
+const (
+	slowCommit   = StaleAfter / 2
+	graceCommits = 3
+	graceMax     = 30 * time.Second
+)
+
 // followers tracks which changes of definitions the other nodes have applied, for one term of the leader.
 //
 // A node can't tell by itself that it lags: raft answers heartbeats without the disk, and they carry no commit index.
@@ -32,7 +40,8 @@ type followers struct {
 
 	mu      sync.Mutex // guards the fields below, and each follower
 	nodes   map[protocol.NodeID]*follower
-	changes []change // by index; only the first may be older than SilenceTimeout when another is added
+	changes []change      // by index; only the first may be older than SilenceTimeout when another is added
+	grace   time.Duration // follows from the last commit
 }
 
 type follower struct {
@@ -40,7 +49,7 @@ type follower struct {
 	followed        bool // follow is running
 }
 
-// change is a change of definitions, with the time at which a majority had applied it.
+// change is a change of definitions, with the time at which a majority had applied it, plus any grace.
 type change struct {
 	index   uint64
 	applied time.Time
@@ -111,7 +120,26 @@ func (f *followers) record(index uint64) {
 	for len(f.changes) > 1 && time.Since(f.changes[1].applied) >= SilenceTimeout {
 		f.changes = f.changes[1:]
 	}
-	f.changes = append(f.changes, change{index: index, applied: time.Now()})
+	applied := time.Now().Add(f.grace)
+	for i := range f.changes { // an earlier change is never due after a later one
+		if f.changes[i].applied.After(applied) {
+			f.changes[i].applied = applied
+		}
+	}
+	f.changes = append(f.changes, change{index: index, applied: applied})
+}
+
+// timeCommit returns a function to call when a commit ends.
+func (f *followers) timeCommit() (end func()) {
+	began := time.Now()
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.grace = 0
+		if took := time.Since(began); took >= slowCommit {
+			f.grace = min(graceCommits*took, graceMax)
+		}
+	}
 }
 
 func (f *followers) oldestLacked(n *follower) (change, bool) {

@@ -23,7 +23,7 @@ const (
 	// stopNoticeTimeout bounds what AnnounceStop adds to a stop.
 	stopNoticeTimeout = 250 * time.Millisecond
 	// propagateTimeout lets a majority of slow disks apply a change before SilenceTimeout begins.
-	propagateTimeout = CallTimeout + SilenceTimeout
+	propagateTimeout = CallTimeout + graceMax + SilenceTimeout
 	// askAgainAfter is the pause after a node could not be asked.
 	askAgainAfter = 50 * time.Millisecond
 )

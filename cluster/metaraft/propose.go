@@ -87,6 +87,9 @@ func (r *Raft) proposeHere(ctx context.Context, p proposal) ([]catalog.Result, e
 	}
 	var results []catalog.Result
 	err := r.With(ctx, func(i *raft.Raft) (err error) {
+		if followers := r.followers.Load(); followers != nil {
+			defer followers.timeCommit()()
+		}
 		futures := make([]raft.ApplyFuture, len(p.Commands))
 		for n, command := range p.Commands {
 			futures[n] = i.Apply(command, enqueueTimeout)
