@@ -261,15 +261,19 @@ func (c *Conn) receiveCommand(command wire.Command, payload []byte) error {
 // streamGone ends the publishers and consumers of a stream that has become unavailable.
 func (c *Conn) streamGone(m *wire.MetadataUpdate) {
 	err := fmt.Errorf("%w: %q", ErrStreamUnavailable, m.Stream)
+	var ends []func(error) // called after the search, which must not find the successors that they start
 	for i := range c.publishers {
 		if p := c.publishers[i].Load(); p != nil && p.cfg.Stream == m.Stream {
 			c.publishers[i].CompareAndSwap(p, nil)
-			p.end(err)
+			ends = append(ends, p.end)
 		}
 		if s := c.consumers[i].Load(); s != nil && s.cfg.Stream == m.Stream {
 			s.abandon(uint8(i))
-			s.end(err)
+			ends = append(ends, s.end)
 		}
+	}
+	for _, end := range ends {
+		end(err)
 	}
 	if c.cfg.MetadataUpdate != nil {
 		c.cfg.MetadataUpdate(m.Stream, m.Code)
