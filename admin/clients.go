@@ -167,7 +167,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 func (c *Clients) expired(view *catalog.State, vhost string, s *broker.Consumer) uint64 {
 	if stream, ok := view.Stream(vhost, s.Stream); ok {
 		if replica, ok := c.local.Running.Replica(stream.Incarnation); ok {
-			return tracking.Expired(s.Position.ReadTo, replica.First(), stream.Holes)
+			return tracking.Expired(s.Position.ReadTo, replica.First(), stream.Gaps)
 		}
 	}
 	return 0

@@ -64,7 +64,7 @@ func TestContract_fields(t *testing.T) {
 		"status": Status{}, "cluster": Cluster{}, "join": Joining{}, "stop": StopCheck{}, "balance": Balance{}, "failure": Failure{},
 		"stream": Stream{}, "create_stream": CreateStream{}, "leader": LeaderRequest{}, "replica": Replica{}, "local_replica": localReplica{},
 		"segment": Segment{}, "chunk": Chunk{}, "verdict": VerifyResult{}, "repair": Repair{}, "retention": Retention{}, "trim": TrimRequest{}, "trimmed": Trimmed{},
-		"reference": Reference{}, "set_offset": SetOffset{}, "copy_offset": CopyOffset{}, "moved_offset": MovedOffset{}, "expire": ExpireOffsets{},
+		"reference": TrackingEntry{}, "set_offset": SetOffset{}, "copy_offset": CopyOffset{}, "moved_offset": MovedOffset{}, "expire": ExpireOffsets{},
 		"connections": Across[Connection]{}, "publishers": Across[Publisher]{}, "consumers": Across[Consumer]{},
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},

@@ -175,7 +175,7 @@ func TestEvents_outsideTheCatalog(t *testing.T) {
 	do("POST", stream+"/tracking/copy", CopyOffset{From: "a", To: "b", DryRun: true})
 	do("POST", stream+"/tracking/copy", CopyOffset{From: "a", To: "b"})
 	h.until("both offsets are old", func() bool {
-		return len(ask[[]Reference](h, "POST", stream+"/tracking/expire", ExpireOffsets{OlderThanMS: 1, DryRun: true})) == 2
+		return len(ask[[]TrackingEntry](h, "POST", stream+"/tracking/expire", ExpireOffsets{OlderThanMS: 1, DryRun: true})) == 2
 	})
 	do("POST", stream+"/tracking/expire", ExpireOffsets{OlderThanMS: 1})
 	do("POST", stream+"/retention/run", nil)

@@ -127,8 +127,8 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 }
 
 // ReferenceOf formats a consumer's lag for the API, without the time of its last store.
-func ReferenceOf(c *lag.Consumer) Reference {
-	out := Reference{
+func ReferenceOf(c *lag.Consumer) TrackingEntry {
+	out := TrackingEntry{
 		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere,
 		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal,
 	}.Named(c.Name)

@@ -77,7 +77,7 @@ func (s *LogStats) NextMessage() uint64 { return max(s.NextOffset, s.ContinuesAt
 
 // continuesAt returns where the next message goes if an offset gap comes first, or else 0.
 func continuesAt(s *replication.Stats) uint64 {
-	if end := s.Holes.Reached(s.Next).End(); end > s.Next {
+	if end := s.Gaps.Reached(s.Next).End(); end > s.Next {
 		return uint64(end)
 	}
 	return 0
@@ -165,7 +165,7 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
 	out := LogStats{
 		FirstOffset: uint64(s.First), NextOffset: uint64(s.Next), Messages: s.Messages,
-		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Holes.Between(0, s.Next),
+		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Gaps.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
 		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds, StaleOffsetsEvicted: s.StaleEvicted,

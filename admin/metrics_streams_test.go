@@ -47,7 +47,7 @@ func TestMetrics_lagFollowsTheLeader(t *testing.T) {
 	n2.awaitConnections(0)
 
 	fromAPI := func() float64 {
-		return float64(*ask[Reference](n2, "GET", "/api/v1/streams/%2F/s/tracking/billing", nil).LagMS) / 1000
+		return float64(*ask[TrackingEntry](n2, "GET", "/api/v1/streams/%2F/s/tracking/billing", nil).LagMS) / 1000
 	}
 	n2.until("the messages have an age", func() bool { return fromAPI() > 0 })
 	if least, got, most := fromAPI(), lags(n2, "seconds"), fromAPI(); len(got) != len(want) || got["billing"] < least || got["billing"] > most || got["done"] != 0 {

@@ -138,8 +138,8 @@ func (*Policies) list(r *Request) (any, error) {
 		}
 		governed := map[catalog.PolicyName]int{}
 		for s := range r.View.StreamsOf(v.Name) {
-			governed[catalog.PolicyName{Name: s.Policy.Policy}]++
-			governed[catalog.PolicyName{Name: s.OperatorPolicy.Policy, Operator: true}]++
+			governed[catalog.PolicyName{Name: s.Policy.Name}]++
+			governed[catalog.PolicyName{Name: s.OperatorPolicy.Name, Operator: true}]++
 		}
 		for _, p := range v.Policies {
 			list = append(list, ListedPolicy{PolicyOf(v.Name, p), governed[p.PolicyName], p.PassedOver()})

@@ -77,7 +77,7 @@ func (b *PublisherBudget) Enforce(ctx context.Context, budget func() int64) {
 
 // tables returns the tables that may shrink, and the memory of all.
 func (b *PublisherBudget) tables() (tables []publisherTable, total int64) {
-	b.local.Running.Replicas(func(r *replication.Replica) {
+	b.local.Running.EachReplica(func(r *replication.Replica) {
 		stats := r.TrackingStats()
 		total += stats.PublisherMemory
 		if names := max(stats.Publishers, stats.Owners); names >= 2*publishersKeptMin {

@@ -29,7 +29,7 @@ type Recover struct {
 	Streams []string `json:"streams,omitempty"`
 	All     bool     `json:"all,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"`
-	NoHole  bool     `json:"no_hole,omitempty"` // new messages get the offsets of the lost ones
+	NoGap   bool     `json:"no_hole,omitempty"` // new messages get the offsets of the lost ones
 	// Plan is the fingerprint that a dry run has returned. If it is set, the request fails unless it
 	// would do the same.
 	Plan string `json:"plan,omitempty"`
@@ -92,7 +92,7 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 	for part := range slices.Chunk(streams, recoverBatch) {
 		answers := a.survey(r, part)
 		for _, s := range part {
-			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoHole, now); needed {
+			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoGap, now); needed {
 				step.Empty = step.Empty && r.View.Agreed() >= catalog.Release05
 				out.Streams = append(out.Streams, entry)
 				steps = append(steps, step)
@@ -200,7 +200,7 @@ func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Inc
 
 // planRecovery decides how a stream continues. It never gives up a replica whose node is up and that
 // it can't judge, because that may be the best one.
-func planRecovery(s *catalog.Stream, answers []remains, noHole bool, now chunk.Timestamp) (out RecoveredStream, step catalog.Recovery, needed bool) {
+func planRecovery(s *catalog.Stream, answers []remains, noGap bool, now chunk.Timestamp) (out RecoveredStream, step catalog.Recovery, needed bool) {
 	var usable []protocol.Remains
 	var unknown []string
 	for i := range answers {
@@ -228,9 +228,9 @@ func planRecovery(s *catalog.Stream, answers []remains, noHole bool, now chunk.T
 			step.Empty = true
 		}
 		next := max(plan.Best.Next, s.Origin.FirstOffset, step.FirstOffset)
-		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole, now)...)) // never null in JSON
+		step.Gaps = new(append(chunk.Holes{}, s.GapsAfterRecovery(next, plan.Complete, noGap, now)...)) // never null in JSON
 		out.NextOffset = uint64(next)
-		out.ContinuesAt = uint64(max(next, step.Holes.Reached(next).End()))
+		out.ContinuesAt = uint64(max(next, step.Gaps.Reached(next).End()))
 		out.Complete = plan.Complete
 		out.DamagedSegments = plan.Best.DamagedSegments
 		for _, node := range plan.GivenUp {

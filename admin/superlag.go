@@ -62,7 +62,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 				return nil, err
 			}
 			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
-				names = append(names, o.Ref)
+				names = append(names, o.Name)
 			}
 		}
 		readers := superReaders{VHost: super.VHost, Name: super.Name}

@@ -169,14 +169,14 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 			}
 		}
 		if !silent[leader] {
-			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+LagQuery)
+			offsets, err := fetch[[]TrackingEntry](a.peers, r, leader, streamPath(streams[i])+LagQuery)
 			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
 		}
 	}
 	return out, nil
 }
 
-func largestLag(offsets []Reference) (largest *uint64) {
+func largestLag(offsets []TrackingEntry) (largest *uint64) {
 	for _, o := range offsets {
 		if o.Lag != nil && (largest == nil || *o.Lag > *largest) {
 			largest = o.Lag

@@ -25,6 +25,6 @@ func (s *Streams) totalLag(r *Request) (any, error) {
 	total := TotalLag{Partitions: len(streams)}
 	err = AskLeaders(s.peers, r, streams, func(stream *catalog.Stream) string {
 		return streamPath(stream) + "/tracking/" + router.Escape(reference) + "?unstored=true&subscribed=true"
-	}, func(answer Reference) { total.Messages += *answer.Lag })
+	}, func(answer TrackingEntry) { total.Messages += *answer.Lag })
 	return total, err
 }

@@ -33,15 +33,15 @@ const StateUnstored = "unstored"
 // LagQuery follows a stream's path. It lists all consumers that have a lag, with a stored offset or without.
 const LagQuery = "/tracking?kind=" + KindOffset + "&subscribed=true"
 
-// Reference is a consumer's stored offset or a publisher's sequence, under the consumer name or publisher
+// TrackingEntry is a consumer's stored offset or a publisher's sequence, under the consumer name or publisher
 // name. A stored offset names the last message that was read, so the consumer continues with the next
 // one.
-type Reference struct {
-	Reference       string `json:"reference"`
-	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
-	Kind            string `json:"kind"`
-	Value           uint64 `json:"value"` // the stored offset, or the last publishing id
-	State           string `json:"state"` // pending until a chunk carries the value, then written
+type TrackingEntry struct {
+	Name       string `json:"reference"`
+	NameBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
+	Kind       string `json:"kind"`
+	Value      uint64 `json:"value"` // the stored offset, or the last publishing id
+	State      string `json:"state"` // pending until a chunk carries the value, then written
 
 	// Only stored offsets have these.
 	Lag     *uint64    `json:"lag_messages,omitempty"` // unread messages that the stream still has
@@ -107,13 +107,13 @@ type CopyOffset struct {
 
 // MovedOffset is the result of a SetOffset or a CopyOffset.
 type MovedOffset struct {
-	Reference       string  `json:"reference"`
-	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see rawBytes
-	Before          *uint64 `json:"before,omitempty"`           // absent if nothing was stored
-	FromStart       bool    `json:"from_start,omitempty"`       // the consumer was to begin at offset 0
-	Value           uint64  `json:"value"`
-	Removed         bool    `json:"removed,omitempty"` // no offset is stored now, and Value is 0
-	DryRun          bool    `json:"dry_run,omitempty"`
+	Name       string  `json:"reference"`
+	NameBase64 []byte  `json:"reference_base64,omitempty"` // see rawBytes
+	Before     *uint64 `json:"before,omitempty"`           // absent if nothing was stored
+	FromStart  bool    `json:"from_start,omitempty"`       // the consumer was to begin at offset 0
+	Value      uint64  `json:"value"`
+	Removed    bool    `json:"removed,omitempty"` // no offset is stored now, and Value is 0
+	DryRun     bool    `json:"dry_run,omitempty"`
 }
 
 // ExpireOffsets is the request to delete stored offsets that nobody updates any more.
@@ -148,11 +148,11 @@ func (a trackingAPI) routes() []Route {
 }
 
 // References asks a stream's leader for its stored offsets and sequences.
-func (s *Streams) References(r *Request, stream *catalog.Stream) ([]Reference, error) {
+func (s *Streams) References(r *Request, stream *catalog.Stream) ([]TrackingEntry, error) {
 	if stream.Leader.Node == "" {
 		return nil, fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
 	}
-	return fetch[[]Reference](s.peers, r, string(stream.Leader.Node), streamPath(stream)+"/tracking")
+	return fetch[[]TrackingEntry](s.peers, r, string(stream.Leader.Node), streamPath(stream)+"/tracking")
 }
 
 func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error) {
@@ -164,7 +164,7 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 		q.expected = a.lags.supers.of(r.View, stream.Incarnation)
 	}
 	list, err := references(r, replica, q)
-	return slices.DeleteFunc(list, func(o Reference) bool { return o.Elsewhere && *o.Lag == 0 }), err
+	return slices.DeleteFunc(list, func(o TrackingEntry) bool { return o.Elsewhere && *o.Lag == 0 }), err
 }
 
 func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
@@ -197,9 +197,9 @@ func (a trackingAPI) sightings(r *Request) lag.Sightings {
 }
 
 // Named returns the same values for another reference.
-func (r Reference) Named(name string) Reference {
-	r.Reference = name
-	r.ReferenceBase64 = rawBytes(name)
+func (r TrackingEntry) Named(name string) TrackingEntry {
+	r.Name = name
+	r.NameBase64 = rawBytes(name)
 	return r
 }
 
@@ -223,7 +223,7 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeOffset(r, replica, MovedOffset{Reference: r.PathValue("reference"), Value: value, Removed: remove, DryRun: body.DryRun}, true)
+	return storeOffset(r, replica, MovedOffset{Name: r.PathValue("reference"), Value: value, Removed: remove, DryRun: body.DryRun}, true)
 }
 
 // isPartition reports whether the request's stream belongs to a super stream.
@@ -287,15 +287,15 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeOffset(r, replica, MovedOffset{Reference: to, Value: source.Value, Removed: source.State == StateUnstored, DryRun: body.DryRun}, body.Overwrite)
+	return storeOffset(r, replica, MovedOffset{Name: to, Value: source.Value, Removed: source.State == StateUnstored, DryRun: body.DryRun}, body.Overwrite)
 }
 
 // storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
 func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
-	m.ReferenceBase64 = rawBytes(m.Reference)
-	switch before, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: m.Reference}); {
+	m.NameBase64 = rawBytes(m.Name)
+	switch before, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: m.Name}); {
 	case err == nil && !overwrite:
-		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
+		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Name)
 	case err == nil && before.State == StateUnstored:
 		m.FromStart = true
 	case err == nil:
@@ -308,19 +308,19 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	}
 	if m.Removed {
 		// This marker makes an AMQP consumer read from offset 0, whichever start position it asks for.
-		atStart := replication.TrackingChange{Reference: m.Reference, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
+		atStart := replication.TrackingChange{Reference: m.Name, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
 		_, err := changeReferences(r, replica, atStart)
 		if err == nil && !m.FromStart {
-			recordReference(r, "set a stored offset of stream", m.Reference, m.fromText()+" to the start")
+			recordReference(r, "set a stored offset of stream", m.Name, m.fromText()+" to the start")
 		}
 		return m, err
 	}
-	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Offset: chunk.Offset(m.Value), New: !overwrite})
+	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Name, Offset: chunk.Offset(m.Value), New: !overwrite})
 	if err == nil && len(changed) == 0 {
-		err = fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
+		err = fmt.Errorf("%w: %q", errReferenceTaken, m.Name)
 	}
 	if err == nil && (m.Before == nil || *m.Before != m.Value) {
-		recordReference(r, "set a stored offset of stream", m.Reference, fmt.Sprint(m.fromText(), " to ", m.Value))
+		recordReference(r, "set a stored offset of stream", m.Name, fmt.Sprint(m.fromText(), " to ", m.Value))
 	}
 	return m, err
 }
@@ -364,7 +364,7 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 		return nil, fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
 	old, err := references(r, replica, referenceQuery{kind: KindOffset})
-	old = slices.DeleteFunc(old, func(o Reference) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
+	old = slices.DeleteFunc(old, func(o TrackingEntry) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
 	if err != nil || len(old) == 0 {
 		return old, err
 	}
@@ -372,19 +372,19 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	old = slices.DeleteFunc(old, func(o Reference) bool { return used[replica.Incarnation()][o.Reference] != tracking.Unused })
+	old = slices.DeleteFunc(old, func(o TrackingEntry) bool { return used[replica.Incarnation()][o.Name] != tracking.Unused })
 	if body.DryRun || len(old) == 0 {
 		return old, nil
 	}
 	changes := make([]replication.TrackingChange, len(old))
 	for i, o := range old {
 		// Before protects an offset that its consumer stores again in the meantime.
-		changes[i] = replication.TrackingChange{Reference: o.Reference, Forget: true, Before: chunk.Timestamp(o.Updated.UnixMilli() + 1)}
+		changes[i] = replication.TrackingChange{Reference: o.Name, Forget: true, Before: chunk.Timestamp(o.Updated.UnixMilli() + 1)}
 	}
 	deleted, err := changeReferences(r, replica, changes...)
 	slices.Sort(deleted)
-	old = slices.DeleteFunc(old, func(o Reference) bool {
-		_, found := slices.BinarySearch(deleted, o.Reference)
+	old = slices.DeleteFunc(old, func(o TrackingEntry) bool {
+		_, found := slices.BinarySearch(deleted, o.Name)
 		return !found
 	})
 	if len(deleted) > 0 {
@@ -423,23 +423,23 @@ type referenceQuery struct {
 	expected   lag.SuperConsumers
 }
 
-func findReference(r *Request, replica *replication.Replica, q referenceQuery) (Reference, error) {
+func findReference(r *Request, replica *replication.Replica, q referenceQuery) (TrackingEntry, error) {
 	list, err := references(r, replica, q)
 	if len(list) == 0 {
-		return Reference{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, q.kind, q.name))
+		return TrackingEntry{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, q.kind, q.name))
 	}
 	return list[0], nil
 }
 
 // references lists references by name, offsets before sequences.
-func references(r *Request, replica *replication.Replica, q referenceQuery) ([]Reference, error) {
+func references(r *Request, replica *replication.Replica, q referenceQuery) ([]TrackingEntry, error) {
 	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	tracked, err := await(ctx, replica.BeginTracked)
 	if err != nil {
 		return nil, err
 	}
-	list := []Reference{}
+	list := []TrackingEntry{}
 	if q.kind != KindWriter {
 		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected}
 		if s, err := r.Stream(); err == nil {
@@ -456,12 +456,12 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]R
 	}
 	for _, s := range tracked.Sequences {
 		if q.kind != KindOffset && (q.name == "" || q.name == s.Reference) {
-			list = append(list, Reference{
-				Reference: s.Reference, ReferenceBase64: rawBytes(s.Reference), Kind: KindWriter, Value: s.Sequence, State: "written",
+			list = append(list, TrackingEntry{
+				Name: s.Reference, NameBase64: rawBytes(s.Reference), Kind: KindWriter, Value: s.Sequence, State: "written",
 				LSN: uint64(s.LSN), Sessions: s.Sessions,
 			})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b Reference) int { return strings.Compare(a.Reference, b.Reference) })
+	slices.SortStableFunc(list, func(a, b TrackingEntry) int { return strings.Compare(a.Name, b.Name) })
 	return list, nil
 }

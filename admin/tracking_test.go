@@ -24,10 +24,10 @@ func (h *fixture) store(reference string, offset uint64) {
 }
 
 // references returns those of the stream s by kind and name.
-func (h *fixture) references() map[string]Reference {
-	all := map[string]Reference{}
-	for _, r := range ask[[]Reference](h, "GET", trackingPath, nil) {
-		all[r.Kind+" "+r.Reference] = r
+func (h *fixture) references() map[string]TrackingEntry {
+	all := map[string]TrackingEntry{}
+	for _, r := range ask[[]TrackingEntry](h, "GET", trackingPath, nil) {
+		all[r.Kind+" "+r.Name] = r
 	}
 	return all
 }
@@ -45,16 +45,16 @@ func TestTracking_looking(t *testing.T) {
 	h, handler := trackingFixture(t)
 	for query, want := range map[string]int{"": 4, "?kind=offset": 2, "?kind=writer": 2} {
 		_, body := call(t, handler, "watcher", "GET", trackingPath+query, nil)
-		if list := decode[[]Reference](t, body); len(list) != want {
+		if list := decode[[]TrackingEntry](t, body); len(list) != want {
 			t.Errorf("%q lists %s", query, body)
 		}
 	}
 	_, body := call(t, handler, "watcher", "GET", trackingPath+"/a%2Fb", nil)
-	if r := decode[Reference](t, body); r.Reference != "a/b" || r.Kind != KindOffset || r.Value != 3 || *r.Lag != 20 || r.Expired != 1 {
+	if r := decode[TrackingEntry](t, body); r.Name != "a/b" || r.Kind != KindOffset || r.Value != 3 || *r.Lag != 20 || r.Expired != 1 {
 		t.Errorf("a/b: %s", body)
 	}
 	_, body = call(t, handler, "watcher", "GET", trackingPath+"/app?kind=writer", nil)
-	if r := decode[Reference](t, body); r.Value != 12 || r.LSN != h.chunkAt(5).LSN || r.Lag != nil {
+	if r := decode[TrackingEntry](t, body); r.Value != 12 || r.LSN != h.chunkAt(5).LSN || r.Lag != nil {
 		t.Errorf("the writer: %s", body)
 	}
 }
@@ -143,7 +143,7 @@ func TestTracking_expire(t *testing.T) {
 	h.store("app", 11)
 	for _, dry := range []bool{true, false} {
 		_, text := call(t, handler, "root", "POST", trackingPath+"/expire", ExpireOffsets{OlderThanMS: old, DryRun: dry})
-		if list := decode[[]Reference](t, text); len(list) != 1 || list[0].Reference != "a/b" {
+		if list := decode[[]TrackingEntry](t, text); len(list) != 1 || list[0].Name != "a/b" {
 			t.Errorf("dry %v: %s", dry, text)
 		}
 		if want := map[bool]int{true: 4, false: 3}[dry]; len(h.references()) != want {

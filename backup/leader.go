@@ -87,8 +87,8 @@ func (l local) restorePoint(r *admin.Request) (any, error) {
 
 func (l local) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
 	batch := &archive.Batch{Description: DescriptionOf(l.stream)}
-	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(point.Time)).UTC(), archive.Extent{First: point.First, Next: point.Next, Holes: point.Holes}
-	batch.Description.Skips = point.Skips
+	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(point.Time)).UTC(), archive.Extent{First: point.First, Next: point.Next, GapOffsets: point.GapOffsets}
+	batch.Description.Gaps = point.Gaps
 	batch.Offsets, batch.Sequences = ReferencesOf(point, withStarts)
 	return batch
 }
@@ -118,7 +118,7 @@ func ReferencesOf(point *replication.RestorePoint, withStarts bool) (offsets []a
 		stored = slices.Concat(stored, point.Starts)
 	}
 	for _, o := range stored {
-		offsets = append(offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+		offsets = append(offsets, archive.Offset{Reference: o.Name, Offset: o.Offset})
 	}
 	for _, q := range point.Sequences {
 		sequences = append(sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
@@ -197,9 +197,9 @@ func IsLost(from, to chunk.Offset, accepted chunk.Holes) bool {
 // copy must not reuse their offsets.
 func SkipLostEnd(stream *archive.Description, next chunk.Offset) chunk.Holes {
 	if next >= stream.Next {
-		return stream.Skips
+		return stream.Gaps
 	}
-	return stream.Skips.With(chunk.Hole{From: next, To: max(stream.Next, stream.Skips.Reached(stream.Next).End())})
+	return stream.Gaps.With(chunk.Hole{From: next, To: max(stream.Next, stream.Gaps.Reached(stream.Next).End())})
 }
 
 func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
@@ -312,7 +312,7 @@ func Append(ctx context.Context, leader *replication.Replica, batch *archive.Bat
 		restore.Chunks = append(restore.Chunks, c.Content)
 	}
 	for _, o := range batch.Offsets {
-		restore.Offsets = append(restore.Offsets, tracking.Reference{Ref: o.Reference, Offset: o.Offset})
+		restore.Offsets = append(restore.Offsets, tracking.StoredOffset{Name: o.Reference, Offset: o.Offset})
 	}
 	for _, s := range batch.Sequences {
 		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
@@ -328,7 +328,7 @@ func (l local) finish(r *admin.Request) (any, error) {
 	}
 	command := &catalog.FinishRestore{Stream: l.stream.Incarnation}
 	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all offset gaps
-		command.Holes = body.Skips
+		command.Gaps = body.Gaps
 	}
 	result, err := l.Cluster.Propose(r.Context(), command)
 	if err := cmp.Or(err, result.Err()); err != nil {

@@ -62,8 +62,8 @@ type Stream struct {
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
 	// Timeline is missing before 0.5, where the incarnation takes its place.
 	Timeline catalog.Timeline `json:"timeline,omitzero"`
-	// Skips are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
-	Skips chunk.Holes `json:"skips,omitzero"`
+	// Gaps are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
+	Gaps chunk.Holes `json:"skips,omitzero"`
 	// Adopted is set from 0.6 on if a take-over has continued a lost cluster's stream of the same incarnation.
 	Adopted *Adopted `json:"adopted,omitempty"`
 }
@@ -72,8 +72,8 @@ type Stream struct {
 type Adopted struct {
 	At   chunk.Timestamp `json:"at"`
 	Next chunk.Offset    `json:"next"`
-	// Skips include the offset gaps of earlier take-overs.
-	Skips chunk.Holes `json:"skips,omitempty"`
+	// Gaps include the offset gaps of earlier take-overs.
+	Gaps chunk.Holes `json:"skips,omitempty"`
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -108,7 +108,7 @@ type Adopt struct {
 // Finish is the body of the request that opens a restored stream to clients. The commands of release 0.3 send no
 // body, and nodes of that release ignore it.
 type Finish struct {
-	Skips chunk.Holes `json:"skips,omitempty"`
+	Gaps chunk.Holes `json:"skips,omitempty"`
 }
 
 type service struct {
@@ -202,7 +202,7 @@ func describe(s *catalog.Stream) *Stream {
 		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted,
 	}
 	if s.Origin.Adopted {
-		stream.Adopted = &Adopted{At: s.Created, Next: s.Origin.AdoptedNext, Skips: s.Holes}
+		stream.Adopted = &Adopted{At: s.Created, Next: s.Origin.AdoptedNext, Gaps: s.Gaps}
 	}
 	return stream
 }
@@ -249,7 +249,7 @@ func (s *service) lookUp(r *admin.Request) (any, error) {
 	}
 	if stream, ok := r.View.Stream(r.Query("vhost"), r.Query("name")); ok {
 		found := describe(stream)
-		found.Skips = append(chunk.Holes{}, stream.Holes...)
+		found.Gaps = append(chunk.Holes{}, stream.Gaps...)
 		return found, nil
 	}
 	_, err := r.VHost(r.Query("vhost"))
@@ -281,7 +281,7 @@ func (s *service) begin(r *admin.Request) (any, error) {
 			return nil, fmt.Errorf("%q has offset gaps, or sub-batches that share chunks: %w", body.Name, err)
 		}
 	}
-	if body.EndsBeforeHole() {
+	if body.EndsBeforeGap() {
 		if err := r.View.Requires(catalog.Release04); err != nil {
 			return nil, fmt.Errorf("%q ends before an offset gap: %w", body.Name, err)
 		}

@@ -82,7 +82,7 @@ func TestAMQP_offsetsHaveHoles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
 		p := filled(t, h)
-		h.replica(t, "s").leaveHole(95)
+		h.replica(t, "s").leaveGap(95)
 		p.publish("s", "f", "g")
 		p.wantAcks(7)
 		p.consume("s", "in the hole", 9, "x-stream-offset", 50)

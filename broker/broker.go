@@ -150,7 +150,7 @@ func (b *Broker) ServeProtocol(listener net.Listener, settings *tls.Config, prot
 			b.accept(conn, settings, protocol)
 		case b.context.Err() != nil:
 			return ErrClosed
-		case temporary(err):
+		case isRetriable(err):
 			// The process may be out of descriptors. Other connections can end during the pause.
 			select {
 			case <-time.After(acceptPause):
@@ -164,7 +164,7 @@ func (b *Broker) ServeProtocol(listener net.Listener, settings *tls.Config, prot
 
 const acceptPause = 20 * time.Millisecond
 
-func temporary(err error) bool {
+func isRetriable(err error) bool {
 	var netErr interface{ Temporary() bool }
 	return errors.As(err, &netErr) && netErr.Temporary()
 }

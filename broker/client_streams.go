@@ -89,7 +89,7 @@ func (c *Client) Messages(stream string) (uint64, error) {
 	}
 	count += uint64(to - here)
 	if s, ok := c.access.stream(stream); ok {
-		count -= s.Holes.Between(here, to)
+		count -= s.Gaps.Between(here, to)
 	}
 	return count, nil
 }

@@ -41,7 +41,7 @@ func (r *fakeReplica) store(chunks ...chunk.Content) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, content := range chunks {
-		r.hole = content.Hole
+		r.gap = content.Hole
 		c, meta := segstore.NewChunk(len(content.Data)), r.metaLocked()
 		meta.Timestamp = content.Timestamp
 		meta.Filter = content.Filter

@@ -37,7 +37,7 @@ type fakeReplica struct {
 	refuseWith error // what Publish answers instead
 	refuseOnce bool  // and then no more
 	paused     bool
-	hole       chunk.Offset // before the next chunk
+	gap        chunk.Offset // before the next chunk
 	origins    map[string]fakeStore
 	position   uint64 // the last result of positionLocked
 }
@@ -68,21 +68,21 @@ func newFakeReplica(log *segstore.Log, incarnation chunk.Incarnation, filterSize
 func (r *fakeReplica) metaLocked() *chunk.Meta {
 	return &chunk.Meta{
 		Incarnation: r.incarnation, LSN: r.appended.LSN + 1, Epoch: 1, DigestBefore: r.digest,
-		BaseOffset: r.appended.Next() + r.hole, Hole: r.hole, Timestamp: chunk.Timestamp(1000 + r.appended.LSN),
+		BaseOffset: r.appended.Next() + r.gap, Hole: r.gap, Timestamp: chunk.Timestamp(1000 + r.appended.LSN),
 	}
 }
 
-func (r *fakeReplica) leaveHole(offsets chunk.Offset) {
+func (r *fakeReplica) leaveGap(offsets chunk.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hole = offsets
+	r.gap = offsets
 }
 
 func (r *fakeReplica) appendLocked(c *segstore.Chunk) {
 	if err := r.log.Append(c); err != nil {
 		panic(err)
 	}
-	r.appended, r.hole = c.Header, 0
+	r.appended, r.gap = c.Header, 0
 	r.digest = c.Header.DigestAfter()
 	c.Release()
 }

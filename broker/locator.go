@@ -98,7 +98,7 @@ func awaitLeader[T any](l *locator, try func() (T, error)) (T, error) {
 	until := time.Now().Add(l.config.MetadataWait)
 	for {
 		result, err := try()
-		if !route.Retry(err) || errors.Is(err, errOutOfReach) || time.Now().After(until) {
+		if !route.IsRetriable(err) || errors.Is(err, errOutOfReach) || time.Now().After(until) {
 			return result, err
 		}
 		if _, ended := wait.For(l.waiter, time.After(leaderPause), nil); ended != nil {

@@ -69,7 +69,7 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 			if timeline.Forked {
 				stats = append(stats, wire.Stat{Name: wire.StatForked, Value: 1})
 			}
-			if end := stream.Holes.End(); end > 0 {
+			if end := stream.Gaps.End(); end > 0 {
 				stats = append(stats, wire.Stat{Name: wire.StatGapEnd, Value: int64(end)})
 			}
 		}

@@ -54,7 +54,7 @@ func (s *Service) planEviction(bytes int64) map[string][]eviction {
 	}
 	var streams []*catalog.Stream
 	var logs []retention.Cached
-	s.parts.Replicas.Running.Replicas(func(r *replication.Replica) {
+	s.parts.Replicas.Running.EachReplica(func(r *replication.Replica) {
 		stream, exists := view.Incarnation(r.Incarnation())
 		if !exists || !stream.Led() || !s.parts.Cluster.Up(stream.Leader.Node) || smallerThanParts(stream) {
 			return

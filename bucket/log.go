@@ -36,7 +36,7 @@ func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, err
 	}
 	offsets, sequences := backup.ReferencesOf(point, true)
 	return &saving.RestorePoint{
-		Epoch: point.Epoch, Time: point.Time, First: point.LogFirst, Next: point.Next, Digest: point.Digest, Skips: point.Skips, Offsets: offsets, Sequences: sequences,
+		Epoch: point.Epoch, Time: point.Time, First: point.LogFirst, Next: point.Next, Digest: point.Digest, Gaps: point.Gaps, Offsets: offsets, Sequences: sequences,
 		Checkpoint: point.Checkpoint,
 	}, nil
 }

@@ -86,7 +86,7 @@ func (s *Service) unsaved() []unsaved {
 	for _, u := range report.Unsaved {
 		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.UnsavedMax, admin.ErrorText(u.Err), nil})
 	}
-	s.parts.Replicas.Running.Replicas(func(r *replication.Replica) {
+	s.parts.Replicas.Running.EachReplica(func(r *replication.Replica) {
 		if r.ElectionState().Leads != 0 {
 			list = append(list, unsaved{Node: node, Stream: r.Incarnation(), History: new(r.Stats().HistoryMessages)})
 		}

@@ -194,7 +194,7 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 			conn.closeQuickly()
 		}
 		switch {
-		case err == nil || !mayPass(err):
+		case err == nil || !isRetriable(err):
 			return err
 		case time.Since(began) >= timeout:
 			return fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)
@@ -205,8 +205,8 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 	return ErrClosed
 }
 
-// mayPass reports whether a request that has failed may succeed later.
-func mayPass(err error) bool {
+// isRetriable reports whether a request that has failed may succeed later.
+func isRetriable(err error) bool {
 	code := Code(err)
 	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) && !errors.Is(err, ErrCheckpoint) &&
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError || errors.Is(err, ErrAlarm))

@@ -32,7 +32,7 @@ func checkSuperStreamNames(ctx context.Context, conn *Conn, name string, partiti
 	if err == nil {
 		return fmt.Errorf("a stream has that name, and would hide the super stream: %w", check(wire.KeyCreateSuperStream, wire.CodePreconditionFailed))
 	}
-	if mayPass(err) {
+	if isRetriable(err) {
 		return err
 	}
 	for _, partition := range partitions {
@@ -45,7 +45,7 @@ func checkSuperStreamNames(ctx context.Context, conn *Conn, name string, partiti
 
 // outageOnly drops a final answer, such as "does not exist" or a missing permission. The creation then decides.
 func outageOnly(err error) error {
-	if err != nil && mayPass(err) {
+	if err != nil && isRetriable(err) {
 		return err
 	}
 	return nil

@@ -287,7 +287,7 @@ func (o *outbox) awaitPublisher(ctx context.Context, cfg Config, timeout time.Du
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
 		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, attempt: &o.attempt}, publisher)
 		switch {
-		case err == nil || !mayPass(err):
+		case err == nil || !isRetriable(err):
 			return p, err
 		case time.Since(began) >= timeout:
 			return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)

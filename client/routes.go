@@ -25,7 +25,7 @@ func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error)
 		found, err := conn.topology(ctx, name)
 		if Code(err) == wire.CodeStreamDoesNotExist {
 			partitions, failed := conn.Partitions(ctx, name)
-			if failed != nil && mayPass(failed) {
+			if failed != nil && isRetriable(failed) {
 				return failed
 			}
 			if len(partitions) == 0 {

@@ -66,7 +66,7 @@ func (c *creator) createHere(ctx context.Context, request CreateStream) error {
 	abandoned := made && errors.Is(err, errGivenUp)
 	if err == nil || made && errors.Is(err, catalog.ErrStreamExists) {
 		err = c.awaitLeader(ctx, request)
-		abandoned = err != nil && !metaraft.Retryable(err)
+		abandoned = err != nil && !metaraft.IsRetriable(err)
 	}
 	if abandoned && c.undoable(request) {
 		return errors.Join(err, c.undo(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{request.old()}, Unled: c.spareLed()}))
@@ -99,7 +99,7 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		if err == nil {
 			continue
 		}
-		if metaraft.Retryable(err) || !c.undoable(request.Streams...) {
+		if metaraft.IsRetriable(err) || !c.undoable(request.Streams...) {
 			return err
 		}
 		return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))

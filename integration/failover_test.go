@@ -25,7 +25,7 @@ func TestCluster_clientsAnywhere(t *testing.T) {
 	}
 	c.Flows()
 	victim := c.Cluster.Leader(c.Streams[0].Name)
-	c.Gap()
+	c.LongestConfirmWait()
 	// A busy machine may hold up replication for longer than the window of stored offsets. So that
 	// window ends at a moment that later confirms have followed. The cases end it at the kill.
 	replicated := time.Now()
@@ -35,8 +35,8 @@ func TestCluster_clientsAnywhere(t *testing.T) {
 	}
 	victim.Kill()
 	c.Flows()
-	gap := c.Gap()
-	t.Logf("FIGURE clients on any node: a leader killed by kill -9: longest gap %d ms", gap.Milliseconds())
+	confirmWait := c.LongestConfirmWait()
+	t.Logf("FIGURE clients on any node: a leader killed by kill -9: longest gap %d ms", confirmWait.Milliseconds())
 	c.Cluster.Restart(victim)
 	for _, s := range c.Streams {
 		c.Level(s)

@@ -82,7 +82,7 @@ func (a *streamAudit) ends() {
 	}
 	// RabbitMQ also ends later if tracking chunks (stored offsets) follow its last message, because
 	// they use up offsets there.
-	gap := a.stream.Mirror.Gap == catalog.Given(int64(a.here.next)) || a.there.first > a.here.next && !a.fromRabbit
+	gap := a.stream.Mirror.GapAcceptedAt == catalog.Given(int64(a.here.next)) || a.there.first > a.here.next && !a.fromRabbit
 	read := slices.ContainsFunc(slices.Collect(maps.Values(a.there.offsets)), func(o chunk.Offset) bool { return o != tracking.AtStart && o > a.here.next })
 	switch {
 	case a.there.next <= a.here.next:
@@ -160,7 +160,7 @@ func (a *streamAudit) retention() (lifts bool) {
 	if liftable && !lifts {
 		text += "; --lift-max-age prevents that"
 	} else if capping := a.stream.OperatorPolicy; g.limit == "max-age" && capping.MaxAge != "" {
-		text += fmt.Sprintf("; operator policy %q sets that limit", capping.Policy)
+		text += fmt.Sprintf("; operator policy %q sets that limit", capping.Name)
 	}
 	a.add(refusesIf(len(readers) > 0), KindRetention, at, "%s", text)
 	a.findingList[len(a.findingList)-1].LiftHelps = liftable && !lifts

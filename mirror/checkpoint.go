@@ -40,7 +40,7 @@ type offsetsAt struct {
 func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{storedOffsets{}, now}}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		c.latest.offsets[archive.NameDigest(o.Ref)] = o.Offset
+		c.latest.offsets[archive.NameDigest(o.Name)] = o.Offset
 	}
 	c.safe = maps.Clone(c.latest.offsets)
 	maps.Copy(c.safe, c.stored)
@@ -134,7 +134,7 @@ func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.Tracking
 func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
 	var newest []archive.Offset
 	for _, o := range end.Offsets {
-		newest = append(newest, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+		newest = append(newest, archive.Offset{Reference: o.Name, Offset: o.Offset})
 	}
 	saved := archive.Checkpoint(end.Checkpoint)
 	for i, o := range saved.Rewind(newest, first) {

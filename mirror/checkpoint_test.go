@@ -38,7 +38,7 @@ func (l *checkpointLog) write() {
 func (l *checkpointLog) store(offset chunk.Offset, second int) {
 	l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset}}, atSecond(second))
 	l.write()
-	l.end.Offsets = []tracking.Reference{{Ref: "c", Offset: offset}}
+	l.end.Offsets = []tracking.StoredOffset{{Name: "c", Offset: offset}}
 }
 
 func (l *checkpointLog) pass(second int, partial bool) {

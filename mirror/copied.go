@@ -32,8 +32,8 @@ func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
 		digests[string(digest)] = true
 	}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		if digests[archive.NameDigest(o.Ref)] {
-			c.names[o.Ref] = true
+		if digests[archive.NameDigest(o.Name)] {
+			c.names[o.Name] = true
 		}
 	}
 }

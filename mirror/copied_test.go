@@ -11,10 +11,10 @@ import (
 
 // A mirror tells its next leader a bounded number of copied references, and none of its own.
 func TestCopiedReferences_recordABoundedNumber(t *testing.T) {
-	first, end := copiedReferences{names: map[string]bool{}}, &replication.MirrorEnd{Offsets: []tracking.Reference{{Ref: "own"}}}
+	first, end := copiedReferences{names: map[string]bool{}}, &replication.MirrorEnd{Offsets: []tracking.StoredOffset{{Name: "own"}}}
 	for i := range 1025 {
 		first.names[fmt.Sprint(i)] = true
-		end.Offsets = append(end.Offsets, tracking.Reference{Ref: fmt.Sprint(i)})
+		end.Offsets = append(end.Offsets, tracking.StoredOffset{Name: fmt.Sprint(i)})
 	}
 	next := copiedReferences{names: map[string]bool{}, recorded: first.digests()}
 	next.recognize(end)

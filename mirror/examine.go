@@ -69,7 +69,7 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 		return nil, errNothing
 	}
 	for _, stream := range p.streams {
-		p.mirrorStates = append(p.mirrorStates, mirrorState{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole, Undo: q.Undo})
+		p.mirrorStates = append(p.mirrorStates, mirrorState{Stream: stream.Incarnation, Force: q.Force, NoGap: q.NoGap, Undo: q.Undo})
 	}
 	if err := p.awaitStillness(); err != nil {
 		return nil, err

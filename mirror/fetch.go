@@ -213,7 +213,7 @@ func decodeRestorePoint(body []byte) (*archive.Batch, error) {
 	if err != nil {
 		return nil, sourceFailed(err)
 	}
-	if d := point.Description; d == nil || d.Next > chunk.CopiedOffsetMax || d.First > d.Next || d.Skips.Check() != nil {
+	if d := point.Description; d == nil || d.Next > chunk.CopiedOffsetMax || d.First > d.Next || d.Gaps.Check() != nil {
 		return nil, sourceFailed(errors.New("its restore point is malformed"))
 	}
 	return point, nil

@@ -120,7 +120,7 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 	}
 	a.here = logState{next: end.Next, offsets: storedOffsets{}}
 	for _, o := range slices.Concat(end.Offsets, tracked.Starts) {
-		a.here.offsets[o.Ref] = o.Offset
+		a.here.offsets[o.Name] = o.Offset
 	}
 	w.mu.Lock()
 	a.there.offsets = maps.Clone(w.offsets)

@@ -77,12 +77,12 @@ func (f *fromMillrace) round(ctx context.Context) error {
 	extent := point.Description.Extent
 	f.note(func(p *progress) {
 		p.end = extent.Next
-		p.holes = point.Description.Skips
+		p.gaps = point.Description.Gaps
 	})
 	if halt := t.ends(extent.Next); halt != nil {
 		return halt
 	}
-	if err := f.adoptHoles(ctx, f.sourceHoles(), t.next); err != nil {
+	if err := f.adoptGaps(ctx, f.sourceGaps(), t.next); err != nil {
 		return err
 	}
 	if err := t.begins(extent.First); err != nil {
@@ -174,16 +174,16 @@ func (f *fromMillrace) passLostEnd(ctx context.Context, failure error) error {
 		return failure
 	}
 	f.lostEnd = chunk.Hole{From: next, To: end}
-	return f.adoptHoles(ctx, f.sourceHoles(), next)
+	return f.adoptGaps(ctx, f.sourceGaps(), next)
 }
 
-// sourceHoles returns the offsets that the mirror must not assign after a promotion.
-func (f *fromMillrace) sourceHoles() chunk.Holes {
+// sourceGaps returns the offsets that the mirror must not assign after a promotion.
+func (f *fromMillrace) sourceGaps() chunk.Holes {
 	source := f.remote.point.Description
 	if f.lostEnd == (chunk.Hole{From: f.tail.next, To: source.Next}) {
 		return backup.SkipLostEnd(source, f.tail.next)
 	}
-	return source.Skips
+	return source.Gaps
 }
 
 // sequencesOf returns the sequences that a chunk carries. Its marks (each publisher's last

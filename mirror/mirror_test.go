@@ -77,7 +77,7 @@ func TestLimitsFor_setsOnlyWhatPoliciesHereDoNotGive(t *testing.T) {
 		{"1D", "", `7D set on the stream ""`},
 		{"", "1D", `1D by operator policy "o" "it keeps less than its source: max-age 1D by operator policy \"o\" (was 7D)"`},
 	} {
-		m := &catalog.Stream{Arguments: source.AsDeclared(), Policy: catalog.Rule{Policy: "p", MaxAge: c.policy}, OperatorPolicy: catalog.Rule{Policy: "o", MaxAge: c.operator}}
+		m := &catalog.Stream{Arguments: source.AsDeclared(), Policy: catalog.Rule{Name: "p", MaxAge: c.policy}, OperatorPolicy: catalog.Rule{Name: "o", MaxAge: c.operator}}
 		m = m.With(catalog.RetentionChange{MaxAge: new("5s")})
 		m = m.With(limitsFor(m, &source.Stream))
 		if got := fmt.Sprintf("%s %s %q", m.Retention().MaxAge, m.Retention().AgeFrom, source.noteFor(m)); got != c.want {
@@ -164,9 +164,9 @@ func TestStatus_countsTheLagOfANewWorkerFromItsLastMessage(t *testing.T) {
 }
 
 func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
-	afterHole := replication.MirrorChunk{Content: chunk.Content{BaseOffset: 12, Hole: 5, Records: 1}}
+	afterGap := replication.MirrorChunk{Content: chunk.Content{BaseOffset: 12, Hole: 5, Records: 1}}
 	for first, differs := range map[chunk.Offset]bool{0: true, 10: false} { // retention has emptied the first mirror
-		for _, err := range []error{(&tail{first: first, next: 10}).skips(9), (&tail{first: first, next: 10}).add(afterHole)} {
+		for _, err := range []error{(&tail{first: first, next: 10}).skips(9), (&tail{first: first, next: 10}).add(afterGap)} {
 			if (err != nil) != differs {
 				t.Errorf("a mirror from offset %d gives %v", first, err)
 			}

@@ -53,8 +53,8 @@ func (o *offered) canReuse(s *catalog.Stream) bool { return s.Mirrored() && !o.s
 
 // forkFrom returns the offset from which the stream lacks the messages of one that it succeeds.
 func (o *offered) forkFrom(s *catalog.Stream) chunk.Offset {
-	for _, h := range o.adopted.Skips {
-		if !slices.Contains(s.Holes, h) {
+	for _, h := range o.adopted.Gaps {
+		if !slices.Contains(s.Gaps, h) {
 			return min(h.From, o.adopted.Next)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 type mirrorState struct {
 	Stream      chunk.Incarnation
 	Force       bool
-	NoHole      bool
+	NoGap       bool `json:"NoHole"`
 	Undo        bool // an aborted switchover is making its original stream writable again
 	Epoch       chunk.Epoch
 	Began       int64 // tells the worker from another one of its epoch
@@ -88,7 +88,7 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 	for i, m := range p.mirrorStates {
 		o, stream := &outcomes[i], p.streams[i]
 		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
-			m.Warning = planHole(r.View, stream, holeRequest{Force: q.Force, NoHole: q.NoHole, Undo: q.Undo}).Warning
+			m.Warning = planGap(r.View, stream, gapRequest{Force: q.Force, NoGap: q.NoGap, Undo: q.Undo}).Warning
 		}
 		o.Next = uint64(m.Next)
 		o.ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
@@ -246,20 +246,20 @@ func (w *worker) compareFor(ctx context.Context, m mirrorState) (mirrorState, er
 	if err == nil {
 		err = w.rewind(ctx, &m, false)
 	}
-	w.planHole(&m)
+	w.planGap(&m)
 	return m, err
 }
 
-// planHole records in m, which must be settled, where the stream continues. It returns the offset gaps that this needs.
-func (w *worker) planHole(m *mirrorState) *chunk.Holes {
+// planGap records in m, which must be settled, where the stream continues. It returns the offset gaps that this needs.
+func (w *worker) planGap(m *mirrorState) *chunk.Holes {
 	s := *w.stream
-	s.Holes = w.holes()
-	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{
-		Force: m.Force, NoHole: m.NoHole, Undo: m.Undo, Next: m.Next, Shown: w.seen().end, Now: chunk.Timestamp(time.Now().UnixMilli()),
+	s.Gaps = w.gaps()
+	plan := planGap(w.parts.Cluster.View(), &s, gapRequest{
+		Force: m.Force, NoGap: m.NoGap, Undo: m.Undo, Next: m.Next, Shown: w.seen().end, Now: chunk.Timestamp(time.Now().UnixMilli()),
 	})
 	m.ContinuesAt = plan.ContinuesAt
 	m.Warning = plan.Warning
-	return plan.Holes
+	return plan.Gaps
 }
 
 // promote makes the mirror writable, and returns when it accepts publishers. The catalog refuses the change if the
@@ -279,7 +279,7 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 	}
 	if err == nil {
 		forced := m.Force && !undoesDemotion(w.stream, m.Undo) && w.parts.Cluster.View().Agreed() >= catalog.Release05
-		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Holes: w.planHole(&m), LiftMaxAge: m.Lift})
+		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Gaps: w.planGap(&m), LiftMaxAge: m.Lift})
 	}
 	if err != nil {
 		return m, err

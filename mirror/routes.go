@@ -60,7 +60,7 @@ type Request struct {
 	// Streams narrows the selection. The name of a super stream stands for its partitions.
 	Streams   []string `json:"streams,omitempty"`
 	Force     bool     `json:"force,omitempty"`      // promote whatever the audit finds
-	NoHole    bool     `json:"no_hole,omitempty"`    // continue at the end of the copy, without an offset gap
+	NoGap     bool     `json:"no_hole,omitempty"`    // continue at the end of the copy, without an offset gap
 	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion or a switch
 	AcceptGap bool     `json:"accept_gap,omitempty"` // resume at the source's first message
 	Undo      bool     `json:"undo,omitempty"`       // give up an unfinished switchover

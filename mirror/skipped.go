@@ -65,7 +65,7 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 	}
 	for _, lost := range stream.Lost {
 		from, to := max(lost.From, e.First), min(lost.To, e.Next)
-		missing += overlap(from, to, e.First, e.Next) - stream.Skips.Between(from, to)
+		missing += overlap(from, to, e.First, e.Next) - stream.Gaps.Between(from, to)
 		err := s.chunks(ctx, stream.Incarnation, from, to, func(chunks []archive.Chunk) error {
 			for i := range chunks {
 				missing -= overlap(chunks[i].BaseOffset, chunks[i].Next(), from, to)

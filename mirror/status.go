@@ -82,7 +82,7 @@ func describe(s *catalog.Stream, hasFeed bool) Mirror {
 	}
 	if m.Feed = s.Mirror.Feed; s.Mirror.Halted() {
 		m.State, m.Reason, m.Next = haltedState(s.Mirror.Halt), s.Mirror.Halt.Reason, uint64(s.Mirror.Halt.Next)
-		m.Skipped = s.Holes.Between(s.Origin.FirstOffset, s.Mirror.Halt.Next)
+		m.Skipped = s.Gaps.Between(s.Origin.FirstOffset, s.Mirror.Halt.Next)
 	}
 	return m
 }

@@ -87,7 +87,7 @@ func checkSwitch(view *catalog.State, f *catalog.Feed, q *Request) error {
 	switch {
 	case len(f.Source.Rabbit) > 0:
 		return fmt.Errorf("%w: RabbitMQ can't be demoted; stop its applications, and use millrace mirror promote", catalog.ErrBadArgument)
-	case len(q.Streams) > 0 || q.VHost != "" || q.Force || q.NoHole || slices.Contains(q.Accept, KindWritable):
+	case len(q.Streams) > 0 || q.VHost != "" || q.Force || q.NoGap || slices.Contains(q.Accept, KindWritable):
 		return fmt.Errorf("%w: a switch takes all streams of its feed, and only from a demoted source", catalog.ErrBadArgument)
 	case q.Undo && q.DryRun:
 		return fmt.Errorf("%w: an undo has no dry run", catalog.ErrBadArgument)

@@ -147,7 +147,7 @@ func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stre
 	if err != nil {
 		return nil, nil, err
 	}
-	t := &tail{first: s.Origin.FirstOffset, next: end.Next, newest: end.Timestamp, position: end.Position, gapAt: s.Mirror.Gap}
+	t := &tail{first: s.Origin.FirstOffset, next: end.Next, newest: end.Timestamp, position: end.Position, gapAt: s.Mirror.GapAcceptedAt}
 	t.batch = replication.MirrorBatch{Epoch: s.Epoch, Next: end.Next}
 	if !t.hadMessages() && time.Since(time.UnixMilli(int64(s.Mirror.Since))) < youngFor {
 		t.gapAt = catalog.Given(int64(end.Next))

@@ -21,7 +21,7 @@ func candidates(policies catalog.Policies, stream string, operator bool) (rules 
 		}
 		probe := catalog.Stream{Name: stream}
 		catalog.Policies{p}.Govern(&probe)
-		if rule := cmp.Or(probe.Policy, probe.OperatorPolicy); rule.Policy != "" {
+		if rule := cmp.Or(probe.Policy, probe.OperatorPolicy); rule.Name != "" {
 			rules = append(rules, rule)
 			priority = p.Priority
 		}
@@ -49,8 +49,8 @@ func (o *offered) assumeLongest(policies catalog.Policies) {
 	}
 	var names []string
 	for _, rule := range slices.Concat(rules, operatorRules) {
-		if rule.Policy != "" {
-			names = append(names, rule.Policy)
+		if rule.Name != "" {
+			names = append(names, rule.Name)
 		}
 	}
 	o.setLimits(longest, catalog.Rule{MaxLengthBytes: longest.MaxLengthBytes, MaxAge: longest.MaxAge})

@@ -69,7 +69,7 @@ type progress struct {
 	next     chunk.Offset
 	readTo   chunk.Offset // how far the source was read
 	end      chunk.Offset // of the source at the last comparison
-	holes    chunk.Holes  // the source's offset gaps at the last comparison
+	gaps     chunk.Holes  // the source's offset gaps at the last comparison
 	changes  uint64       // counts copied chunks and offsets
 	raised   int
 }
@@ -77,7 +77,7 @@ type progress struct {
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		offsets: storedOffsets{}, progress: progress{started: time.Now(), holes: stream.Holes},
+		offsets: storedOffsets{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
 		copied: copiedReferences{names: map[string]bool{}, recorded: stream.Mirror.References},
 	}
 }
@@ -178,7 +178,7 @@ func (w *worker) attempt(ctx context.Context) error {
 	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
 	w.copied.recognize(end)
 	if w.source.rabbit != nil {
-		if err := w.adoptHoles(ctx, w.holes().Before(t.next), t.next); err != nil { // a stream that was made a mirror may end just before a gap
+		if err := w.adoptGaps(ctx, w.gaps().Before(t.next), t.next); err != nil { // a stream that was made a mirror may end just before a gap
 			return err
 		}
 		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
@@ -343,7 +343,7 @@ func (w *worker) compare(ctx context.Context) error {
 }
 
 func (p *progress) behind() uint64 {
-	return uint64(p.end-min(p.readTo, p.end)) - p.holes.Between(p.readTo, p.end)
+	return uint64(p.end-min(p.readTo, p.end)) - p.gaps.Between(p.readTo, p.end)
 }
 
 // status describes the mirror.
@@ -354,7 +354,7 @@ func (w *worker) status() Mirror {
 		_, next := replica.Committed()
 		m.Next = uint64(max(next, p.next))
 	}
-	m.Skipped = p.holes.Between(chunk.Offset(m.First), chunk.Offset(m.Next))
+	m.Skipped = p.gaps.Between(chunk.Offset(m.First), chunk.Offset(m.Next))
 	if w.source != nil {
 		m.LagSeconds = max(time.Since(cmp.Or(p.levelAt, p.newest, p.started)), 0).Seconds()
 	}

@@ -41,7 +41,7 @@ func (s *storage) excessBytes() int64 {
 		return 0
 	}
 	var held int64
-	s.replicas.Replicas(func(r *replication.Replica) { held += r.Stats().Log.DiskBytes })
+	s.replicas.EachReplica(func(r *replication.Replica) { held += r.Stats().Log.DiskBytes })
 	return excess(held)
 }
 

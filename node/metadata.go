@@ -51,35 +51,35 @@ func (d *deferredCluster) open(c *cluster.Cluster) {
 type directory struct{ *cluster.Cluster }
 
 func (d directory) CreateStream(ctx context.Context, q broker.CreateStream) error {
-	return markTemporary(d.Cluster.CreateStream(ctx, cluster.CreateStream{VHost: q.VHost, Name: q.Name, Arguments: q.Arguments, Creator: q.Creator}))
+	return markRetriable(d.Cluster.CreateStream(ctx, cluster.CreateStream{VHost: q.VHost, Name: q.Name, Arguments: q.Arguments, Creator: q.Creator}))
 }
 
 func (d directory) DeleteStream(ctx context.Context, vhost, name string, now bool) error {
-	return markTemporary(d.Cluster.DeleteStream(ctx, vhost, name, cluster.Finality(now)))
+	return markRetriable(d.Cluster.DeleteStream(ctx, vhost, name, cluster.Finality(now)))
 }
 
 func (d directory) CreateSuperStream(ctx context.Context, q broker.CreateSuperStream) error {
-	return markTemporary(d.Cluster.CreateSuperStream(ctx, cluster.NewSuperStream{
+	return markRetriable(d.Cluster.CreateSuperStream(ctx, cluster.NewSuperStream{
 		VHost: q.VHost, Name: q.Name, Partitions: q.Partitions, Arguments: q.Arguments, Creator: q.Creator,
 	}))
 }
 
 func (d directory) DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error {
-	return markTemporary(d.Cluster.DeleteSuperStream(ctx, vhost, name, cluster.Finality(now)))
+	return markRetriable(d.Cluster.DeleteSuperStream(ctx, vhost, name, cluster.Finality(now)))
 }
 
 func (d directory) Change(ctx context.Context, command catalog.Body) error {
 	result, err := d.Propose(ctx, command)
 	if err != nil {
-		return markTemporary(err)
+		return markRetriable(err)
 	}
 	return result.Err()
 }
 
 func (d directory) Up(node string) bool { return d.Cluster.Up(protocol.NodeID(node)) }
 
-// markTemporary wraps the errors after which a client may retry in broker.ErrMetadata.
-func markTemporary(err error) error {
+// markRetriable wraps the errors after which a client may retry in broker.ErrMetadata.
+func markRetriable(err error) error {
 	for _, temporary := range []error{cluster.ErrUnavailable, cluster.ErrNoLeader, cluster.ErrStopped} {
 		if errors.Is(err, temporary) {
 			return fmt.Errorf("%w: %w", broker.ErrMetadata, err)

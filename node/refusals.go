@@ -31,8 +31,8 @@ type refusalLog struct {
 var early = []error{link.ErrCluster, link.ErrStranger, link.ErrBusy, io.EOF, syscall.ECONNRESET}
 
 const (
-	earlyGap     = time.Minute     // a longer pause starts a new series
-	refusedEvery = 5 * time.Second // the shortest time between two log lines
+	earlyInterval = time.Minute     // a longer pause starts a new series
+	refusedEvery  = 5 * time.Second // the shortest time between two log lines
 )
 
 func (s *refusalLog) refused(from net.Addr, err error) {
@@ -40,7 +40,7 @@ func (s *refusalLog) refused(from net.Addr, err error) {
 	defer s.mu.Unlock()
 	if slices.ContainsFunc(early, func(e error) bool { return errors.Is(err, e) }) {
 		now := time.Now()
-		if now.Sub(s.earlyLast) > earlyGap {
+		if now.Sub(s.earlyLast) > earlyInterval {
 			s.earlySince = now
 		}
 		s.earlyLast = now

@@ -16,7 +16,7 @@ func (s *storage) usage() (planner.Usage, error) {
 		return planner.Usage{}, errors.New(disk.Error)
 	}
 	u := planner.Usage{FreeSpace: int64(disk.FreeBytes) - int64(disks.TightBelow(disk.TotalBytes, disk.LowBelowBytes))}
-	s.replicas.Replicas(func(r *replication.Replica) {
+	s.replicas.EachReplica(func(r *replication.Replica) {
 		stats := r.Stats()
 		u.Replicas = append(u.Replicas, planner.Size{
 			Stream: r.Incarnation(), Bytes: uint64(stats.Log.DiskBytes), Damaged: stats.Log.Damaged > 0 || stats.Log.Err != nil || stats.Err != nil,

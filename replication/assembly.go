@@ -240,7 +240,7 @@ func (a *assembly) finishChunk() bool {
 	a.growing = nil
 	a.sequences = a.draft.sequences(a.sequences[:0])
 	meta, space := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
-	if end := a.core.stream.Settings.Holes.End(); meta.BaseOffset < end {
+	if end := a.core.stream.Settings.Gaps.End(); meta.BaseOffset < end {
 		meta.Hole = end - meta.BaseOffset
 		meta.BaseOffset = end
 		space -= chunk.HoleLength

@@ -15,13 +15,13 @@ import (
 // the messages before Next.
 type RestorePoint struct {
 	First, Next chunk.Offset
-	Holes       uint64 // offsets between First and Next without a message
+	GapOffsets  uint64 // offsets between First and Next without a message
 	// LogFirst is where the log starts. The stream's History (tiered storage) has the messages
 	// before it.
 	LogFirst chunk.Offset
-	// Skips are the offsets that the stream skips on purpose (Settings.Holes). They may also lie
+	// Gaps are the offsets that the stream skips on purpose (Settings.Holes). They may also lie
 	// before First, or from Next on.
-	Skips chunk.Holes
+	Gaps chunk.Holes
 	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
 	Epoch  chunk.Epoch
 	Digest chunk.Digest
@@ -46,12 +46,12 @@ func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
 			return
 		}
 		log := r.core.run.log
-		point := &RestorePoint{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Epoch: r.core.epoch, Digest: log.Digest(), Tracked: *tracked}
-		if point.Holes, err = log.Holes(point.First, point.Next); err != nil {
+		point := &RestorePoint{First: log.First(), Next: log.Next(), Gaps: r.core.stream.Settings.Gaps, Epoch: r.core.epoch, Digest: log.Digest(), Tracked: *tracked}
+		if point.GapOffsets, err = log.GapOffsets(point.First, point.Next); err != nil {
 			answer(nil, err)
 			return
 		}
-		point.addPast(r.core.pastOf(log, point.Skips))
+		point.addPast(r.core.pastOf(log, point.Gaps))
 		if r.core.stream.Settings.Mirror {
 			point.Checkpoint = r.pacing.checkpoint()
 		}
@@ -113,9 +113,9 @@ func (r *Replica) BeginCopy(withRestorePoint bool, answer func(Copy, *RestorePoi
 			answer(own, nil, nil)
 			return
 		}
-		point := &RestorePoint{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes, Skips: c.stream.Settings.Holes}
+		point := &RestorePoint{First: log.First(), Next: log.Next(), GapOffsets: log.Stats().GapOffsets, Gaps: c.stream.Settings.Gaps}
 		point.Time = c.node.time.Time(c.now)
-		point.addPast(c.pastOf(log, point.Skips))
+		point.addPast(c.pastOf(log, point.Gaps))
 		if own.TrackingKnown {
 			point.Tracked = *r.editor.list()
 		}
@@ -139,7 +139,7 @@ func (r *Replica) PastDamage(at chunk.Offset, d *segstore.DamageError) (next chu
 // stream's last chunk.
 type RestoreBatch struct {
 	Chunks    []chunk.Content
-	Offsets   []tracking.Reference
+	Offsets   []tracking.StoredOffset
 	Sequences []tracking.SequenceUpdate
 }
 
@@ -175,7 +175,7 @@ func (b *RestoreBatch) check() error {
 		}
 	}
 	for _, o := range b.Offsets {
-		if err := checkReference(o.Ref); err != nil {
+		if err := checkReference(o.Name); err != nil {
 			return err
 		}
 	}
@@ -253,7 +253,7 @@ func (r restorer) appendTracking(batch *RestoreBatch) error {
 	c := r.core
 	c.stamp = max(c.stamp, c.node.time.Time(c.now))
 	for _, o := range batch.Offsets {
-		r.pacing.change(&TrackingChange{Reference: o.Ref, Offset: o.Offset})
+		r.pacing.change(&TrackingChange{Reference: o.Name, Offset: o.Offset})
 	}
 	if !r.pacing.startSegment(plan.RollControl, batch.Sequences) {
 		return ErrUnavailable

@@ -16,8 +16,8 @@ func (f *fixture) restore(chunks ...chunk.Content) error {
 }
 
 func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
-	one := func(base, hole chunk.Offset) chunk.Content {
-		return chunk.Content{BaseOffset: base, Hole: hole, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte(base.String()))}
+	one := func(base, gap chunk.Offset) chunk.Content {
+		return chunk.Content{BaseOffset: base, Hole: gap, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte(base.String()))}
 	}
 	shared := func(base chunk.Offset) chunk.Content {
 		c := one(base, 0)

@@ -44,7 +44,7 @@ type LeaderProgress struct {
 // Progress describes the replicas that lead, sorted by stream. It leaves out idle ones without
 // followers. It waits for neither a replica's event loop nor the disk.
 func (n *Node) Progress() (leaders []LeaderProgress) {
-	n.Replicas(func(r *Replica) {
+	n.EachReplica(func(r *Replica) {
 		if l := r.progress(); l.Epoch != 0 && (len(l.Followers) > 0 || l.Pending) {
 			leaders = append(leaders, l)
 		}

@@ -58,7 +58,7 @@ func TestCluster_overtakenReadIsNoGap(t *testing.T) {
 		}
 		c.mu.Lock()
 		c.drops = func(m *protocol.Message) bool {
-			if m.Kind == protocol.MsgChunk && m.Gap != nil {
+			if m.Kind == protocol.MsgChunk && m.Compacted != nil {
 				t.Errorf("the leader has sent a gap before chunk %d", m.Chunk.LSN)
 			}
 			return false

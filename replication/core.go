@@ -225,16 +225,16 @@ func (c *core) skip(out *protocol.Output) {
 	if c.failed != nil {
 		return
 	}
-	gap := segstore.Gap{Last: out.LSN}
-	for _, l := range out.Gap.Lines {
+	compacted := segstore.CompactedRange{Last: out.LSN}
+	for _, l := range out.Compacted.Lines {
 		if l.LSN <= out.LSN {
-			gap.Lines = append(gap.Lines, manifest.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
+			compacted.Lines = append(compacted.Lines, manifest.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
 		}
 	}
-	for _, s := range out.Gap.Segments {
-		gap.Segments = append(gap.Segments, segstore.GapSegment{FirstLSN: s.LSN, UnitStart: s.Unit})
+	for _, s := range out.Compacted.Segments {
+		compacted.Segments = append(compacted.Segments, segstore.CompactedSegment{FirstLSN: s.LSN, UnitStart: s.Unit})
 	}
-	if err := c.run.log.Skip(gap); err != nil {
+	if err := c.run.log.Skip(compacted); err != nil {
 		c.fail(err)
 	}
 }

@@ -201,7 +201,7 @@ func (d *diskWatch) refill(s *DiskStatus) {
 // when all replicas have answered.
 func (d *diskWatch) retain() {
 	var list []*Replica
-	d.node.Replicas(func(r *Replica) { list = append(list, r) })
+	d.node.EachReplica(func(r *Replica) { list = append(list, r) })
 	d.mu.Lock()
 	d.round.waiting = len(list) + 1
 	d.mu.Unlock()
@@ -258,7 +258,7 @@ const (
 
 // DisksChanged wakes all replicas, so that they check the free space of this node and of their
 // peers again.
-func (n *Node) DisksChanged() { n.Replicas(func(r *Replica) { r.inbox.wake() }) }
+func (n *Node) DisksChanged() { n.EachReplica(func(r *Replica) { r.inbox.wake() }) }
 
 // majorityLacksSpace reports whether some voter's disk is low and the healthy voters are no
 // majority. Unreachable voters alone do not count as lack of space: the limit on uncommitted

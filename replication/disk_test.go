@@ -231,10 +231,10 @@ func TestDisk_everyReplicaRetains(t *testing.T) {
 		}
 		d.wait()
 		before := map[string]uint64{}
-		d.node.Replicas(func(r *Replica) { before[r.Incarnation().String()] = r.Stats().Turns })
+		d.node.EachReplica(func(r *Replica) { before[r.Incarnation().String()] = r.Stats().Turns })
 		d.leave(1<<20 + 100<<10)
 		d.wait()
-		d.node.Replicas(func(r *Replica) {
+		d.node.EachReplica(func(r *Replica) {
 			if r.Stats().Turns == before[r.Incarnation().String()] {
 				t.Errorf("replica %s had no turn while the disk is low", r.Incarnation())
 			}

@@ -68,7 +68,7 @@ func (n *Node) FailDisk(why error) {
 	if !first {
 		return
 	}
-	n.Replicas(func(r *Replica) { r.inbox.post(event{kind: eventFailed, err: why}) })
+	n.EachReplica(func(r *Replica) { r.inbox.post(event{kind: eventFailed, err: why}) })
 	n.disk.arm(0)
 }
 

@@ -22,10 +22,10 @@ type editor struct {
 
 // Tracked is the leader's snapshot of a stream's stored offsets and sequences.
 type Tracked struct {
-	Time      chunk.Timestamp      // when the snapshot was taken
-	Offsets   []tracking.Reference // the least recently stored first
-	Starts    []tracking.Reference // consumers that begin at offset 0 and have finished no message (tracking.AtStart)
-	Sequences []TrackedSequence    // the least recently written first
+	Time      chunk.Timestamp         // when the snapshot was taken
+	Offsets   []tracking.StoredOffset // the least recently stored first
+	Starts    []tracking.StoredOffset // consumers that begin at offset 0 and have finished no message (tracking.AtStart)
+	Sequences []TrackedSequence       // the least recently written first
 	// Progress has the references for which the leader knows more than their offset.
 	Progress map[string]tracking.Progress
 }
@@ -68,8 +68,8 @@ func (e *editor) list() *Tracked {
 	all := e.pacing.observeExpiry()
 	list.Offsets = all[:0]
 	for _, o := range all {
-		if progress := e.pacing.expiry.Progress(o.Ref); progress != (tracking.Progress{}) {
-			list.Progress[o.Ref] = progress
+		if progress := e.pacing.expiry.Progress(o.Name); progress != (tracking.Progress{}) {
+			list.Progress[o.Name] = progress
 		}
 		if o.Offset == tracking.AtStart {
 			list.Starts = append(list.Starts, o)

@@ -114,7 +114,7 @@ func TestChangeTracking_forgottenStaysForgotten(t *testing.T) {
 	for epoch := range chunk.Epoch(3) {
 		f.wantNoOffset("a")
 		f.wantOffset("b", 1)
-		if list := f.tracked(); len(list.Offsets) != 1 || list.Offsets[0].Ref != "b" {
+		if list := f.tracked(); len(list.Offsets) != 1 || list.Offsets[0].Name != "b" {
 			t.Fatalf("epoch %d lists %+v", epoch, list.Offsets)
 		}
 		f.lead(epoch + 2)

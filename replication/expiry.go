@@ -10,11 +10,11 @@ import (
 // This file keeps the leader's tracking.Expiry up to date.
 
 // observeExpiry compares all stored offsets with the stream's start, and returns them.
-func (p *pacing) observeExpiry() []tracking.Reference {
+func (p *pacing) observeExpiry() []tracking.StoredOffset {
 	c := p.core
-	all := slices.DeleteFunc(p.pending.References(c.run.log.Tracking()), func(r tracking.Reference) bool { return reservedForMirror(r.Ref) })
+	all := slices.DeleteFunc(p.pending.StoredOffsets(c.run.log.Tracking()), func(r tracking.StoredOffset) bool { return reservedForMirror(r.Name) })
 	if p.accepts() && !c.stream.Settings.Restoring { // a restore lists the offset gaps only when it finishes
-		p.expiry.Observe(all, c.first(c.run.log), c.stream.Settings.Holes, c.monotonic)
+		p.expiry.Observe(all, c.first(c.run.log), c.stream.Settings.Gaps, c.monotonic)
 		if p.expiry.AnyStale() && p.usage.polls() && !c.stream.Settings.Mirror {
 			p.usage.watched.Store(true)
 		}
@@ -61,13 +61,13 @@ func (p *pacing) evictStale() map[string]bool {
 	asOf, known := p.usage.knownAsOf()
 	evicted := map[string]bool{}
 	for _, r := range p.observeExpiry() {
-		if !known || p.usage.of(r.Ref) != tracking.Unused || !p.expiry.Due(r.Ref, asOf, c.stream.Settings.grace()) {
+		if !known || p.usage.of(r.Name) != tracking.Unused || !p.expiry.Due(r.Name, asOf, c.stream.Settings.grace()) {
 			continue
 		}
-		evicted[r.Ref] = true
+		evicted[r.Name] = true
 		c.counters.staleEvicted.Add(1)
 		if report := c.node.config.StaleEvicted; report != nil {
-			report(c.stream.Incarnation, r.Ref, p.expiry.Progress(r.Ref).Expired)
+			report(c.stream.Incarnation, r.Name, p.expiry.Progress(r.Name).Expired)
 		}
 	}
 	return evicted
@@ -87,10 +87,10 @@ func (r *Replica) NoteScans(scans map[string]tracking.Scan, unprocessed map[stri
 		}
 		p.takeStores()
 		for _, stored := range p.observeExpiry() {
-			if at, ok := unprocessed[stored.Ref]; ok && p.expiry.Unscan(stored.Ref, at) {
+			if at, ok := unprocessed[stored.Name]; ok && p.expiry.Unscan(stored.Name, at) {
 				r.counters.scans.Add(1)
 			}
-			if scan, ok := scans[stored.Ref]; ok && p.expiry.Scan(stored, scan) {
+			if scan, ok := scans[stored.Name]; ok && p.expiry.Scan(stored, scan) {
 				r.counters.scans.Add(1)
 			}
 		}

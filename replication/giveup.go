@@ -14,7 +14,7 @@ import (
 // and then commits the messages that it has written and failed (rule B7 in
 // replication/PROTOCOL.md).
 func (n *Node) GiveUp(stuck []chunk.Incarnation) {
-	n.Replicas(func(r *Replica) {
+	n.EachReplica(func(r *Replica) {
 		_, listed := slices.BinarySearch(stuck, r.Incarnation())
 		a := &r.assembly
 		a.stuck.Store(listed)

@@ -75,17 +75,17 @@ func (c *core) pastOf(log *segstore.Log, listed chunk.Holes) *retention.Past {
 		start = max(start, segments[0].BaseOffset)
 	}
 	offsets := uint64(saved.Next.Offset - saved.First.Offset)
-	holes := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // in all of the bucket's objects
-	if holes > 0 && start < saved.Next.Offset {
-		local, _ := log.Holes(start, saved.Next.Offset) // an error only makes the count of messages too low
-		holes -= min(local, holes)
+	gapOffsets := offsets - min(saved.Next.Messages-saved.First.Messages, offsets) // in all of the bucket's objects
+	if gapOffsets > 0 && start < saved.Next.Offset {
+		local, _ := log.GapOffsets(start, saved.Next.Offset) // an error only makes the count of messages too low
+		gapOffsets -= min(local, gapOffsets)
 	}
-	return retention.PastOf(&saved, start, max(holes, listed.Between(saved.First.Offset, start)), segments)
+	return retention.PastOf(&saved, start, max(gapOffsets, listed.Between(saved.First.Offset, start)), segments)
 }
 
 // pastUnder is pastOf with a policy. Only the replica's event loop may call it.
 func (c *core) pastUnder(policy retention.Policy, now chunk.Timestamp) *retention.Past {
-	past := c.pastOf(c.run.log, c.stream.Settings.Holes)
+	past := c.pastOf(c.run.log, c.stream.Settings.Gaps)
 	if past == nil {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (c *RestorePoint) addPast(past *retention.Past) {
 	c.LogFirst = c.First
 	if past != nil {
 		c.First = past.First.Offset
-		c.Holes += uint64(past.Last.Offset-past.First.Offset) - (past.Last.Messages - past.First.Messages)
+		c.GapOffsets += uint64(past.Last.Offset-past.First.Offset) - (past.Last.Messages - past.First.Messages)
 	}
 }
 

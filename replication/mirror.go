@@ -32,8 +32,8 @@ type MirrorEnd struct {
 	Next      chunk.Offset
 	Timestamp chunk.Timestamp // no later chunk may have a lower one
 	Position  chunk.Offset    // the last MirrorBatch.Position, or an earlier one, or 0
-	Offsets   []tracking.Reference
-	Starts    []tracking.Reference // see Tracked
+	Offsets   []tracking.StoredOffset
+	Starts    []tracking.StoredOffset // see Tracked
 	Sequences []TrackedSequence
 	// Checkpoint holds the entries of MirrorBatch.Checkpoint.
 	Checkpoint map[string]chunk.Offset
@@ -81,8 +81,8 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 
 func (p *pacing) checkpoint() map[string]chunk.Offset {
 	entries := map[string]chunk.Offset{}
-	for _, r := range p.pending.References(p.core.run.log.Tracking()) {
-		if key, ok := strings.CutPrefix(r.Ref, checkpointPrefix); ok {
+	for _, r := range p.pending.StoredOffsets(p.core.run.log.Tracking()) {
+		if key, ok := strings.CutPrefix(r.Name, checkpointPrefix); ok {
 			entries[key] = r.Offset
 		}
 	}
@@ -318,15 +318,15 @@ func (p *pacing) promoted() {
 		return
 	}
 	p.flush() // makes space for all references
-	for _, r := range p.pending.References(state) {
-		if ref := []byte(r.Ref); !reservedForMirror(ref) {
+	for _, r := range p.pending.StoredOffsets(state) {
+		if ref := []byte(r.Name); !reservedForMirror(ref) {
 			p.pacer.Forget(state, ref, c.stamp, c.monotonic) // an unchanged value would not be written
 			p.pacer.Store(state, ref, r.Offset, c.stamp, c.monotonic)
 		}
 	}
-	for _, r := range p.pending.References(state) {
-		if strings.HasPrefix(r.Ref, checkpointPrefix) {
-			p.pacer.Forget(state, []byte(r.Ref), c.stamp, c.monotonic)
+	for _, r := range p.pending.StoredOffsets(state) {
+		if strings.HasPrefix(r.Name, checkpointPrefix) {
+			p.pacer.Forget(state, []byte(r.Name), c.stamp, c.monotonic)
 		}
 	}
 	p.pacer.Forget(state, []byte(positionReference), c.stamp, c.monotonic)

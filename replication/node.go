@@ -206,8 +206,8 @@ func (n *Node) hasReplicas() bool {
 	return len(n.replicas) > 0
 }
 
-// Replicas calls f for each replica of the node, in the order of incarnations.
-func (n *Node) Replicas(f func(*Replica)) {
+// EachReplica calls f for each replica of the node, in the order of incarnations.
+func (n *Node) EachReplica(f func(*Replica)) {
 	n.mu.RLock()
 	list := make([]*Replica, 0, len(n.replicas))
 	for _, r := range n.replicas {
@@ -256,7 +256,7 @@ func (n *Node) Stopped() <-chan struct{} { return n.stopped }
 
 func (n *Node) closeReplicas(ctx context.Context) error {
 	var waiting []chan error
-	n.Replicas(func(r *Replica) {
+	n.EachReplica(func(r *Replica) {
 		done := make(chan error, 1)
 		if r.inbox.post(event{kind: eventClose, done: func(err error) { done <- err }}) {
 			waiting = append(waiting, done)
@@ -279,7 +279,7 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 // sweep closes the files of idle streams and runs retention on streams that have limits.
 func (n *Node) sweep() {
 	n.config.Store.CloseUnused()
-	n.Replicas(func(r *Replica) {
+	n.EachReplica(func(r *Replica) {
 		if r.retention.limited.Load() || r.usage.watched.Load() {
 			r.inbox.post(event{kind: eventRetain})
 		}

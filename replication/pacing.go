@@ -147,7 +147,7 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 // change's conditions do not hold, or there is nothing to forget.
 func (p *pacing) change(c *TrackingChange) bool {
 	state, ref := p.core.run.log.Tracking(), []byte(c.Reference)
-	now, has := p.pending.Reference(state, ref)
+	now, has := p.pending.StoredOffset(state, ref)
 	if has && c.New || c.Before != 0 && (!has || now.Updated >= c.Before) {
 		return false
 	}

@@ -28,7 +28,7 @@ type Replica struct {
 	log        atomic.Pointer[segstore.Log] // nil while the log is not open, as after a disk failure
 	restoring  atomic.Bool                  // a copy of Settings.Restoring
 	mirrored   atomic.Bool                  // a copy of Settings.Mirror
-	holes      atomic.Pointer[chunk.Holes]  // a copy of Settings.Holes
+	gaps       atomic.Pointer[chunk.Holes]  // a copy of Settings.Holes
 
 	// Turns own these. Each part points only to parts above it, except lifecycle.
 	core      core
@@ -75,7 +75,7 @@ func newReplica(n *Node, s Stream) *Replica {
 
 	r.restoring.Store(s.Settings.Restoring)
 	r.mirrored.Store(s.Settings.Mirror)
-	r.holes.Store(new(s.Settings.Holes))
+	r.gaps.Store(new(s.Settings.Gaps))
 	r.retention.limited.Store(s.Settings.deletes())
 	r.assembly.draft.filterLength = s.Settings.FilterLength
 	return r
@@ -286,9 +286,9 @@ type Settings struct {
 	// Mirror means that the stream copies its messages from another cluster, and refuses
 	// publishers.
 	Mirror bool
-	// Holes are offsets that a lost copy may have assigned. They are skipped: no published
+	// Gaps are offsets that a lost copy may have assigned. They are skipped: no published
 	// message gets an offset below their end.
-	Holes chunk.Holes
+	Gaps chunk.Holes
 	// BytesCap and AgeCap let a limit of a mirror delete messages that its source still has.
 	BytesCap, AgeCap bool
 }
@@ -322,14 +322,14 @@ func (s *Settings) deletes() bool { return s.retains() || s.boundsLocally() }
 // configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {
 	promoted := r.core.stream.Settings.Mirror && !s.Mirror
-	r.pacing.recountExpiry(r.core.stream.Settings.Holes, s.Holes)
+	r.pacing.recountExpiry(r.core.stream.Settings.Gaps, s.Gaps)
 	r.core.stream.Settings = s
 	r.core.setStamp()
 	if promoted {
 		r.pacing.promoted()
 		r.retention.sourceFirst = 0
 	}
-	r.holes.Store(new(s.Holes))
+	r.gaps.Store(new(s.Gaps))
 	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.deletes())

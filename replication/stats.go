@@ -42,7 +42,7 @@ type Stats struct {
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
 	Messages  uint64       // committed records that the log or tiered storage holds
-	Holes     chunk.Holes  // offset ranges that are skipped because a lost copy may have used them
+	Gaps      chunk.Holes  // offset ranges that are skipped because a lost copy may have used them
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
 	Confirmed uint64       // entries confirmed, including duplicates
@@ -191,7 +191,7 @@ func (r *Replica) Stats() Stats {
 		PublishersForgotten: c.publishersForgotten.Load(),
 	}
 	st.Commit, st.Next = r.committed.get()
-	st.Holes = *r.holes.Load()
+	st.Gaps = *r.gaps.Load()
 	st.Starved = r.assembly.starved.Load()
 	c.mu.Lock()
 	st.Role, st.Epoch, st.Err = c.role, c.epoch, c.err
@@ -203,7 +203,7 @@ func (r *Replica) Stats() Stats {
 	var past *retention.Past
 	if log := r.log.Load(); log != nil {
 		st.Log = log.Stats()
-		past = r.core.pastOf(log, st.Holes)
+		past = r.core.pastOf(log, st.Gaps)
 	}
 	st.First = st.Log.First
 	if past != nil {
@@ -212,7 +212,7 @@ func (r *Replica) Stats() Stats {
 		st.HistoryMessages = past.Last.Messages - past.First.Messages
 		st.HistoryBytes = past.Last.Bytes - past.First.Bytes
 	}
-	if st.Messages = uint64(st.Next - min(st.Log.First, st.Next)); st.Log.Holes > 0 {
+	if st.Messages = uint64(st.Next - min(st.Log.First, st.Next)); st.Log.GapOffsets > 0 {
 		st.Messages = r.Count(st.Log.First, st.Next)
 	}
 	st.Messages += st.HistoryMessages
@@ -226,10 +226,10 @@ func (r *Replica) Count(from, to chunk.Offset) uint64 {
 	if from >= to {
 		return 0
 	}
-	listed := *r.holes.Load()
+	listed := *r.gaps.Load()
 	for log := r.log.Load(); log != nil; {
 		first := log.First()
-		held, err := log.Holes(from, to)
+		held, err := log.GapOffsets(from, to)
 		if err != nil {
 			break
 		}
@@ -285,7 +285,7 @@ func (r *Replica) AwaitTimestampAt(ctx context.Context, o chunk.Offset) (at chun
 // Sizes describes the whole stream under a limit on size. Neither it nor its result waits for the disk or the bucket.
 func (r *Replica) Sizes(bytesMax, segmentBytes uint64) *retention.Sizes {
 	unitBytes := uint64(retention.UnitBytes(int64(segmentBytes), int64(bytesMax)))
-	s := &retention.Sizes{BytesMax: bytesMax, UnitBytes: unitBytes, Holes: *r.holes.Load()}
+	s := &retention.Sizes{BytesMax: bytesMax, UnitBytes: unitBytes, Gaps: *r.gaps.Load()}
 	log := r.log.Load()
 	if log == nil {
 		return s
@@ -293,7 +293,7 @@ func (r *Replica) Sizes(bytesMax, segmentBytes uint64) *retention.Sizes {
 	for _, segment := range log.Segments() {
 		s.Segments = append(s.Segments, segment.Summary)
 	}
-	s.Past = r.core.pastOf(log, s.Holes)
+	s.Past = r.core.pastOf(log, s.Gaps)
 	s.Locate = func(o chunk.Offset) (retention.Location, bool) { return r.core.history.Locate(noWait, o, log.First()) }
 	return s
 }

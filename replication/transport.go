@@ -97,7 +97,7 @@ func (n *Node) link(peer protocol.NodeID, up bool) {
 		delete(n.linked, peer)
 	}
 	n.mu.Unlock()
-	n.Replicas(func(r *Replica) { r.inbox.postArrival(arrival{kind: kind, peer: peer}) })
+	n.EachReplica(func(r *Replica) { r.inbox.postArrival(arrival{kind: kind, peer: peer}) })
 }
 
 // connect ensures that a replica learns of the link to a node, now or once it is up.

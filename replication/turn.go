@@ -188,7 +188,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		r.peers.send(out, p.chunk)
 	case protocol.OutRead:
 		r.peers.queueRead(out)
-	case protocol.OutGap:
+	case protocol.OutSkipCompacted:
 		c.skip(out)
 	case protocol.OutTruncate:
 		c.truncate(out.LSN)

@@ -54,7 +54,7 @@ func (f polledFixture) wantNames(want string) {
 	f.wantChanged(nil)
 	var got []string
 	for _, o := range f.tracked().Offsets {
-		got = append(got, o.Ref)
+		got = append(got, o.Name)
 	}
 	slices.Sort(got)
 	if fmt.Sprint(got) != want {

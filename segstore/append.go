@@ -181,7 +181,7 @@ func (w *writer) write(h *handle, run []*Chunk) error {
 func (w *writer) account(s *segment, run []*Chunk) error {
 	for _, c := range run {
 		h := &c.Header
-		w.passGap(h.LSN - 1)
+		w.passCompacted(h.LSN - 1)
 		c.segment, c.position = s, w.progress.summary.Size
 		if err := w.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
 			// The CRCs match but the tracking data is invalid, so its writer has a bug.

@@ -109,7 +109,7 @@ var ops = []op{
 // rareOps stand only in scripts that name them.
 var rareOps = []op{
 	{'h', "leave holes from now on", func(w *world) (bool, error) {
-		w.holes = true
+		w.gaps = true
 		return true, nil
 	}},
 	{'K', "hear of a commit that is ahead of the disk, and save it", func(w *world) (bool, error) {
@@ -194,12 +194,12 @@ func (s script) setUp(faulty bool) (w *world, idle bool, err error) {
 var grown = map[byte]func(*world) error{
 	'J': (*world).growJournal, 'M': (*world).growManifest,
 	'D': (*world).growDroppable, 'G': (*world).growMergeable, 'N': (*world).growDroppableManifest,
-	'O': withHoles((*world).growDroppable), 'Q': withHoles((*world).growMergeable),
+	'O': withGaps((*world).growDroppable), 'Q': withGaps((*world).growMergeable),
 }
 
-func withHoles(grow func(*world) error) func(*world) error {
+func withGaps(grow func(*world) error) func(*world) error {
 	return func(w *world) error {
-		w.holes = true
+		w.gaps = true
 		return grow(w)
 	}
 }
@@ -241,7 +241,7 @@ func fromImage(letter byte, faulty bool) (*world, error) {
 	}
 	w := &world{
 		disk: powerLoss(image.disk), ghost: image.ghost.clone(),
-		epoch: image.epoch, version: image.version, clock: image.clock, user: image.user, holes: image.holes,
+		epoch: image.epoch, version: image.version, clock: image.clock, user: image.user, gaps: image.gaps,
 	}
 	if faulty {
 		w.faulty = vfstest.NewFaulty(w.disk)

@@ -126,13 +126,13 @@ func TestCrash_everyState(t *testing.T) {
 	}
 }
 
-// holeScripts are scripts whose logs have holes. The first raises the directory's format too.
-var holeScripts = []string{"eash:bs", "ehasc:rbs", "ehbrbs:t", "ehbrbs:m", "ehbrbrasc:R", "ehbs:bk", "O:C", "O:CrR", "O:BaqI", "Q:C", "Q:HkC"}
+// gapScripts are scripts whose logs have holes. The first raises the directory's format too.
+var gapScripts = []string{"eash:bs", "ehasc:rbs", "ehbrbs:t", "ehbrbs:m", "ehbrbrasc:R", "ehbs:bk", "O:C", "O:CrR", "O:BaqI", "Q:C", "Q:HkC"}
 
 func TestCrash_everyStateWithHoles(t *testing.T) {
 	segstore.OnlyComputes(t)
 	var scripts []script
-	for _, text := range segstore.Sample(holeScripts) {
+	for _, text := range segstore.Sample(gapScripts) {
 		s, err := parseScript(text)
 		if err != nil {
 			t.Fatal(err)

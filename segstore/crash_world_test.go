@@ -168,7 +168,7 @@ type world struct {
 	version uint64
 	clock   chunk.Timestamp
 	user    int  // counts user chunks, for their contents
-	holes   bool // most user chunks follow a hole
+	gaps    bool // most user chunks follow a hole
 }
 
 // create makes a node with the stream, empty, and another one beside it. It takes the given steps
@@ -296,7 +296,7 @@ func (w *world) update() tracking.Update {
 func (w *world) message() *segstore.Chunk {
 	w.user++
 	m := w.meta(0)
-	if w.holes {
+	if w.gaps {
 		m.Hole = chunk.Offset(w.user % 3)
 		m.BaseOffset += m.Hole
 	}

@@ -36,8 +36,8 @@ type fixture struct {
 	now    chunk.Timestamp
 	// wrote is what user chunks carry, by offset.
 	wrote map[chunk.Offset][]byte
-	// holes puts a hole before most user chunks.
-	holes bool
+	// gaps puts a hole before most user chunks.
+	gaps bool
 }
 
 // newFixture makes a store on fsys with an empty log of epoch 1. The barrier is
@@ -156,7 +156,7 @@ func (f *fixture) user(records, size int) *Chunk {
 func (f *fixture) userWith(records, size int, updates []tracking.Update) *Chunk {
 	f.t.Helper()
 	m := f.meta(0)
-	if f.holes {
+	if f.gaps {
 		m.Hole = chunk.Offset(m.LSN % 4)
 		m.BaseOffset += m.Hole
 	}

@@ -100,10 +100,10 @@ func (p *progress) advance(h *chunk.Header, sequenceBytes int64) {
 	p.tail, p.next = h.Tail(), h.Next()
 }
 
-// passGap moves the tail over chunks that the leader has compacted away. The summary takes the
+// passCompacted moves the tail over chunks that the leader has compacted away. The summary takes the
 // epoch table's entries (lines) that begin in the gap, so that the footer and the checkpoint
 // have them if MANIFEST is lost.
-func (p *progress) passGap(to chunk.Tail, lines []manifest.EpochLine) {
+func (p *progress) passCompacted(to chunk.Tail, lines []manifest.EpochLine) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, line := range lines {

@@ -50,7 +50,7 @@ func (q quarantine) freeName(name string) (string, error) {
 
 // copy durably copies a file to quarantine. Unreadable bytes become zeros if holes
 // is set, and are an error otherwise.
-func (q quarantine) copy(name string, holes bool) error {
+func (q quarantine) copy(name string, gaps bool) error {
 	to, err := q.freeName(name)
 	if err != nil {
 		return err
@@ -64,14 +64,14 @@ func (q quarantine) copy(name string, holes bool) error {
 	if err != nil {
 		return err
 	}
-	if err = copyFile(f, from, holes); err == nil {
+	if err = copyFile(f, from, gaps); err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close(), q.fs.SyncDir(q.dir()))
 }
 
 // copyFile falls back to single sectors after a read error, if holes is set.
-func copyFile(to, from vfs.File, holes bool) error {
+func copyFile(to, from vfs.File, gaps bool) error {
 	const sector = 4096
 	size, err := from.Size()
 	if err != nil {
@@ -82,7 +82,7 @@ func copyFile(to, from vfs.File, holes bool) error {
 		n, err := from.ReadAt(buffer[:min(int64(most), size-at)], at)
 		switch {
 		case n > 0:
-		case !holes:
+		case !gaps:
 			return err
 		case most > sector:
 			most = sector

@@ -131,7 +131,7 @@ func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Na
 			r.lineMissing = true
 		}
 	}
-	r.writer.passGap(h.LSN - 1)
+	r.writer.passCompacted(h.LSN - 1)
 	x.Note(h, at)
 	r.writer.advance(h, h.TrailerOf(head))
 	r.writer.last, r.writer.lastAt, r.writer.lastCRC = h.Timestamp, at, h.HeadCRC

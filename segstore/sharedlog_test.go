@@ -577,7 +577,7 @@ func TestSharedLog_releaseWaitsForARecordOnItsWay(t *testing.T) {
 	f.publish(4, 100)
 	f.store.syncer.Hold()
 	f.log.Sync(func(_ chunk.Tail, err error) { f.must(err) })
-	f.must(f.log.Skip(Gap{Last: 9, Lines: []manifest.EpochLine{{Epoch: 2, LSN: 7, Offset: 8}}}))
+	f.must(f.log.Skip(CompactedRange{Last: 9, Lines: []manifest.EpochLine{{Epoch: 2, LSN: 7, Offset: 8}}}))
 	f.store.syncer.Resume()
 	if f.log.Durable().LSN != 5 {
 		t.Fatalf("durable up to %s, want chunk 5", f.log.Durable())

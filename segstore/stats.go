@@ -46,15 +46,15 @@ type Stats struct {
 	Commit        chunk.LSN
 	First, Next   chunk.Offset
 	Segments      int
-	// Records counts messages, and Holes the offsets without one. Both come from the summaries,
+	// Records counts messages, and GapOffsets the offsets without one. Both come from the summaries,
 	// without I/O.
-	Records, Holes uint64
-	UserChunks     uint64
-	UserBytes      int64
-	TrailerBytes   int64
-	FilterBytes    int64
-	DeltaBytes     int64
-	SnapshotBytes  int64
+	Records, GapOffsets uint64
+	UserChunks          uint64
+	UserBytes           int64
+	TrailerBytes        int64
+	FilterBytes         int64
+	DeltaBytes          int64
+	SnapshotBytes       int64
 	// SequenceBytes is the part of TrailerBytes and SnapshotBytes that publishers' sequences
 	// take; TrackingBytes is what stored offsets take (rule F7 in replication/PROTOCOL.md).
 	SequenceBytes int64
@@ -93,7 +93,7 @@ func (l *Log) Stats() Stats {
 			st.Damaged++
 		}
 		st.Records += s.Records
-		st.Holes += s.Holes
+		st.GapOffsets += s.GapOffsets
 		st.UserChunks += s.UserChunks
 		st.UserBytes += s.UserBytes
 		st.TrailerBytes += s.TrailerBytes

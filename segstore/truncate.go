@@ -52,7 +52,7 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	// n lies in a gap: chunks that the leader had compacted away. The truncation went back to
 	// the chunk before the gap, so restore the gap.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN <= to || line.LSN > n })
-	return r, l.Skip(Gap{Last: n, Lines: lines})
+	return r, l.Skip(CompactedRange{Last: n, Lines: lines})
 }
 
 // Reset drops the whole log and begins again at a start above the tail, because the leader's

@@ -19,8 +19,8 @@ func After(stored chunk.Offset) chunk.Offset {
 
 // Expired counts the deleted messages from a consumer's position on, in a stream that begins at first.
 // A stored offset with such messages is stale.
-func Expired(position, first chunk.Offset, holes chunk.Holes) uint64 {
-	return uint64(first-min(position, first)) - holes.Between(position, first)
+func Expired(position, first chunk.Offset, gaps chunk.Holes) uint64 {
+	return uint64(first-min(position, first)) - gaps.Between(position, first)
 }
 
 // A Scan says that a subscription's filter has skipped all chunks between its last delivery and To. It
@@ -45,7 +45,7 @@ func (p Progress) Position(stored chunk.Offset) chunk.Offset { return max(After(
 // in a leader's memory, so each leader counts anew. The zero value is ready.
 type Expiry struct {
 	first    chunk.Offset
-	holes    chunk.Holes
+	gaps     chunk.Holes
 	anyStale bool
 	// consumers has only those that have been stale, or have a Scan.
 	consumers map[string]*consumerExpiry
@@ -53,7 +53,7 @@ type Expiry struct {
 
 type consumerExpiry struct {
 	Progress
-	last      Reference       // as of the last Observe
+	last      StoredOffset    // as of the last Observe
 	countedTo chunk.Offset    // no message below it is counted again
 	revocable uint64          // the part of Expired that a late Scan may disprove
 	since     chunk.Timestamp // when the grace period began, if the offset is stale
@@ -66,13 +66,13 @@ func (e *Expiry) First() chunk.Offset { return e.first }
 
 // Observe takes all stored offsets and the stream's start. Once the start has moved, call it before any
 // offset changes, or a consumer that moves on hides what it has missed. now is monotonic.
-func (e *Expiry) Observe(all []Reference, first chunk.Offset, holes chunk.Holes, now chunk.Timestamp) {
+func (e *Expiry) Observe(all []StoredOffset, first chunk.Offset, gaps chunk.Holes, now chunk.Timestamp) {
 	before := e.consumers
-	*e = Expiry{first: first, holes: holes}
+	*e = Expiry{first: first, gaps: gaps}
 	for _, r := range all {
-		c := before[r.Ref]
+		c := before[r.Name]
 		if c == nil {
-			if Expired(After(r.Offset), first, holes) == 0 {
+			if Expired(After(r.Offset), first, gaps) == 0 {
 				continue
 			}
 			c = &consumerExpiry{last: r}
@@ -82,13 +82,13 @@ func (e *Expiry) Observe(all []Reference, first chunk.Offset, holes chunk.Holes,
 			c.Scanned = 0
 			c.revocable = 0
 		}
-		wasStale := Expired(c.position(), c.countedTo, holes) > 0
+		wasStale := Expired(c.position(), c.countedTo, gaps) > 0
 		if !wasStale || moved || r.Updated != c.last.Updated {
 			c.since = now
 		}
 		c.last = r
-		e.anyStale = e.anyStale || Expired(c.position(), first, holes) > 0
-		missed := Expired(max(c.position(), c.countedTo), first, holes)
+		e.anyStale = e.anyStale || Expired(c.position(), first, gaps) > 0
+		missed := Expired(max(c.position(), c.countedTo), first, gaps)
 		c.Expired += missed
 		c.revocable += missed
 		c.countedTo = max(c.countedTo, first)
@@ -100,20 +100,20 @@ func (e *Expiry) keep(c *consumerExpiry) {
 	if e.consumers == nil {
 		e.consumers = map[string]*consumerExpiry{}
 	}
-	e.consumers[c.last.Ref] = c
+	e.consumers[c.last.Name] = c
 }
 
 // Scan moves a consumer's position past the chunks that its filter has skipped, and reports whether it
 // has moved. Call Observe first. A new leader may have counted those chunks as expired, so Scan revokes that.
-func (e *Expiry) Scan(r Reference, s Scan) bool {
-	c := e.consumers[r.Ref]
+func (e *Expiry) Scan(r StoredOffset, s Scan) bool {
+	c := e.consumers[r.Name]
 	if c == nil {
 		c = &consumerExpiry{last: r, countedTo: e.first}
 	}
 	if s.From > max(After(r.Offset), e.first) || s.To <= c.position() {
 		return false
 	}
-	revoked := min(Expired(max(c.position(), s.From), min(c.countedTo, s.To), e.holes), c.revocable)
+	revoked := min(Expired(max(c.position(), s.From), min(c.countedTo, s.To), e.gaps), c.revocable)
 	c.Expired -= revoked
 	c.revocable -= revoked
 	c.Scanned = s.To
@@ -141,9 +141,9 @@ func (e *Expiry) Progress(ref string) Progress {
 }
 
 // Renew restarts the grace period of each offset that is in use.
-func (e *Expiry) Renew(all []Reference, use func(name string) Use, now chunk.Timestamp) {
+func (e *Expiry) Renew(all []StoredOffset, use func(name string) Use, now chunk.Timestamp) {
 	for _, r := range all {
-		if c := e.consumers[r.Ref]; c != nil && use(r.Ref) != Unused {
+		if c := e.consumers[r.Name]; c != nil && use(r.Name) != Unused {
 			c.since = now
 		}
 	}
@@ -156,5 +156,5 @@ func (e *Expiry) AnyStale() bool { return e.anyStale }
 // Call Observe first.
 func (e *Expiry) Due(ref string, now chunk.Timestamp, grace int64) bool {
 	c := e.consumers[ref]
-	return c != nil && Expired(c.position(), e.first, e.holes) > 0 && int64(now-c.since) >= grace
+	return c != nil && Expired(c.position(), e.first, e.gaps) > 0 && int64(now-c.since) >= grace
 }

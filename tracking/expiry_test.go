@@ -9,7 +9,7 @@ import (
 
 func TestExpiry(t *testing.T) {
 	const grace = 100
-	holes := chunk.Holes{{From: 1000, To: 1 << 52}}
+	gaps := chunk.Holes{{From: 1000, To: 1 << 52}}
 	type step struct {
 		now, updated  chunk.Timestamp
 		stored, first chunk.Offset
@@ -53,8 +53,8 @@ func TestExpiry(t *testing.T) {
 	} {
 		var e Expiry
 		for _, s := range steps {
-			r := Reference{Ref: "app", Offset: s.stored, Updated: s.updated}
-			e.Observe([]Reference{r}, s.first, holes, s.now)
+			r := StoredOffset{Name: "app", Offset: s.stored, Updated: s.updated}
+			e.Observe([]StoredOffset{r}, s.first, gaps, s.now)
 			e.Scan(r, s.scan)
 			if got, due := e.Progress("app").Expired, e.Due("app", s.now, grace); got != s.expired || due != s.due {
 				t.Errorf("%s: %+v: %d have expired, due: %t", name, s, got, due)

@@ -70,8 +70,8 @@ func (l *testLog) user(updates []Update, sequences ...SequenceUpdate) {
 func (l *testLog) snapshot(first chunk.Offset, max int) {
 	l.t.Helper()
 	evicted := map[string]bool{}
-	for _, r := range l.pending.References(l.state) {
-		evicted[r.Ref] = r.Offset < first
+	for _, r := range l.pending.StoredOffsets(l.state) {
+		evicted[r.Name] = r.Offset < first
 	}
 	parts := l.state.EncodeSnapshot(SnapshotOptions{
 		Now: l.now, Epoch: l.epoch, Evicted: evicted, PartBytesMax: max,

@@ -2,9 +2,9 @@ package tracking
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Reference is the leader's view of a consumer name's stored offset, for operators.
-type Reference struct {
-	Ref    string
+// StoredOffset is the leader's view of a consumer name's stored offset, for operators.
+type StoredOffset struct {
+	Name   string
 	Offset chunk.Offset
 	// Updated is the time of the last store, even one that did not change the value.
 	Updated chunk.Timestamp
@@ -12,32 +12,32 @@ type Reference struct {
 	Pending bool
 }
 
-// References lists every reference that has an offset, in the order of their last updates.
+// StoredOffsets lists every reference that has an offset, in the order of their last updates.
 // Pending updates override the state.
-func (p *Pending) References(s *State) []Reference {
-	list := make([]Reference, 0, s.offsets.len()+p.updates.len())
+func (p *Pending) StoredOffsets(s *State) []StoredOffset {
+	list := make([]StoredOffset, 0, s.offsets.len()+p.updates.len())
 	s.storedAndPending(p, func(e *entry[stored]) {
 		if e.value.forgotten {
 			return
 		}
-		list = append(list, Reference{
-			Ref: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Pending: p.updates.byRef[e.ref] != nil,
+		list = append(list, StoredOffset{
+			Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Pending: p.updates.byRef[e.ref] != nil,
 		})
 	})
 	return list
 }
 
-// Reference is References for a single reference.
-func (p *Pending) Reference(s *State, ref []byte) (Reference, bool) {
+// StoredOffset is StoredOffsets for a single reference.
+func (p *Pending) StoredOffset(s *State, ref []byte) (StoredOffset, bool) {
 	if e := p.updates.find(ref); e != nil {
 		if e.value.forget {
-			return Reference{}, false
+			return StoredOffset{}, false
 		}
-		return Reference{Ref: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true}, true
+		return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true}, true
 	}
 	e := s.offsets.find(ref)
 	if e == nil || e.value.forgotten {
-		return Reference{}, false
+		return StoredOffset{}, false
 	}
-	return Reference{Ref: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value)}, true
+	return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value)}, true
 }

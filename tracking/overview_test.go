@@ -20,23 +20,23 @@ func TestReferences_pendingOnTopOfTheState(t *testing.T) {
 	l.store("refreshed", 5)
 	l.pending.Forget(l.state, []byte("going"), l.now)
 	l.store("new", 0)
-	want := map[string]Reference{
+	want := map[string]StoredOffset{
 		"written":   {"written", 5, at, false},
 		"moved":     {"moved", 6, l.now, true},
 		"refreshed": {"refreshed", 5, l.now, false},
 		"new":       {"new", 0, l.now, true},
 	}
-	list := l.pending.References(l.state)
+	list := l.pending.StoredOffsets(l.state)
 	if len(list) != len(want) {
 		t.Errorf("listed %+v", list)
 	}
 	for _, got := range list {
-		if got != want[got.Ref] {
-			t.Errorf("%+v, want %+v", got, want[got.Ref])
+		if got != want[got.Name] {
+			t.Errorf("%+v, want %+v", got, want[got.Name])
 		}
 	}
 	for _, ref := range []string{"gone", "going", "never"} {
-		if got, ok := l.pending.Reference(l.state, []byte(ref)); ok {
+		if got, ok := l.pending.StoredOffset(l.state, []byte(ref)); ok {
 			t.Errorf("%s: %+v", ref, got)
 		}
 	}
@@ -50,12 +50,12 @@ func TestReferences_areWhatQueriesAnswer(t *testing.T) {
 		l := newTestLog(t, Caps{Offsets: 5})
 		for range 200 {
 			l.step(r)
-			listed := map[string]Reference{}
-			for _, e := range l.pending.References(l.state) {
-				if _, twice := listed[e.Ref]; twice {
-					t.Fatalf("seed %d: %s is listed twice", seed, e.Ref)
+			listed := map[string]StoredOffset{}
+			for _, e := range l.pending.StoredOffsets(l.state) {
+				if _, twice := listed[e.Name]; twice {
+					t.Fatalf("seed %d: %s is listed twice", seed, e.Name)
 				}
-				listed[e.Ref] = e
+				listed[e.Name] = e
 			}
 			for n := range 12 {
 				ref := fmt.Sprintf("ref%d", n)
@@ -63,7 +63,7 @@ func TestReferences_areWhatQueriesAnswer(t *testing.T) {
 					ref = fmt.Sprintf("a-long-reference-%d", n)
 				}
 				offset, ok := l.pending.Current(l.state, []byte(ref))
-				single, has := l.pending.Reference(l.state, []byte(ref))
+				single, has := l.pending.StoredOffset(l.state, []byte(ref))
 				in, is := listed[ref]
 				if ok != has || ok != is || single != in || ok && in.Offset != offset {
 					t.Fatalf("seed %d: %s is %d %v, alone %+v %v, listed %+v %v", seed, ref, offset, ok, single, has, in, is)
@@ -71,9 +71,9 @@ func TestReferences_areWhatQueriesAnswer(t *testing.T) {
 			}
 		}
 		l.snapshot(0, 0)
-		for _, e := range l.pending.References(l.state) {
+		for _, e := range l.pending.StoredOffsets(l.state) {
 			if e.Pending {
-				t.Fatalf("seed %d: %s is pending after a snapshot", seed, e.Ref)
+				t.Fatalf("seed %d: %s is pending after a snapshot", seed, e.Name)
 			}
 		}
 	}

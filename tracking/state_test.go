@@ -75,7 +75,7 @@ func TestState_known(t *testing.T) {
 	snap := record{chunk.Header{Type: chunk.Snapshot, Flags: partFlags(0, 1)}, parts[0]}
 	first := record{chunk.Header{Type: chunk.Snapshot, Flags: partFlags(0, 2)}, []byte{0, 0, 0, 2}}
 	last := record{chunk.Header{Type: chunk.Snapshot, Flags: partFlags(1, 2)}, []byte{0, 1, 0, 2}}
-	hole := record{h: chunk.Header{Type: 99}} // not applied: its LSN is missing
+	gap := record{h: chunk.Header{Type: 99}} // not applied: its LSN is missing
 	tests := []struct {
 		name  string
 		first chunk.LSN
@@ -85,15 +85,15 @@ func TestState_known(t *testing.T) {
 		{"from the log's first chunk", 1, []record{user(0), user(0)}, true},
 		{"log starts later", 5, []record{user(0)}, false},
 		{"log starts later, then a snapshot", 5, []record{user(0), snap, user(0)}, true},
-		{"hole", 1, []record{user(0), hole, user(0)}, false},
-		{"hole, then a snapshot", 1, []record{user(0), hole, user(0), snap}, true},
-		{"snapshot, then a hole", 1, []record{snap, hole, user(0)}, false},
+		{"hole", 1, []record{user(0), gap, user(0)}, false},
+		{"hole, then a snapshot", 1, []record{user(0), gap, user(0), snap}, true},
+		{"snapshot, then a hole", 1, []record{snap, gap, user(0)}, false},
 		{"stripped trailer", 1, []record{user(chunk.FlagStripped)}, false},
 		{"stripped trailer, then a snapshot", 1, []record{user(chunk.FlagStripped), snap}, true},
 		{"first part only", 5, []record{first}, false},
 		{"both parts", 5, []record{first, last}, true},
 		{"user chunk between the parts", 5, []record{first, user(0), last}, false},
-		{"hole between the parts", 5, []record{first, hole, last}, false},
+		{"hole between the parts", 5, []record{first, gap, last}, false},
 		{"last part only", 5, []record{last}, false},
 		{"first part twice", 5, []record{first, first, last}, true},
 	}
@@ -184,7 +184,7 @@ func TestState_snapshotOmitsEvictedOffsets(t *testing.T) {
 	l.delta()
 	l.store("pending", 2)
 	l.snapshot(25, 0)
-	if left := l.pending.References(l.state); len(left) != 1 || left[0].Ref != "kept" {
+	if left := l.pending.StoredOffsets(l.state); len(left) != 1 || left[0].Name != "kept" {
 		t.Fatalf("left: %v", left)
 	}
 }

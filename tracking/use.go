@@ -109,7 +109,7 @@ func (p *Pending) evictionOrder(s *State) iter.Seq[string] {
 
 // rewrite makes a name's present offset the newest update.
 func (p *Pending) rewrite(s *State, name string) {
-	now, _ := p.Reference(s, []byte(name))
+	now, _ := p.StoredOffset(s, []byte(name))
 	e, known := p.find(s, []byte(name))
 	p.put(e, known, nil, update{offset: now.Offset, time: now.Updated})
 }

@@ -21,15 +21,15 @@ type streamRow struct {
 
 // leaderStats are a leader's report on one stream.
 type leaderStats struct {
-	ID            uint64            `json:"id,omitempty"` // the incarnation; only between nodes
-	Following     int               `json:"following"`    // the leader and the followers that it is sending chunks to
-	Messages      uint64            `json:"messages"`
-	Bytes         int64             `json:"bytes"`                // on the leader's disk
-	UserBytes     *uint64           `json:"user_bytes,omitempty"` // as max-bytes counts them
-	Rate          float32           `json:"rate"`
-	OldestMS      int64             `json:"oldest_ms,omitempty"`
-	StoredOffsets int               `json:"stored_offsets,omitempty"`
-	Readers       []admin.Reference `json:"readers,omitempty"` // the stored offsets with the most lag first
+	ID            uint64                `json:"id,omitempty"` // the incarnation; only between nodes
+	Following     int                   `json:"following"`    // the leader and the followers that it is sending chunks to
+	Messages      uint64                `json:"messages"`
+	Bytes         int64                 `json:"bytes"`                // on the leader's disk
+	UserBytes     *uint64               `json:"user_bytes,omitempty"` // as max-bytes counts them
+	Rate          float32               `json:"rate"`
+	OldestMS      int64                 `json:"oldest_ms,omitempty"`
+	StoredOffsets int                   `json:"stored_offsets,omitempty"`
+	Readers       []admin.TrackingEntry `json:"readers,omitempty"` // the stored offsets with the most lag first
 }
 
 // list returns the streams that the user may see.

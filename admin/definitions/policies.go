@@ -153,7 +153,7 @@ func (p *Plan) ties(f *File) {
 	for _, vhost := range slices.Sorted(maps.Keys(vhosts)) {
 		list, named := p.state.PoliciesOf(vhost), map[*catalog.Policy]bool{}
 		for s := range p.state.StreamsOf(vhost) {
-			for _, name := range []catalog.PolicyName{{Name: s.Policy.Policy}, {Name: s.OperatorPolicy.Policy, Operator: true}} {
+			for _, name := range []catalog.PolicyName{{Name: s.Policy.Name}, {Name: s.OperatorPolicy.Name, Operator: true}} {
 				winner := list.Find(name)
 				if winner == nil || named[winner] {
 					continue
@@ -175,7 +175,7 @@ func rivalOf(winner *catalog.Policy, list catalog.Policies, s catalog.Stream) st
 		if other.Operator != winner.Operator || other.Priority != winner.Priority || other.Definition == winner.Definition {
 			continue
 		}
-		if (catalog.Policies{other}).Govern(&s); s.Policy.Policy != "" || s.OperatorPolicy.Policy != "" {
+		if (catalog.Policies{other}).Govern(&s); s.Policy.Name != "" || s.OperatorPolicy.Name != "" {
 			return other.Name
 		}
 	}
@@ -231,7 +231,7 @@ func (p *Plan) shortfalls(f *File) {
 // shortfall describes the limits that would be higher if a policy joined the list, or returns "".
 func shortfall(s *catalog.Stream, joining *catalog.Policy, list catalog.Policies) string {
 	rivals := catalog.Policies{joining}
-	for _, name := range []catalog.PolicyName{{Name: s.Policy.Policy}, {Name: s.OperatorPolicy.Policy, Operator: true}} {
+	for _, name := range []catalog.PolicyName{{Name: s.Policy.Name}, {Name: s.OperatorPolicy.Name, Operator: true}} {
 		if winner := list.Find(name); winner != nil && name != joining.PolicyName {
 			rivals = append(rivals, winner)
 		}

@@ -120,7 +120,7 @@ func (s *meteredStream) request(evenUnchanged bool) bool {
 		return false
 	}
 	stats := s.Replica.Stats()
-	current := version{commit: stats.Commit, first: stats.First, gapsEnd: stats.Holes.End(), stores: stats.Stores, scans: stats.Scans}
+	current := version{commit: stats.Commit, first: stats.First, gapsEnd: stats.Gaps.End(), stores: stats.Stores, scans: stats.Scans}
 	if current == s.version && !s.Overdue && !evenUnchanged {
 		return false
 	}

@@ -31,7 +31,7 @@ type fakeLog struct {
 }
 
 func (l *fakeLog) Stats() replication.Stats {
-	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets), Holes: l.gaps}
+	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets), Gaps: l.gaps}
 }
 
 func (l *fakeLog) BeginTracked(answer func(*replication.Tracked, error)) {
@@ -39,7 +39,7 @@ func (l *fakeLog) BeginTracked(answer func(*replication.Tracked, error)) {
 	l.next += l.growth
 	t := &replication.Tracked{Time: l.now}
 	for i, o := range l.offsets {
-		t.Offsets = append(t.Offsets, tracking.Reference{Ref: fmt.Sprint(i), Offset: o})
+		t.Offsets = append(t.Offsets, tracking.StoredOffset{Name: fmt.Sprint(i), Offset: o})
 	}
 	switch {
 	case l.deposed:
@@ -87,8 +87,8 @@ func TestMeter_leavesHolesOut(t *testing.T) {
 func TestMeter_leavesSkipsOutWithoutReading(t *testing.T) {
 	skips := chunk.Holes{{From: 50, To: 1e12}}
 	l := &fakeLog{offsets: []chunk.Offset{39, 70, 1e12, math.MaxUint64}}
-	for first, holes := range map[chunk.Offset]uint64{0: 1e12 - 50, 1e12 + 3: 0} {
-		s := measurement{Stream: Stream{Replica: l}, extent: extent{first: first, next: 1e12 + 5, gapOffsets: holes, gaps: skips}}
+	for first, gapOffsets := range map[chunk.Offset]uint64{0: 1e12 - 50, 1e12 + 3: 0} {
+		s := measurement{Stream: Stream{Replica: l}, extent: extent{first: first, next: 1e12 + 5, gapOffsets: gapOffsets, gaps: skips}}
 		l.BeginTracked(func(tracked *replication.Tracked, _ error) { s.update(s.positions(tracked), 0) })
 		want := "15/? 5/? 4/? 0/0 "
 		if first > 0 {

@@ -14,14 +14,14 @@ import (
 // subscription. An expected consumer without either has the whole stream to read.
 func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	stored := slices.Concat(tracked.Offsets, tracked.Starts)
-	slices.SortFunc(stored, func(a, b tracking.Reference) int { return cmp.Compare(a.Ref, b.Ref) })
+	slices.SortFunc(stored, func(a, b tracking.StoredOffset) int { return cmp.Compare(a.Name, b.Name) })
 	list := make([]Consumer, len(stored))
 	end := sync.OnceValue(m.end)
 	for i, o := range stored {
-		progress := tracked.Progress[o.Ref]
+		progress := tracked.Progress[o.Name]
 		at := progress.Position(o.Offset)
 		list[i] = Consumer{
-			Name: o.Ref, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
+			Name: o.Name, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
 			Ahead: o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end(),
 		}
 	}
@@ -46,7 +46,7 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 // stored past m.next meanwhile. It includes the uncommitted messages, because a new leader may not know their commit yet.
 func (m *measurement) end() chunk.Offset {
 	stats := m.Replica.Stats()
-	return max(stats.Next, stats.Log.Next, stats.Holes.End())
+	return max(stats.Next, stats.Log.Next, stats.Gaps.End())
 }
 
 // SuperConsumers are the names of a super stream's consumers, in order.

@@ -32,10 +32,10 @@ func (r Result) Find(name string) (_ Consumer, ok bool) {
 // A Consumer is the lag of one consumer name on one stream.
 type Consumer struct {
 	Name       string
-	Position   chunk.Offset        // the first offset that it may still want
-	Stored     *tracking.Reference // nil if nothing is stored
-	Subscribed bool                // nothing is stored, and Position is that of its subscription
-	Elsewhere  bool                // it is listed only because Stream.Expected has it
+	Position   chunk.Offset           // the first offset that it may still want
+	Stored     *tracking.StoredOffset // nil if nothing is stored
+	Subscribed bool                   // nothing is stored, and Position is that of its subscription
+	Elsewhere  bool                   // it is listed only because Stream.Expected has it
 	// Ahead means that the stored offset is beyond the stream's end, so the consumer will skip new messages. An
 	// offset that equals the end is not ahead, because some clients store the offset to read next.
 	Ahead bool

@@ -53,7 +53,7 @@ type extent struct {
 
 func extentOf(s *replication.Stats) extent {
 	offsets := uint64(s.Next - min(s.First, s.Next))
-	return extent{first: s.First, next: s.Next, gapOffsets: offsets - min(s.Messages, offsets), gaps: s.Holes}
+	return extent{first: s.First, next: s.Next, gapOffsets: offsets - min(s.Messages, offsets), gaps: s.Gaps}
 }
 
 // A measurement computes the lag on one stream, and remembers what it has read.

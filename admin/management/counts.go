@@ -137,7 +137,7 @@ func (c counts) tracking(r *admin.Request) (any, error) {
 	values := map[string]object{admin.KindOffset: {}, admin.KindWriter: {}}
 	for _, reference := range references {
 		if reference.State != admin.StateUnstored {
-			values[reference.Kind][reference.Reference] = reference.Value
+			values[reference.Kind][reference.Name] = reference.Value
 		}
 	}
 	answer := object{"offsets": values[admin.KindOffset], "writers": values[admin.KindWriter]}

@@ -65,7 +65,7 @@ func policyFields(view *catalog.State, s *catalog.Stream) object {
 	for _, kind := range []struct {
 		field string
 		name  catalog.PolicyName
-	}{{"policy", catalog.PolicyName{Name: s.Policy.Policy}}, {"operator_policy", catalog.PolicyName{Name: s.OperatorPolicy.Policy, Operator: true}}} {
+	}{{"policy", catalog.PolicyName{Name: s.Policy.Name}}, {"operator_policy", catalog.PolicyName{Name: s.OperatorPolicy.Name, Operator: true}}} {
 		fields[kind.field] = nil
 		if policy := view.PoliciesOf(s.VHost).Find(kind.name); policy != nil {
 			fields[kind.field] = policy.Name

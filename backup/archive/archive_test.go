@@ -121,7 +121,7 @@ func TestGolden_version2(t *testing.T) {
 		return nil
 	})
 	must(t, err)
-	if !reflect.DeepEqual(chunks, extended().Chunks) || got.Messages() != 7 || got.Holes != 4 || got.Shared != 1 || got.Version() != Version2 {
+	if !reflect.DeepEqual(chunks, extended().Chunks) || got.Messages() != 7 || got.GapOffsets != 4 || got.Shared != 1 || got.Version() != Version2 {
 		t.Errorf("read %+v with %+v", got.Extent, chunks)
 	}
 	early, err := Scan(bytes.NewReader(golden), 10, nil)
@@ -161,8 +161,8 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 		"other arguments":    {Description{OtherArguments: map[string]json.RawMessage{"x-team": []byte("1")}}, Version2},
 		"initial offset":     {Description{Declared: map[string]string{"stream-initial-offset": "100"}}, Version2},
 		"number of replicas": {Description{Replicas: 3}, Version2},
-		"a deleted hole":     {Description{Skips: chunk.Holes{{From: 1, To: 50}}, Extent: Extent{Next: 100}}, Version1},
-		"a hole at the end":  {Description{Skips: chunk.Holes{{From: 200, To: 1e12}}, Extent: Extent{Next: 200}}, Version3},
+		"a deleted hole":     {Description{Gaps: chunk.Holes{{From: 1, To: 50}}, Extent: Extent{Next: 100}}, Version1},
+		"a hole at the end":  {Description{Gaps: chunk.Holes{{From: 200, To: 1e12}}, Extent: Extent{Next: 200}}, Version3},
 	} {
 		var file bytes.Buffer
 		b := sample()
@@ -323,7 +323,7 @@ func FuzzRead(f *testing.F) {
 func TestScan_refusesHolesOutOfOrder(t *testing.T) {
 	var file bytes.Buffer
 	b := sample()
-	b.Description.Skips = chunk.Holes{{From: 50, To: 40}}
+	b.Description.Gaps = chunk.Holes{{From: 50, To: 40}}
 	complete(t, NewWriter(&file, Version3, 1, 100), b)
 	if err := scanError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "out of order") {
 		t.Error(err)

@@ -14,18 +14,18 @@ type Extent struct {
 	Next   chunk.Offset `json:"next_offset"`
 	Bytes  uint64       `json:"bytes"`
 	Digest string       `json:"digest,omitempty"`
-	// Holes counts the offsets between First and Next that no message has.
-	Holes uint64 `json:"holes,omitempty"`
+	// GapOffsets counts the offsets between First and Next that no message has.
+	GapOffsets uint64 `json:"holes,omitempty"`
 	// Shared counts the chunks that hold a sub-batch (messages that a client packed into one entry)
 	// beside other entries. A restore point leaves it 0.
 	Shared uint64 `json:"shared_chunks,omitempty"`
 }
 
 // Messages returns the number of messages.
-func (e *Extent) Messages() uint64 { return uint64(e.Next-e.First) - e.Holes }
+func (e *Extent) Messages() uint64 { return uint64(e.Next-e.First) - e.GapOffsets }
 
 // Extended reports whether only release 0.3 or later can store the messages.
-func (e *Extent) Extended() bool { return e.Holes > 0 || e.Shared > 0 }
+func (e *Extent) Extended() bool { return e.GapOffsets > 0 || e.Shared > 0 }
 
 // A Digester computes the Extent of consecutive chunks.
 type Digester struct {
@@ -50,7 +50,7 @@ func (d *Digester) Add(c *Chunk) error {
 	d.hash.Write(c.Data)
 	d.extent.Next, d.newest = c.Next(), c.Timestamp
 	d.extent.Bytes += uint64(len(c.Data))
-	d.extent.Holes += uint64(c.Hole)
+	d.extent.GapOffsets += uint64(c.Hole)
 	if c.Shared() {
 		d.extent.Shared++
 	}

@@ -41,14 +41,14 @@ const (
 
 // The kinds of records.
 const (
-	kindBegin     = 'B'
-	kindChunk     = 'C'
-	kindAfterHole = 'H'
-	kindOffset    = 'O'
-	kindAtStart   = 'Z'
-	kindSequence  = 'S'
-	kindEnd       = 'E'
-	kindManifest  = 'M'
+	kindBegin    = 'B'
+	kindChunk    = 'C'
+	kindAfterGap = 'H'
+	kindOffset   = 'O'
+	kindAtStart  = 'Z'
+	kindSequence = 'S'
+	kindEnd      = 'E'
+	kindManifest = 'M'
 )
 
 var (

@@ -70,21 +70,21 @@ type Description struct {
 	LogFirst chunk.Offset `json:"log_first,omitempty"`
 	// MayLack is set if the stream was not read from its leader, or has an accepted loss. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
-	// Skips are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
+	// Gaps are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
 	// They may also lie before First, or from Next on.
-	Skips chunk.Holes `json:"skips,omitempty"`
+	Gaps chunk.Holes `json:"skips,omitempty"`
 	// Checkpoint is set in a mirror's restore points in a bucket.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	Extent
 }
 
-// EndsBeforeHole reports whether the stream's next message must skip offsets. Only the description can tell, because
+// EndsBeforeGap reports whether the stream's next message must skip offsets. Only the description can tell, because
 // a hole is recorded in the chunk after it, which does not exist yet.
-func (d *Description) EndsBeforeHole() bool { return d.Skips.Reached(d.Next).End() > d.Next }
+func (d *Description) EndsBeforeGap() bool { return d.Gaps.Reached(d.Next).End() > d.Next }
 
 // Version returns the version that the stream's file needs.
 func (d *Description) Version() Version {
-	if d.EndsBeforeHole() {
+	if d.EndsBeforeGap() {
 		return Version3
 	}
 	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 || d.Extended() || d.Declared["stream-initial-offset"] != "" {
@@ -187,8 +187,8 @@ func (b *Batch) readRecord(d *decoder) error {
 	case kindChunk:
 		c := readChunk(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
-	case kindAfterHole:
-		c := readChunkAfterHole(&f)
+	case kindAfterGap:
+		c := readChunkAfterGap(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
@@ -242,7 +242,7 @@ func (c *Chunk) encode(e *encoder) {
 	}
 	kind, b := byte(kindChunk), []byte(nil)
 	if c.Hole > 0 {
-		kind, b = kindAfterHole, be.AppendUint64(nil, uint64(c.Hole))
+		kind, b = kindAfterGap, be.AppendUint64(nil, uint64(c.Hole))
 	}
 	b = append(be.AppendUint64(b, uint64(c.LSN)), lost)
 	b = be.AppendUint32(b, uint32(len(c.Marks)))
@@ -273,11 +273,11 @@ func readReference(f *fields.Reader) string {
 	return reference
 }
 
-func readChunkAfterHole(f *fields.Reader) Chunk {
-	hole := chunk.Offset(f.U64())
-	f.Require(hole > 0)
+func readChunkAfterGap(f *fields.Reader) Chunk {
+	gap := chunk.Offset(f.U64())
+	f.Require(gap > 0)
 	c := readChunk(f)
-	c.Hole = hole
+	c.Hole = gap
 	return c
 }
 

@@ -53,8 +53,8 @@ func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 	switch record[0] {
 	case kindChunk:
 		c = readChunk(&f)
-	case kindAfterHole:
-		c = readChunkAfterHole(&f)
+	case kindAfterGap:
+		c = readChunkAfterGap(&f)
 	default:
 		return c, p, p.bad("the chunks end too early")
 	}

@@ -95,7 +95,7 @@ func (r *reader) finish() (*Contents, error) {
 	if r.end.Description.Extent != r.digester.Extent() {
 		return nil, r.decoder.bad("the messages don't match the file's digest")
 	}
-	if err := r.end.Description.Skips.Check(); err != nil {
+	if err := r.end.Description.Gaps.Check(); err != nil {
 		return nil, r.decoder.bad("%v", err)
 	}
 	return &Contents{*r.end.Description, r.end.Offsets, r.end.Sequences, r.decoder.crc}, r.decoder.expectEnd()

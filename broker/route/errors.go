@@ -29,9 +29,9 @@ var (
 
 // The next functions decide what follows a failure.
 
-// Retry reports whether a command that failed with err may succeed after an election, or once the
+// IsRetriable reports whether a command that failed with err may succeed after an election, or once the
 // link is back.
-func Retry(err error) bool {
+func IsRetriable(err error) bool {
 	return errors.Is(err, ErrUnavailable) || errors.Is(err, replication.ErrNotLeader) ||
 		errors.Is(err, replication.ErrStuck) || errors.Is(err, ErrPublisherUnknown)
 }

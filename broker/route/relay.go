@@ -144,7 +144,7 @@ func (r *Relay) Count(from, to chunk.Offset) uint64 {
 	if !ok || from >= to {
 		return 0
 	}
-	return uint64(to-from) - stream.Holes.Between(from, to)
+	return uint64(to-from) - stream.Gaps.Between(from, to)
 }
 
 // Watch calls wake whenever a Reader at the end may get more chunks. wake must not block. A caller that sets a

@@ -15,13 +15,13 @@ import (
 const testStream = 0x0102030405060708
 
 // userChunk returns a stored chunk of testStream.
-func userChunk(base, hole chunk.Offset, records int) []byte {
+func userChunk(base, gap chunk.Offset, records int) []byte {
 	var b chunk.Builder
 	b.Reset(nil, nil)
 	for range records {
 		b.AppendRun(chunk.AppendSimple(nil, []byte("m")), 1, 1)
 	}
-	head, data, _ := b.Finish(&chunk.Meta{Incarnation: testStream, LSN: 2, Epoch: 1, BaseOffset: base, Hole: hole, Timestamp: 1})
+	head, data, _ := b.Finish(&chunk.Meta{Incarnation: testStream, LSN: 2, Epoch: 1, BaseOffset: base, Hole: gap, Timestamp: 1})
 	return append(head, data...)
 }
 

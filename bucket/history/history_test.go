@@ -33,9 +33,9 @@ func (w *world) varied() {
 	huge.Entries = 1
 	huge.Records = 1
 	w.add(1, 10)
-	afterHole := &w.chunks[len(w.chunks)-1]
-	afterHole.Hole = 1e12
-	afterHole.BaseOffset += 1e12
+	afterGap := &w.chunks[len(w.chunks)-1]
+	afterGap.Hole = 1e12
+	afterGap.BaseOffset += 1e12
 	w.add(78, 5000)
 	w.chunks[3].Filter = bytes.Repeat([]byte{5}, 255)
 	w.chunks[4].Marks = []archive.Mark{{Reference: "plain", Sequence: 1 << 60}, {Reference: "a long reference", Alias: 1, Sequence: 2}}

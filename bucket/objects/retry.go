@@ -30,7 +30,7 @@ type permanent struct{ error }
 
 func (p permanent) Unwrap() error { return p.error }
 
-func retriable(err error) bool {
+func isRetriable(err error) bool {
 	return !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrArchived) && !errors.Is(err, fs.ErrPermission) && !errors.As(err, new(permanent))
 }
 
@@ -44,7 +44,7 @@ func newBackoff(window time.Duration) *backoff { return &backoff{deadline: time.
 
 // again reports whether to repeat a request that has ended with err, and pauses if so.
 func (b *backoff) again(ctx context.Context, err error) bool {
-	if err == nil || ctx.Err() != nil || !retriable(err) {
+	if err == nil || ctx.Err() != nil || !isRetriable(err) {
 		return false
 	}
 	pause := pauseMin << b.failures

@@ -87,7 +87,7 @@ func explain(ctx context.Context, err error) error {
 		return ErrArchived
 	case answer.Code != "":
 		err = fmt.Errorf("the store answers %s: %.300q", answer.Code, answer.Message)
-		if !transient(&answer) {
+		if !isRetriableResponse(&answer) {
 			return permanent{err}
 		}
 	case errors.As(err, new(x509.UnknownAuthorityError)):
@@ -98,8 +98,8 @@ func explain(ctx context.Context, err error) error {
 	return err
 }
 
-// transient reports whether another attempt may get a better answer. S3 may send status 200 before a copy fails.
-func transient(answer *minio.ErrorResponse) bool {
+// isRetriableResponse reports whether another attempt may get a better answer. S3 may send status 200 before a copy fails.
+func isRetriableResponse(answer *minio.ErrorResponse) bool {
 	switch answer.StatusCode {
 	case http.StatusOK, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
 		return true

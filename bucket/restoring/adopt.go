@@ -69,7 +69,7 @@ func (a *Adoption) takePieces(p *Plan) []piece {
 	taken := 0
 	for i, o := range p.pieces {
 		switch {
-		case o.isGap() && a.state.Skips.Between(o.First, o.Next) == uint64(o.Next-o.First):
+		case o.isGap() && a.state.Gaps.Between(o.First, o.Next) == uint64(o.Next-o.First):
 			continue
 		case o.isGap() && !p.isDamage(o.Range):
 			p.Lost = &o.Range
@@ -124,7 +124,7 @@ func (a *Adoption) countTotals(ctx context.Context, source *Source, parts []piec
 	// The totals come from the last part's key, so they omit missing parts after it. Add those messages, because
 	// they may return, and would otherwise look like an offset gap.
 	if counted < stored.Next {
-		stored.Totals.Messages += uint64(stored.Next-counted) - a.state.Skips.Between(counted, stored.Next)
+		stored.Totals.Messages += uint64(stored.Next-counted) - a.state.Gaps.Between(counted, stored.Next)
 	}
 	at := slices.IndexFunc(parts, func(o piece) bool { return o.Next >= stored.First })
 	if at < 0 {
@@ -169,7 +169,7 @@ func (a *Adoption) Scan(ctx context.Context, visit func(*archive.Chunk) error) (
 		return nil, err
 	}
 	whole, offsets := *a.state, uint64(log.Next-a.Stored.First)
-	whole.Extent = archive.Extent{First: a.Stored.First, Next: log.Next, Bytes: size.Bytes, Holes: offsets - min(offsets, size.Messages)}
+	whole.Extent = archive.Extent{First: a.Stored.First, Next: log.Next, Bytes: size.Bytes, GapOffsets: offsets - min(offsets, size.Messages)}
 	return &whole, nil
 }
 

@@ -100,7 +100,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	}
 	for i, o := range limited {
 		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {
-			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Reference, from, to, uint64(from-to) - chosen.Skips.Between(to, from)})
+			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Reference, from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
 		}
 	}
 	return limited, nil

@@ -152,7 +152,7 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 	}
 	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock), Created: f.created}}
 	if isRestorePoint && next > 0 {
-		end.Description.Skips = f.skips
+		end.Description.Gaps = f.skips
 		end.Description.Checkpoint = f.checkpoint
 		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
 		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
@@ -229,8 +229,8 @@ func restored(ctx context.Context, s *Source, q Query) string {
 	for _, q := range c.Sequences {
 		text += fmt.Sprintf(" %s=%d", q.Reference, q.Sequence)
 	}
-	if c.Holes > 0 {
-		text += fmt.Sprint(" holes ", c.Holes)
+	if c.GapOffsets > 0 {
+		text += fmt.Sprint(" holes ", c.GapOffsets)
 	}
 	if p.Lost != nil {
 		text += fmt.Sprint(" lost ", p.Lost)

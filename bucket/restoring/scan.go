@@ -76,7 +76,7 @@ func (p *Plan) withEarlier(err error) error {
 // take passes on the chunks of one piece, and reports whether the stream may go on.
 func (s *pass) take(o *piece, c content) (more bool, _ error) {
 	switch {
-	case o.isGap() && s.state.Skips.Between(o.First, o.Next) == uint64(o.Next-o.First):
+	case o.isGap() && s.state.Gaps.Between(o.First, o.Next) == uint64(o.Next-o.First):
 		return true, nil // no message ever had these offsets
 	case s.skips(o, c.err):
 		s.skipped = append(s.skipped, o.Range)

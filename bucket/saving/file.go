@@ -87,7 +87,7 @@ func sealOf(file []byte) layout.Seal {
 
 // termsOf returns a hash of what a restore point says about a stream's name and limits, and of its trim.
 func termsOf(c *Config, s *catalog.Stream) uint64 {
-	text, _ := json.Marshal([]any{c.Describe(s), s.Trim, s.Holes}) // a description that fails here fails the upload too
+	text, _ := json.Marshal([]any{c.Describe(s), s.Trim, s.Gaps}) // a description that fails here fails the upload too
 	return hash(text)
 }
 

@@ -323,7 +323,7 @@ func (r *round) description() *archive.Description {
 
 func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *catalog.SavedRestorePoint) error {
 	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
-	end.Description.Skips = r.restorePoint.Skips
+	end.Description.Gaps = r.restorePoint.Gaps
 	end.Description.Checkpoint = r.restorePoint.Checkpoint
 	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {

@@ -79,7 +79,7 @@ type RestorePoint struct {
 	Time        chunk.Timestamp
 	First, Next chunk.Offset // of the local log
 	Digest      chunk.Digest // at Next
-	Skips       chunk.Holes
+	Gaps        chunk.Holes
 	Offsets     []archive.Offset
 	Sequences   []archive.Sequence
 	Checkpoint  archive.Checkpoint

@@ -142,7 +142,7 @@ func (a *auditor) auditStreams(body Body) bool {
 		a.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
 	case *RecoverStreams:
 		for _, x := range c.Streams {
-			a.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), holesText(x.Holes)))
+			a.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), gapsText(x.Gaps)))
 		}
 	case *FinishRestore:
 		a.stream(c.Stream, RoutineEvent, "restored stream", "")
@@ -158,7 +158,7 @@ func (a *auditor) auditStreams(body Body) bool {
 			if c.Step == MirrorAcceptGap {
 				class = DeletionEvent
 			}
-			a.stream(c.Stream, class, action, listed(holesText(c.Holes), when(c.LiftMaxAge, "without its max-age")))
+			a.stream(c.Stream, class, action, listed(gapsText(c.Gaps), when(c.LiftMaxAge, "without its max-age")))
 		}
 	case *TransferLeaders:
 		for _, x := range c.Transfers {
@@ -447,11 +447,11 @@ func limitsText(limits []Limit) string {
 	return pairsText(values)
 }
 
-func holesText(holes *chunk.Holes) string {
-	if holes == nil || len(*holes) == 0 {
+func gapsText(gaps *chunk.Holes) string {
+	if gaps == nil || len(*gaps) == 0 {
 		return ""
 	}
-	return fmt.Sprint("with a hole up to offset ", holes.End())
+	return fmt.Sprint("with a hole up to offset ", gaps.End())
 }
 
 func finality(keepMillis int64) string { return when(keepMillis <= 0, "for good") }

@@ -142,7 +142,7 @@ func story() []Body {
 		&SetPermission{VHost: "/", User: "ada", Configure: ".*"},
 		&MarkItems{"whole", []Item{{TopicItem, "/", "bob", "amq.topic", Binding{}}}, []Item{{BindingItem, "/", "events", "", Binding{"a.#", "full", false}}}},
 		&FollowSource{Stream: 0xc09, Limits: &RetentionChange{MaxAge: new("9D")}, Home: new("a@1"), References: new("AAAAAAAA")},
-		&ChangeMirror{Stream: 0xc09, Step: MirrorHoles, Epoch: 1, Holes: &chunk.Holes{{From: 5, To: 1e12}}},
+		&ChangeMirror{Stream: 0xc09, Step: MirrorGaps, Epoch: 1, Gaps: &chunk.Holes{{From: 5, To: 1e12}}},
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote},
 		&ChangeMirror{Stream: 0x2, Step: MirrorPromote, Epoch: 2, LiftMaxAge: true},
 		&ChangeMirror{Stream: 0x2, Step: MirrorDemote, Switched: true},

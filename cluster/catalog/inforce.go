@@ -58,10 +58,10 @@ func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower fu
 	if set {
 		from.Kind = BySetting
 	} else if policy != none {
-		limit, from = policy, Source{ByPolicy, s.Policy.Policy}
+		limit, from = policy, Source{ByPolicy, s.Policy.Name}
 	}
 	if operator != none && (from.Kind == ByArgument || lower(operator, limit)) {
-		return operator, Source{ByOperatorPolicy, s.OperatorPolicy.Policy}
+		return operator, Source{ByOperatorPolicy, s.OperatorPolicy.Name}
 	}
 	return limit, from
 }

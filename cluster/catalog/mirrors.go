@@ -61,9 +61,9 @@ type Mirror struct {
 	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
 	Feed string `json:"feed,omitempty"`
 	Halt Halt   `json:"halt,omitzero"`
-	// Gap, if given, is the end of the mirror at which an operator has accepted the loss of
+	// GapAcceptedAt, if given, is the end of the mirror at which an operator has accepted the loss of
 	// messages that the source has deleted.
-	Gap Number `json:"gap,omitzero"`
+	GapAcceptedAt Number `json:"gap,omitzero"`
 	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
 	// Switched means that a switch has demoted it, so another site may have continued it. It then
@@ -208,7 +208,7 @@ func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
 // MirrorStep is what a ChangeMirror does.
 type MirrorStep string
 
-// The steps. Halting, promoting and MirrorHoles come from the stream's leader, and need its epoch.
+// The steps. Halting, promoting and MirrorGaps come from the stream's leader, and need its epoch.
 const (
 	// MirrorAttach makes a mirror without a feed follow one.
 	MirrorAttach MirrorStep = "attach"
@@ -217,8 +217,8 @@ const (
 	MirrorResume MirrorStep = "resume"
 	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
 	MirrorAcceptGap MirrorStep = "accept-gap"
-	// MirrorHoles gives a mirror the offset gaps (holes) of its source.
-	MirrorHoles MirrorStep = "holes"
+	// MirrorGaps gives a mirror the offset gaps (holes) of its source.
+	MirrorGaps MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
 	MirrorPromote MirrorStep = "promote"
 	// MirrorDemote makes an ordinary stream a mirror without a feed. It also starts a new leader
@@ -233,8 +233,8 @@ type ChangeMirror struct {
 	Feed   string            `json:"feed,omitempty"`
 	Epoch  chunk.Epoch       `json:"epoch,omitempty"`
 	Halt   Halt              `json:"halt,omitzero"`
-	// Holes, if set, replace those of the stream. Only MirrorHoles and MirrorPromote take them.
-	Holes *chunk.Holes `json:"holes,omitempty" since:"5"`
+	// Gaps, if set, replace those of the stream. Only MirrorGaps and MirrorPromote take them.
+	Gaps *chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LiftMaxAge sets the max-age of a promoted stream to none, before retention can use it.
 	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
 	// Forced marks a promotion that may lack messages of the source.
@@ -278,7 +278,7 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		m.Switched = m.Switched || c.Switched && m.Demoted
 	case !s.Mirrored():
 		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)
-	case (c.Step == MirrorHalt || c.Step == MirrorHoles || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
+	case (c.Step == MirrorHalt || c.Step == MirrorGaps || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
 		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
 	case c.Step == MirrorAttach:
 		*m = e.withFeed(*m, c.Feed)
@@ -289,15 +289,15 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 			return refuse(ErrNameTaken, "%q follows feed %q", s.Name, feed.Name)
 		}
 	case c.Step == MirrorHalt && c.Halt.Reason != "":
-		m.Halt, m.Gap = c.Halt, Number{}
+		m.Halt, m.GapAcceptedAt = c.Halt, Number{}
 	case c.Step == MirrorResume:
 		m.Halt = Halt{}
 	case c.Step == MirrorAcceptGap && !m.Halt.Overtaken:
 		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
 	case c.Step == MirrorAcceptGap:
-		m.Halt, m.Gap = Halt{}, Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
-	case c.Step == MirrorHoles && c.Holes != nil:
-		return s.setHoles(*c.Holes)
+		m.Halt, m.GapAcceptedAt = Halt{}, Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
+	case c.Step == MirrorGaps && c.Gaps != nil:
+		return s.setGaps(*c.Gaps)
 	case c.Step == MirrorPromote:
 		*m = Mirror{}
 		if c.Forced {
@@ -306,8 +306,8 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		if c.LiftMaxAge {
 			*s = *s.With(RetentionChange{MaxAge: new("")})
 		}
-		if c.Holes != nil {
-			return s.setHoles(*c.Holes)
+		if c.Gaps != nil {
+			return s.setGaps(*c.Gaps)
 		}
 	default:
 		return refuse(ErrBadArgument, "%q is no step of a mirror, or it lacks its reason", c.Step)

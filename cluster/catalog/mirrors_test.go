@@ -77,7 +77,7 @@ func TestMirrors_aGapIsAcceptedOnlyWhereTheyWereOvertaken(t *testing.T) {
 	halt.Halt.Overtaken = true
 	w.ok(halt)
 	w.ok(w.step("a", MirrorAcceptGap))
-	if m := w.get("a").Mirror; m.Halted() || m.Gap != Given(0) {
+	if m := w.get("a").Mirror; m.Halted() || m.GapAcceptedAt != Given(0) {
 		t.Errorf("the mirror is %+v", m)
 	}
 }

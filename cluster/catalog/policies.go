@@ -60,7 +60,7 @@ type Policy struct {
 
 // Rule is what one policy says about retention. A zero limit is one that it does not set.
 type Rule struct {
-	Policy         string `json:"policy"`
+	Name           string `json:"policy"`
 	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
 	MaxAge         string `json:"max-age,omitempty"`
 }
@@ -220,7 +220,7 @@ func (list Policies) Govern(s *Stream) {
 		if p.Operator {
 			rule = &s.OperatorPolicy
 		}
-		if rule.Policy == "" && p.matches(s.Name) {
+		if rule.Name == "" && p.matches(s.Name) {
 			*rule = p.rule
 		}
 	}
@@ -327,7 +327,7 @@ func (c *ChangePolicies) concerned(s *State, after Policies) iter.Seq[*Stream] {
 	added := slices.DeleteFunc(slices.Clone(after), func(p *Policy) bool { return slices.Contains(before, p) })
 	return func(yield func(*Stream) bool) {
 		for stream := range s.StreamsOf(c.VHost) {
-			concerned := gone.Find(PolicyName{stream.Policy.Policy, false}) != nil || gone.Find(PolicyName{stream.OperatorPolicy.Policy, true}) != nil ||
+			concerned := gone.Find(PolicyName{stream.Policy.Name, false}) != nil || gone.Find(PolicyName{stream.OperatorPolicy.Name, true}) != nil ||
 				slices.ContainsFunc(added, func(p *Policy) bool { return p.matches(stream.Name) })
 			if concerned && !yield(stream) {
 				return

@@ -84,18 +84,18 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 	return plan
 }
 
-// HolesAfterRecovery returns the offset gaps (holes) with which a stream continues from a copy that ends
+// GapsAfterRecovery returns the offset gaps (holes) with which a stream continues from a copy that ends
 // at next. Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A
 // mirror and a restore need no hole, because they copy the lost messages again.
-func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool, now chunk.Timestamp) chunk.Holes {
+func (s *Stream) GapsAfterRecovery(next chunk.Offset, complete, noGap bool, now chunk.Timestamp) chunk.Holes {
 	switch {
 	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:
-		return s.Holes
-	case noHole:
-		return s.Holes.Before(next)
+		return s.Gaps
+	case noGap:
+		return s.Gaps.Before(next)
 	}
-	holes, _ := s.Holes.Skip(next, 0, now) // they stay as they are if the offsets are used up
-	return holes
+	gaps, _ := s.Gaps.Skip(next, 0, now) // they stay as they are if the offsets are used up
+	return gaps
 }
 
 // CompleteAlone tells whether one replica has every confirmed message, if all others are lost.
@@ -104,14 +104,14 @@ func (s *Stream) CompleteAlone(own protocol.Remains) bool {
 	return !s.NeedsRecovery(answers) || s.PlanRecovery(answers).Complete
 }
 
-// WithHoles returns the state with other offset gaps for some streams. It is no command, because it is
+// WithGaps returns the state with other offset gaps for some streams. It is no command, because it is
 // only for the snapshot with which a stopped node continues alone. It needs Release04.
-func (s *State) WithHoles(holes map[chunk.Incarnation]chunk.Holes) (*State, error) {
+func (s *State) WithGaps(gaps map[chunk.Incarnation]chunk.Holes) (*State, error) {
 	e := &edit{State: *s}
 	for old := range s.Streams() {
-		if list, changed := holes[old.Incarnation]; changed {
+		if list, changed := gaps[old.Incarnation]; changed {
 			stream := *old
-			if r := stream.setHoles(list); r != nil {
+			if r := stream.setGaps(list); r != nil {
 				return nil, r
 			}
 			e.putStream(&stream)
@@ -137,8 +137,8 @@ type Recovery struct {
 	Version protocol.ConfigVersion `json:"version"`
 	From    protocol.NodeID        `json:"from"`
 	GivenUp []protocol.NodeID      `json:"given-up,omitempty"`
-	// Holes, if set, replace those of the stream.
-	Holes *chunk.Holes `json:"holes,omitempty"`
+	// Gaps, if set, replace those of the stream.
+	Gaps *chunk.Holes `json:"holes,omitempty"`
 	// FirstOffset, if set, is where a new log begins; see FirstAfterLoss.
 	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
 	// Empty means that the replica has nothing, so a saved stream gets the bucket's stored offsets.
@@ -165,8 +165,8 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 			r = refuse(ErrStaleVersion, "stream %q has changed since the recovery was planned", s.Name)
 		case slices.Contains(x.GivenUp, x.From):
 			r = refuse(ErrBadArgument, "stream %q can't continue from a replica that is given up", s.Name)
-		case x.Holes != nil:
-			r = s.setHoles(*x.Holes)
+		case x.Gaps != nil:
+			r = s.setGaps(*x.Gaps)
 		}
 		if r != nil {
 			out[i].Refusal = r

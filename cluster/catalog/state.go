@@ -169,8 +169,8 @@ type Stream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Mirror is set while the stream takes no publishers, because it copies another one.
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
-	// Holes are the stream's offset gaps. It skips these offsets because a lost copy may have assigned them.
-	Holes chunk.Holes `json:"holes,omitempty" since:"5"`
+	// Gaps are the stream's offset gaps. It skips these offsets because a lost copy may have assigned them.
+	Gaps chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LaterTimeline is set once the stream has left the timeline that it began with. Read it with Timeline.
 	LaterTimeline Timeline `json:"timeline,omitzero" since:"6"`
 	// Stored is set if the stream is saved to the bucket.

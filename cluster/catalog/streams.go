@@ -63,7 +63,7 @@ func (s *Stream) Restoring() bool {
 // FinishRestore opens a restored stream to clients.
 type FinishRestore struct {
 	Stream chunk.Incarnation `json:"stream"`
-	Holes  chunk.Holes       `json:"holes,omitempty" since:"5"` // of the saved stream
+	Gaps   chunk.Holes       `json:"holes,omitempty" since:"5"` // of the saved stream
 }
 
 func (*FinishRestore) kind() string { return "stream.restored" }
@@ -78,7 +78,7 @@ func (c *FinishRestore) apply(e *edit) []Outcome {
 		e.putStream(s)
 		return one(nil)
 	}
-	if r := s.setHoles(c.Holes); r != nil {
+	if r := s.setGaps(c.Gaps); r != nil {
 		return one(r)
 	}
 	s.Origin.Finished = max(e.at, 1)
@@ -86,11 +86,11 @@ func (c *FinishRestore) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-func (s *Stream) setHoles(holes chunk.Holes) *Refusal {
-	if err := holes.Check(); err != nil {
+func (s *Stream) setGaps(gaps chunk.Holes) *Refusal {
+	if err := gaps.Check(); err != nil {
 		return refuse(ErrBadArgument, "stream %q: %v", s.Name, err)
 	}
-	s.Holes = append(chunk.Holes(nil), holes...) // nil if there is none, as after a snapshot
+	s.Gaps = append(chunk.Holes(nil), gaps...) // nil if there is none, as after a snapshot
 	return nil
 }
 

@@ -135,8 +135,8 @@ func (b *AddressBook) Others(self protocol.NodeID) []protocol.NodeID {
 	return slices.Sorted(maps.Keys(peers))
 }
 
-// Addresses returns all recorded and announced addresses, in any order.
-func (b *AddressBook) Addresses() []string {
+// All returns all recorded and announced addresses, in any order.
+func (b *AddressBook) All() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := slices.Collect(maps.Values(b.announced))

@@ -78,7 +78,7 @@ func (l *Local) Register(ctx context.Context) error {
 		var err error
 		if l.Network == nil || l.Raft.Leads() {
 			err = l.members.admitHere(ctx, me)
-			if err == nil || final(err) && l.Raft.Leads() || l.Network == nil && !metaraft.Retryable(err) {
+			if err == nil || final(err) && l.Raft.Leads() || l.Network == nil && !metaraft.IsRetriable(err) {
 				return err
 			}
 		} else {

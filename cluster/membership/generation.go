@@ -37,9 +37,9 @@ type announcement struct {
 	Generation identity.Generation `json:"generation"`
 }
 
-// gap holds the numbers that this directory has skipped at this start. Another node can know
+// skippedGenerations holds the numbers that this directory has skipped at this start. Another node can know
 // one of them only if the directory is an earlier copy.
-type gap struct {
+type skippedGenerations struct {
 	mu            sync.Mutex // guards all below
 	after, before uint64
 	begun         bool // this process has begun a generation
@@ -48,7 +48,7 @@ type gap struct {
 // begin records a step from one generation to the next. Only the first step after the node's start
 // sets the gap. settles means that the catalog has marked the directory as outdated. The gap is
 // then cleared, so that the same old copy is not detected again.
-func (g *gap) begin(from, to uint64, settles bool) {
+func (g *skippedGenerations) begin(from, to uint64, settles bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if settles {
@@ -60,13 +60,13 @@ func (g *gap) begin(from, to uint64, settles bool) {
 	g.begun = true
 }
 
-func (g *gap) holds(number uint64) bool {
+func (g *skippedGenerations) holds(number uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.after < number && number < g.before
 }
 
-func (g *gap) known() bool {
+func (g *skippedGenerations) known() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.begun
@@ -103,7 +103,7 @@ func (l *Local) advance(settled uint64) {
 	last := l.peers.generation()
 	err := l.Generations.Advance(last.Disk, uint64(max(time.Now().UnixMilli(), 0)), settled, l.Raft.CheckDir)
 	if err == nil {
-		l.gap.begin(last.Number, l.peers.generation().Number, settled > 0)
+		l.skipped.begin(last.Number, l.peers.generation().Number, settled > 0)
 	}
 	l.logUnsaved(err)
 }
@@ -118,7 +118,7 @@ func (l *Local) logUnsaved(err error) {
 // announce tells the linked nodes this directory's generation. Their answers may show that it is
 // outdated, if they were away at the start.
 func (l *Local) announce(ctx context.Context, timeout time.Duration) {
-	if !l.gap.known() {
+	if !l.skipped.known() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -128,7 +128,7 @@ func (l *Local) announce(ctx context.Context, timeout time.Duration) {
 	for _, node := range l.Presence.Nodes(true) {
 		asking.Go(func() {
 			s, err := l.peers.ask(ctx, node, metaraft.Encode(announcement{own}))
-			if err == nil && s.YourGeneration.Disk == own.Disk && l.gap.holds(s.YourGeneration.Number) {
+			if err == nil && s.YourGeneration.Disk == own.Disk && l.skipped.holds(s.YourGeneration.Number) {
 				l.Log.Error("this node has run on an old copy of its data directory; confirmed messages may be lost "+
 					"if a stream has elected a leader without the witness", "witness", node, "last_seen", timeOf(s.YourGeneration.Number))
 				l.Generations.Miss(s.YourGeneration.Number)
@@ -157,7 +157,7 @@ func (l *Local) WatchGenerations(ctx context.Context) {
 			l.announce(ctx, statusTimeout)
 		case <-due:
 			due = time.After(max(generationEvery, time.Duration(len(l.Addresses.Peers()))*time.Second))
-			if now := l.Raft.Applied() + l.Syncs(); l.peers.entered.Load() && (now != written || !l.gap.known()) {
+			if now := l.Raft.Applied() + l.Syncs(); l.peers.entered.Load() && (now != written || !l.skipped.known()) {
 				written = now
 				l.advance(0)
 				l.announce(ctx, statusTimeout)

@@ -60,7 +60,7 @@ type Local struct {
 	members *Members
 
 	advancing sync.Mutex // keeps gap in step with Generations
-	gap       gap
+	skipped   skippedGenerations
 	// These wake WatchGenerations: there is something to save, or a link has come up.
 	noted, linked metaraft.Signal
 }

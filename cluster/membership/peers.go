@@ -112,7 +112,7 @@ func (p *peers) outdated() bool { return p.Generations.Missed() > 0 || p.Identit
 
 // known returns all configured, saved and overheard addresses except this node's own.
 func (p *peers) known() []string {
-	list := slices.Concat(p.Joins.Addresses, p.Addresses.Addresses(), p.neighbours.addresses(), p.neighbours.told())
+	list := slices.Concat(p.Joins.Addresses, p.Addresses.All(), p.neighbours.addresses(), p.neighbours.told())
 	slices.Sort(list)
 	return slices.DeleteFunc(slices.Compact(list), func(a string) bool { return a == p.Endpoints.Node })
 }

@@ -61,7 +61,7 @@ func PlanRecovery(dir string) (_ Recovery, err error) {
 // lost for good. Every entry in its log counts as committed. At the next start the catalog drops
 // the other nodes, and every stream without a replica on this one. The other nodes must never
 // return with their old data. holes replaces the offset gaps of some streams.
-func Recover(dir string, holes map[chunk.Incarnation]chunk.Holes) (err error) {
+func Recover(dir string, gaps map[chunk.Incarnation]chunk.Holes) (err error) {
 	id, store, err := openForRecovery(dir)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func Recover(dir string, holes map[chunk.Incarnation]chunk.Holes) (err error) {
 	if err := id.Write(dir); err != nil {
 		return err
 	}
-	if err := metaraft.ForceAlone(store, id.Node, holes); err != nil {
+	if err := metaraft.ForceAlone(store, id.Node, gaps); err != nil {
 		return err
 	}
 	return errors.Join(identity.RemoveAddressBook(dir), vfs.OS{}.SyncDir(dir))

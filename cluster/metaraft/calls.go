@@ -88,7 +88,7 @@ func Register[Q, A any](r *Raft, method uint16, atLeader func(context.Context, Q
 				return answer, nil
 			case r.Err() != nil:
 				return none, r.Err() // raft's own errors don't wrap the store's
-			case !Retryable(err):
+			case !IsRetriable(err):
 				return none, err
 			}
 			if err := r.Pause(ctx, RetryPause, err); err != nil {
@@ -132,7 +132,7 @@ func (r *Raft) Serve(ctx context.Context, method uint16, body []byte) (uint16, [
 	}
 	answer, err := handle(ctx, body)
 	switch {
-	case Retryable(err):
+	case IsRetriable(err):
 		return StatusElsewhere, nil
 	case err != nil:
 		return StatusFailed, Encode(FailureOf(err))

@@ -88,9 +88,9 @@ func (f Failure) Err() error {
 	return known
 }
 
-// Retryable tells whether a call failed only because leadership changed or raft was busy. The
+// IsRetriable tells whether a call failed only because leadership changed or raft was busy. The
 // call may have taken effect all the same.
-func Retryable(err error) bool {
+func IsRetriable(err error) bool {
 	return errors.Is(err, ErrNotLeader) || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
 		errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
 		errors.Is(err, raft.ErrRaftShutdown) || errors.Is(err, raft.ErrAbortedByRestore)

@@ -78,7 +78,7 @@ func (r *Raft) Barrier(ctx context.Context) error {
 func (r *Raft) AwaitLeading(ctx context.Context) error {
 	for {
 		err := r.Barrier(ctx)
-		if !Retryable(err) {
+		if !IsRetriable(err) {
 			return err
 		}
 		if err := r.Pause(ctx, RetryPause, err); err != nil {

@@ -15,12 +15,12 @@ import (
 
 // ForceAlone makes node the only voter in a stopped node's store. Every entry in the store
 // then counts as committed. The same snapshot gives streams their offset gaps, so no crash can separate the two.
-func ForceAlone(s *raftstore.Store, node protocol.NodeID, holes map[chunk.Incarnation]chunk.Holes) error {
+func ForceAlone(s *raftstore.Store, node protocol.NodeID, gaps map[chunk.Incarnation]chunk.Holes) error {
 	m, failed := offlineMachine()
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = raft.ServerID(node), hclog.NewNullLogger()
-	if err := raft.RecoverCluster(config, recoveringMachine{m, holes}, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
+	if err := raft.RecoverCluster(config, recoveringMachine{m, gaps}, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
 		return fmt.Errorf("recover metadata: %w", errors.Join(err, *failed))
 	}
 	return nil
@@ -29,11 +29,11 @@ func ForceAlone(s *raftstore.Store, node protocol.NodeID, holes map[chunk.Incarn
 // recoveringMachine adds offset gaps to a machine's snapshot.
 type recoveringMachine struct {
 	*machine
-	holes map[chunk.Incarnation]chunk.Holes
+	gaps map[chunk.Incarnation]chunk.Holes
 }
 
 func (m recoveringMachine) Snapshot() (_ raft.FSMSnapshot, err error) {
-	if m.state, err = m.state.WithHoles(m.holes); err != nil {
+	if m.state, err = m.state.WithGaps(m.gaps); err != nil {
 		return nil, err
 	}
 	return m.machine.Snapshot()

@@ -307,7 +307,7 @@ func BalanceReplicas(s *catalog.State, eligibility map[protocol.NodeID]Eligibili
 	r := newReconciler(s, eligibility, catalog.NoFindings, RebalanceOptions{Sizes: sizes, RelieveFullDisks: true, Spread: true, MoveLeaders: true})
 	r.paced = false
 	r.spares = func(*catalog.Stream) bool { return false }
-	for _, g := range r.gaps() {
+	for _, g := range r.mismatches() {
 		if g.kind == crowding {
 			r.close(g)
 		}

@@ -50,9 +50,9 @@ func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lo
 		return Steps{}
 	}
 	r := newReconciler(s, eligibility, lookup, rebalance)
-	gaps := r.gaps()
+	mismatches := r.mismatches()
 	cautious := r.looksPartitioned()
-	for _, g := range gaps {
+	for _, g := range mismatches {
 		switch mayCopy := !cautious || r.copying == 0; {
 		case g.kind == surplus:
 			r.retire(g.stream, g.from)
@@ -67,19 +67,19 @@ func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lo
 	return r.steps
 }
 
-// gap is one difference between the replicas that a stream has and those that it should have.
-type gap struct {
+// mismatch is one difference between the replicas that a stream has and those that it should have.
+type mismatch struct {
 	stream *catalog.Stream
-	kind   gapKind
+	kind   mismatchKind
 	from   protocol.NodeID // the node whose replica should go, if any
 	live   int             // voters that count and are up
 }
 
-// gapKind orders gaps by urgency.
-type gapKind int
+// mismatchKind orders gaps by urgency.
+type mismatchKind int
 
 const (
-	overflow gapKind = iota
+	overflow mismatchKind = iota
 	shortage
 	crowding
 	surplus
@@ -128,15 +128,15 @@ func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility
 	return r
 }
 
-// gaps returns the gaps that can be worked on, the most urgent first.
-func (r *reconciler) gaps() (gaps []gap) {
+// mismatches returns the gaps that can be worked on, the most urgent first.
+func (r *reconciler) mismatches() (mismatches []mismatch) {
 	for stream := range r.state.Streams() {
 		if g, ok := r.examine(stream); ok {
-			gaps = append(gaps, g)
+			mismatches = append(mismatches, g)
 		}
 	}
-	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
-	return gaps
+	slices.SortStableFunc(mismatches, func(a, b mismatch) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
+	return mismatches
 }
 
 // weigh returns the loads of the nodes, with the steps so far. Most calls need none.
@@ -179,8 +179,8 @@ func (r *reconciler) looksPartitioned() bool {
 }
 
 // examine returns a stream's most urgent gap, if it has one that can be worked on.
-func (r *reconciler) examine(s *catalog.Stream) (gap, bool) {
-	g := gap{stream: s, kind: shortage}
+func (r *reconciler) examine(s *catalog.Stream) (mismatch, bool) {
+	g := mismatch{stream: s, kind: shortage}
 	joining, cramped := false, protocol.NodeID("")
 	for _, x := range s.Replicas {
 		if x.Voter && !x.NonVoting && r.up(x.Node) {
@@ -288,7 +288,7 @@ func (r *reconciler) mostCrowded(s *catalog.Stream) protocol.NodeID {
 }
 
 // close starts the copy that closes a gap, if the limits on concurrent copies allow it.
-func (r *reconciler) close(g gap) (started bool) {
+func (r *reconciler) close(g mismatch) (started bool) {
 	s := g.stream
 	candidates := r.candidates(g)
 	if len(candidates) == 0 {
@@ -316,7 +316,7 @@ func (r *reconciler) add(s *catalog.Stream, to, instead protocol.NodeID) {
 
 // candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
 // copy waits for these nodes, because one in a worse rack would have to move again.
-func (r *reconciler) candidates(g gap) (nodes []*catalog.Node) {
+func (r *reconciler) candidates(g mismatch) (nodes []*catalog.Node) {
 	fewest := len(g.stream.Replicas)
 	if g.kind == crowding {
 		fewest = r.rackmates(g.stream, r.nodes[g.from], g.from) - 1

@@ -165,10 +165,10 @@ func TestStreams_keepTheWorstReaders(t *testing.T) {
 		harness.Must(t, conn.StoreOffset("worst", stream, 0))
 	}
 	rig.Retry(t, time.Minute, func() error {
-		var list admin.Across[struct{ Readers []admin.Reference }]
+		var list admin.Across[struct{ Readers []admin.TrackingEntry }]
 		harness.Must(t, n.Call("GET", "/console/streams", nil, &list))
 		for _, s := range list.Items {
-			if len(s.Readers) != 5000 || s.Readers[0].Reference != "worst" {
+			if len(s.Readers) != 5000 || s.Readers[0].Name != "worst" {
 				return fmt.Errorf("a stream has %d readers, or lacks the worst", len(s.Readers))
 			}
 		}

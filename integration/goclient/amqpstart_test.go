@@ -50,13 +50,13 @@ func TestAMQP_startSurvives(t *testing.T) {
 	}
 	leader.Kill()
 	rig.Retry(t, time.Minute, func() error {
-		return a.Call("GET", "/api/v1/streams/%2F/orders/tracking", nil, new([]admin.Reference))
+		return a.Call("GET", "/api/v1/streams/%2F/orders/tracking", nil, new([]admin.TrackingEntry))
 	})
 	check := func(t *testing.T, s rig.Site) {
 		t.Helper()
 		wantResumeAt(t, s.Node, "early", 0)
 		wantResumeAt(t, s.Node, "late", 2)
-		if r := rig.GetJSON[admin.Reference](t, s.Node, "/api/v1/streams/%2F/orders/tracking/early"); r.State != admin.StateUnstored || r.Value != 0 || *r.Lag != 4 || r.Ahead {
+		if r := rig.GetJSON[admin.TrackingEntry](t, s.Node, "/api/v1/streams/%2F/orders/tracking/early"); r.State != admin.StateUnstored || r.Value != 0 || *r.Lag != 4 || r.Ahead {
 			t.Errorf("operators see %+v", r)
 		}
 		if offset, err := s.Connect().QueryOffset(t.Context(), "early", "orders"); err == nil {
@@ -110,8 +110,8 @@ func TestAMQP_startSurvives(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 		rig.Retry(t, time.Minute, func() error {
-			var list []admin.Reference
-			if err := old.Call("GET", "/api/v1/streams/%2F/orders/tracking", nil, &list); err != nil || len(list) != 1 || list[0].Reference != "late" {
+			var list []admin.TrackingEntry
+			if err := old.Call("GET", "/api/v1/streams/%2F/orders/tracking", nil, &list); err != nil || len(list) != 1 || list[0].Name != "late" {
 				return errors.Join(err, fmt.Errorf("its mirror has %+v", list))
 			}
 			return nil

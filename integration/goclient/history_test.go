@@ -70,7 +70,7 @@ func servesHistoryOverAMQP(t *testing.T, starts int) {
 		}
 		reference := fmt.Sprint(n.Name, rand.Uint64())
 		read(amqp091.Table{"x-stream-offset": seconds[1], "x-stream-offset-reference": reference}, partMessages, 1)
-		if r := rig.GetJSON[admin.Reference](t, n, "/api/v1/streams/%2F/orders/tracking/"+reference); r.Value != partMessages-1 {
+		if r := rig.GetJSON[admin.TrackingEntry](t, n, "/api/v1/streams/%2F/orders/tracking/"+reference); r.Value != partMessages-1 {
 			t.Errorf("%s has stored %+v", n.Name, r)
 		}
 	}

@@ -42,10 +42,10 @@ func TestOffsetsInUse_stay(t *testing.T) {
 	}
 	others := func() (count int) {
 		t.Helper()
-		var list []admin.Reference
+		var list []admin.TrackingEntry
 		rig.Retry(t, time.Minute, func() error { return site.Call("GET", "/api/v1/streams/%2F/orders/tracking?kind=offset", nil, &list) })
 		for _, name := range used {
-			if !slices.ContainsFunc(list, func(r admin.Reference) bool { return r.Reference == name }) {
+			if !slices.ContainsFunc(list, func(r admin.TrackingEntry) bool { return r.Name == name }) {
 				t.Fatalf("%s has lost its offset", name)
 			}
 		}

@@ -227,13 +227,13 @@ func TestOffsets_ofAnImportedStream(t *testing.T) {
 			offsets = append(offsets, offset)
 		}
 	}
-	hole := 0
-	for offsets[hole] == int64(hole) {
-		hole++
+	gap := 0
+	for offsets[gap] == int64(gap) {
+		gap++
 	}
 	got := make(chan int64, len(offsets))
-	consume(t, environment(t, n), "moved", stream.OffsetSpecification{}.Offset(int64(hole)), func(d delivery) { got <- d.offset })
-	for _, want := range offsets[hole:] {
+	consume(t, environment(t, n), "moved", stream.OffsetSpecification{}.Offset(int64(gap)), func(d delivery) { got <- d.offset })
+	for _, want := range offsets[gap:] {
 		if offset := await(t, got, "a message"); offset != want {
 			t.Fatalf("got offset %d, want %d", offset, want)
 		}

@@ -26,8 +26,8 @@ type Ledger struct {
 	// offset − origin.
 	seen   []uint64
 	origin uint64
-	// The stream skips the offsets from holeFrom up to holeTo. Readings number the records as if it did not.
-	holeFrom, holeTo uint64
+	// The stream skips the offsets from gapFrom up to gapTo. Readings number the records as if it did not.
+	gapFrom, gapTo uint64
 }
 
 // account is the record of one producer.
@@ -57,12 +57,12 @@ func (l *Ledger) Confirmed(producer uint32, counter uint64) {
 	l.account(producer).confirmed[counter] = true
 }
 
-// Hole notes that the stream skips some offsets. Call it before any reading gets there.
-func (l *Ledger) Hole(from, to uint64) {
+// Gap notes that the stream skips some offsets. Call it before any reading gets there.
+func (l *Ledger) Gap(from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.holeFrom = from
-	l.holeTo = to
+	l.gapFrom = from
+	l.gapTo = to
 }
 
 // Counts returns how many messages were sent and how many confirmed.
@@ -108,7 +108,7 @@ func (l *Ledger) Read() *Reading {
 // Record takes the next record that the reader got.
 func (r *Reading) Record(offset uint64, body []byte) {
 	r.ledger.mu.Lock()
-	from, to := r.ledger.holeFrom, r.ledger.holeTo
+	from, to := r.ledger.gapFrom, r.ledger.gapTo
 	r.ledger.mu.Unlock()
 	if offset >= to {
 		offset -= to - from

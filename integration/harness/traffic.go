@@ -144,12 +144,12 @@ func (f *Traffic) Stalest() (worst time.Duration, of int) {
 	return f.stores.stalest, f.stores.judged
 }
 
-// Gap returns any publisher's longest wait for a confirm since the last call, including a wait in
+// LongestConfirmWait returns any publisher's longest wait for a confirm since the last call, including a wait in
 // progress.
-func (f *Traffic) Gap() time.Duration {
+func (f *Traffic) LongestConfirmWait() time.Duration {
 	var worst time.Duration
 	for _, p := range f.publishers {
-		worst = max(worst, p.takeGap())
+		worst = max(worst, p.takeLongestWait())
 	}
 	return worst
 }
@@ -205,7 +205,7 @@ type trafficPublisher struct {
 	highest     uint64            // the highest id confirmed
 	unconfirmed map[uint64][]byte // bodies by id
 	last        time.Time         // of the last confirm
-	gap         time.Duration     // the longest gap between confirms
+	longestWait time.Duration     // the longest gap between confirms
 	refused     bool              // a message was refused on this connection
 }
 
@@ -330,7 +330,7 @@ func (p *trafficPublisher) sendNew(pub *client.Publisher) error {
 func (p *trafficPublisher) confirmed(ids []uint64) {
 	p.mu.Lock()
 	now := time.Now()
-	p.gap = max(p.gap, now.Sub(p.last))
+	p.longestWait = max(p.longestWait, now.Sub(p.last))
 	p.last = now
 	for _, id := range ids {
 		delete(p.unconfirmed, id)
@@ -348,15 +348,15 @@ func (p *trafficPublisher) confirmedUpTo() uint64 {
 	return p.highest
 }
 
-func (p *trafficPublisher) takeGap() time.Duration {
+func (p *trafficPublisher) takeLongestWait() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	gap := p.gap
+	longestWait := p.longestWait
 	if len(p.unconfirmed) > 0 {
-		gap = max(gap, time.Since(p.last))
+		longestWait = max(longestWait, time.Since(p.last))
 	}
-	p.gap = 0
-	return gap
+	p.longestWait = 0
+	return longestWait
 }
 
 // storer stores a growing offset, and checks how much of it survives each leader change.

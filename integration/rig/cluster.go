@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// GapMax is the longest time that publishers may be without a confirm when
+	// ConfirmWaitMax is the longest time that publishers may be without a confirm when
 	// any node dies.
-	GapMax = 3 * time.Second
+	ConfirmWaitMax = 3 * time.Second
 	// UsableWithin is how soon a cluster must serve again after a fault (V23).
 	UsableWithin = 30 * time.Second
 	// StartMax is how long three nodes may take to found a cluster.
@@ -117,10 +117,10 @@ func (c *LoadedCluster) Flows() {
 	}
 }
 
-// Gap returns the longest wait of any publisher for a confirm since the last call.
-func (c *LoadedCluster) Gap() (worst time.Duration) {
+// LongestConfirmWait returns the longest wait of any publisher for a confirm since the last call.
+func (c *LoadedCluster) LongestConfirmWait() (worst time.Duration) {
 	for _, s := range c.Streams {
-		worst = max(worst, s.Traffic.Gap())
+		worst = max(worst, s.Traffic.LongestConfirmWait())
 	}
 	return worst
 }

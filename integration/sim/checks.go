@@ -179,7 +179,7 @@ func (ck *checker) markLead(n *node, s *stream, g *replicaGhost) {
 	}
 	for i := len(g.epochs) - 1; i >= 0; i-- {
 		if g.epochs[i] == 0 && chunk.LSN(i) >= g.start {
-			ck.w.reach(markGapLeads)
+			ck.w.reach(markCompactedRangeLeads)
 			break
 		}
 	}
@@ -237,8 +237,8 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header) {
 	w := ck.w
 	if missing := h.LSN - 1 - chunk.LSN(len(g.epochs)); missing > 0 {
-		w.stats.Gaps++
-		w.reach(markGap)
+		w.stats.CompactedRanges++
+		w.reach(markCompactedRange)
 		if h.LSN-1 > s.ghost.commit {
 			w.violate("C5", "%s misses chunks of %s up to %d, committed is %d", n.id, s, h.LSN-1, s.ghost.commit)
 		}

@@ -39,8 +39,8 @@ func (fl *faults) loseManifestOne() {
 	if log.Tail().LSN < log.LogStart().LSN {
 		return // MANIFEST is all that an empty log has, so its loss is that of the replica
 	}
-	if log.Stats().Holes > 0 {
-		w.reach(markHoleWithoutManifest)
+	if log.Stats().GapOffsets > 0 {
+		w.reach(markGapWithoutManifest)
 	}
 	w.log("manifest", "%s s%d", n.id, s.index)
 	for _, d := range n.store.List() {
@@ -79,9 +79,9 @@ func (c *copier) act() {
 	uid := uint64(len(w.load.uids))
 	w.load.uids = append(w.load.uids, published{stream: c.stream.index, client: -1 - int(uid), id: 1, length: w.rng.IntN(w.opts.bodyMax)})
 	log, _ := r.Inspect()
-	hole := chunk.Offset(1 + w.rng.IntN(3))
+	gap := chunk.Offset(1 + w.rng.IntN(3))
 	content := chunk.Content{
-		BaseOffset: log.Next() + hole, Hole: hole, Timestamp: log.LastTimestamp(), Entries: 1, Records: 1,
+		BaseOffset: log.Next() + gap, Hole: gap, Timestamp: log.LastTimestamp(), Entries: 1, Records: 1,
 		Data: chunk.AppendSimple(nil, w.load.bodyOf(nil, uid)),
 	}
 	restoring := c.stream.settings.Settings

@@ -55,8 +55,8 @@ const (
 	markOldSession
 	markCommitWaits
 	markLogReset
-	markGap
-	markGapLeads
+	markCompactedRange
+	markCompactedRangeLeads
 	markRegistered
 	markHandover
 	markDisplaced
@@ -100,9 +100,9 @@ const (
 	markEvened
 	markRecounted
 	markShared
-	markHoleRewritten
-	markHoleInGap
-	markHoleWithoutManifest
+	markGapRewritten
+	markGapInCompactedRange
+	markGapWithoutManifest
 	markTrimmed
 	markNamedGone
 	markGoneSince
@@ -158,8 +158,8 @@ var markNames = [marks][2]string{
 	markOldSession:          {"B3", "an ack of an old session arrives"},
 	markCommitWaits:         {"B8", "a follower is sent a commit that has waited for a chunk"},
 	markLogReset:            {"C4", "a log is reset"},
-	markGap:                 {"C5", "a gap is taken"},
-	markGapLeads:            {"C5", "a replica with a gap in its log leads"},
+	markCompactedRange:      {"C5", "a gap is taken"},
+	markCompactedRangeLeads: {"C5", "a replica with a gap in its log leads"},
 	markRegistered:          {"D1", "a replica is entered anew"},
 	markHandover:            {"D4", "a leader hands over"},
 	markDisplaced:           {"F4", "a displaced session publishes"},
@@ -204,9 +204,9 @@ var markNames = [marks][2]string{
 	markEvened:              {"copies", "the cluster moves a replica to even out the nodes"},
 	markRecounted:           {"copies", "an operator changes the wanted number"},
 	markShared:              {"I11", "a sub-batch shares a committed chunk"},
-	markHoleRewritten:       {"I19", "a segment with holes is compacted or repaired"},
-	markHoleInGap:           {"C5", "a follower gets holes between gaps"},
-	markHoleWithoutManifest: {"I20", "a log with holes loses its MANIFEST"},
+	markGapRewritten:        {"I19", "a segment with holes is compacted or repaired"},
+	markGapInCompactedRange: {"C5", "a follower gets holes between gaps"},
+	markGapWithoutManifest:  {"I20", "a log with holes loses its MANIFEST"},
 	markTrimmed:             {"I32", "an operator trims a stream"},
 	markNamedGone:           {"I32", "messages go that a dry run has named"},
 	markGoneSince:           {"I32", "messages go that have exceeded a limit since its dry run"},

@@ -153,10 +153,10 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 		if x.Generation > 0 {
 			w.reach(markCompactedRead)
 		}
-		if x.Holes > 0 && x.Generation > 0 {
-			w.reach(markHoleRewritten)
-		} else if x.Holes > 0 && x.DroppedLSN > 0 {
-			w.reach(markHoleInGap)
+		if x.GapOffsets > 0 && x.Generation > 0 {
+			w.reach(markGapRewritten)
+		} else if x.GapOffsets > 0 && x.DroppedLSN > 0 {
+			w.reach(markGapInCompactedRange)
 		}
 	}
 	ck.checkCounts(n, s, log)
@@ -190,7 +190,7 @@ func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
 			continue
 		}
 		want := want
-		if _, err := log.Holes(o, log.Next()); errors.Is(err, segstore.ErrDamaged) && ck.w.faults.corruptible == n {
+		if _, err := log.GapOffsets(o, log.Next()); errors.Is(err, segstore.ErrDamaged) && ck.w.faults.corruptible == n {
 			want = uint64(log.Next() - o) // holes then count as messages
 		}
 		if got := r.Count(o, log.Next()); got != want {

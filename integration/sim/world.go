@@ -42,12 +42,12 @@ type World struct {
 
 // Counts tell how much happened, so that a report shows what was tried.
 type Counts struct {
-	Steps, Turns, Frames                          int
-	Crashes, PowerLosses, Resets, Cuts, Elections int
-	Published, Confirmed, Delivered, Committed    int
-	Stores, Queries, Truncations, LogResets, Gaps int
-	DiskFaults, Moves, Rolls, Starts              int
-	MetaLeaders, Commands, Grants                 int
+	Steps, Turns, Frames                                     int
+	Crashes, PowerLosses, Resets, Cuts, Elections            int
+	Published, Confirmed, Delivered, Committed               int
+	Stores, Queries, Truncations, LogResets, CompactedRanges int
+	DiskFaults, Moves, Rolls, Starts                         int
+	MetaLeaders, Commands, Grants                            int
 }
 
 // event is something that happens at a time.

@@ -60,7 +60,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			settings.Mirror = s.Mirrored()
-			settings.Holes = s.Holes
+			settings.Gaps = s.Gaps
 			if s.Saved() {
 				settings.Floor = new(s.Stored.First)
 				boundLocally(&settings, &c.Bucket)

@@ -59,7 +59,7 @@ func (c *Comparer) compareAll(ctx context.Context) {
 		_, exists := view.Incarnation(d.stream)
 		return !exists
 	})
-	c.config.Replicas.Replicas(func(r *replication.Replica) {
+	c.config.Replicas.EachReplica(func(r *replication.Replica) {
 		s, ok := c.config.View().Incarnation(r.Incarnation())
 		if !ok || s.Leader.Node == "" || s.Leader.Node == c.config.Node || ctx.Err() != nil {
 			return

@@ -62,7 +62,7 @@ func (v *Survivor) read(ctx context.Context, replicas *replication.Node) error {
 	replica.BeginCopy(true, func(_ replication.Copy, point *replication.RestorePoint, _ error) { points <- point })
 	if point := <-points; point != nil {
 		for _, o := range point.Offsets {
-			v.Consumers = append(v.Consumers, o.Ref)
+			v.Consumers = append(v.Consumers, o.Name)
 		}
 	}
 	return nil

@@ -40,8 +40,8 @@ func appendFrame(dst []byte, f *Frame) ([]byte, error) {
 		if m.First {
 			dst = appendTail(dst, m.Tail)
 		}
-		if m.Gap != nil {
-			dst = appendGap(dst, m.Gap)
+		if m.Compacted != nil {
+			dst = appendCompactedRange(dst, m.Compacted)
 		}
 	case protocol.MsgPending:
 		dst = be.AppendUint64(dst, m.ID)
@@ -79,8 +79,8 @@ func frameFlags(m *protocol.Message) (flags byte) {
 	if m.NonVoting {
 		flags |= flagNonVoting & may
 	}
-	if m.Gap != nil {
-		flags |= flagGap & may
+	if m.Compacted != nil {
+		flags |= flagCompacted & may
 	}
 	if m.NoReaders {
 		flags |= flagNoReaders & may
@@ -118,7 +118,7 @@ func appendStart(dst []byte, s *protocol.LogStart) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(s.Digest))
 }
 
-func appendGap(dst []byte, g *protocol.Gap) []byte {
+func appendCompactedRange(dst []byte, g *protocol.CompactedRange) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(g.Lines)))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(g.Segments)))
 	for i := range g.Lines {
@@ -174,8 +174,8 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 		if m.First {
 			m.Tail = c.tail()
 		}
-		if flags&flagGap != 0 {
-			m.Gap = c.gap()
+		if flags&flagCompacted != 0 {
+			m.Compacted = c.compactedRange()
 		}
 	case protocol.MsgPending:
 		m.ID = c.U64()

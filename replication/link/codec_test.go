@@ -26,20 +26,20 @@ func samples() map[string]*Frame {
 		m.Epoch, m.Session = 0x0102, 0x0304
 		return &Frame{Stream: 0x0123456789abcdef, Message: m}
 	}
-	gap := &protocol.Gap{
+	compacted := &protocol.CompactedRange{
 		Lines:    []protocol.EpochLine{{Epoch: 2, LSN: 30, Offset: 300}, {Epoch: 3, LSN: 40, Offset: 400}},
 		Segments: []protocol.SegmentMark{{LSN: 31}, {LSN: 41, Unit: true}},
 	}
 	first := protocol.Message{Kind: protocol.MsgChunk, Commit: 7, First: true, Tail: chunk.Tail{Epoch: 1, LSN: 6}}
-	gapped := first
-	gapped.Gap = gap
+	afterCompacted := first
+	afterCompacted.Compacted = compacted
 	frames := map[string]*Frame{
 		"hello": base(protocol.Message{Kind: protocol.MsgHello, Stream: 0x0123456789abcdef, Config: 5}),
 		"found": base(protocol.Message{Kind: protocol.MsgFound, Tail: chunk.Tail{Epoch: 4, LSN: 44}, Start: protocol.LogStart{
 			LSN: 10, Offset: 100, Line: protocol.EpochLine{Epoch: 1, LSN: 2, Offset: 3}, Digest: 0xd1}}),
 		"chunk":       base(protocol.Message{Kind: protocol.MsgChunk, Commit: 7}),
 		"chunk-first": base(first),
-		"chunk-gap":   base(gapped),
+		"chunk-gap":   base(afterCompacted),
 		"pending":     base(protocol.Message{Kind: protocol.MsgPending, First: true, ID: 9}),
 		"commit":      base(protocol.Message{Kind: protocol.MsgCommit, Commit: 8, Start: protocol.LogStart{LSN: 3}}),
 		"check":       base(protocol.Message{Kind: protocol.MsgCheck, ID: 11}),
@@ -240,7 +240,7 @@ func TestCodec_strict(t *testing.T) {
 
 func TestCodec_tooLargeToSend(t *testing.T) {
 	f := samples()["chunk-gap"]
-	f.Message.Gap.Lines = make([]protocol.EpochLine, fieldsMax/lineBytes)
+	f.Message.Compacted.Lines = make([]protocol.EpochLine, fieldsMax/lineBytes)
 	if _, err := appendFrame(nil, f); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("gap: %v", err)
 	}
@@ -254,11 +254,11 @@ func TestCodec_tooLargeToSend(t *testing.T) {
 // TestCodec_allocation: what comes in costs at most twice its size and 4 KiB,
 // whatever it claims.
 func TestCodec_allocation(t *testing.T) {
-	gap := encoded(t, samples()["chunk-gap"])[lengthBytes:]
-	rows := map[string][]byte{"as it is": gap, "message of text": bytes.Repeat([]byte("{"), 5000)}
+	compacted := encoded(t, samples()["chunk-gap"])[lengthBytes:]
+	rows := map[string][]byte{"as it is": compacted, "message of text": bytes.Repeat([]byte("{"), 5000)}
 	for _, n := range []uint32{1 << 31, 1<<32 - 1, 1 << 20, 3} {
 		for _, at := range []int{34, 38, 58, 62} {
-			q := bytes.Clone(gap)
+			q := bytes.Clone(compacted)
 			binary.BigEndian.PutUint32(q[at:], n)
 			rows[fmt.Sprintf("%d at %d", n, at)] = q
 		}
@@ -302,7 +302,7 @@ func FuzzFrame(f *testing.F) {
 		}
 		var fr Frame
 		b, err := decodeFrame(p, &fr)
-		if g := fr.Message.Gap; g != nil && cap(g.Lines)*lineBytes+cap(g.Segments)*16 > 2*len(p) {
+		if g := fr.Message.Compacted; g != nil && cap(g.Lines)*lineBytes+cap(g.Segments)*16 > 2*len(p) {
 			t.Fatalf("%d lines and %d segments for %d bytes", cap(g.Lines), cap(g.Segments), len(p))
 		}
 		if err != nil {

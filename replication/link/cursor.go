@@ -43,15 +43,15 @@ func (c *cursor) start() protocol.LogStart {
 
 const lineBytes, markBytes = 24, 9
 
-// gap reads a protocol.Gap, which describes chunks that compaction has dropped. It must be
+// compactedRange reads a protocol.Gap, which describes chunks that compaction has dropped. It must be
 // the last field. It checks the counts against the remaining bytes before it allocates.
-func (c *cursor) gap() *protocol.Gap {
+func (c *cursor) compactedRange() *protocol.CompactedRange {
 	lines, segments := uint64(c.U32()), uint64(c.U32())
 	if c.Failed() || lines*lineBytes+segments*markBytes != uint64(len(c.Rest())) {
 		c.Fail()
 		return nil
 	}
-	g := &protocol.Gap{}
+	g := &protocol.CompactedRange{}
 	if lines > 0 {
 		g.Lines = make([]protocol.EpochLine, lines)
 	}

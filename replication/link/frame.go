@@ -108,12 +108,12 @@ var messageKinds = func() (m [256]protocol.MessageKind) {
 const (
 	flagFirst = 1 << iota
 	flagNonVoting
-	flagGap
+	flagCompacted
 	flagNoReaders // since versionNoReaders
 )
 
 // flagsOf are the flags that a kind may have.
-var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, kindWelcome: flagNonVoting, kindAck: flagNoReaders}
+var flagsOf = [256]byte{kindChunk: flagFirst | flagCompacted, kindPending: flagFirst, kindWelcome: flagNonVoting, kindAck: flagNoReaders}
 
 // Bounds of a frame, in bytes.
 const (

@@ -4,14 +4,14 @@ import "github.com/millrace/millrace/segstore/chunk"
 
 // Chunk describes a chunk's position and size. The protocol never sees its bytes.
 type Chunk struct {
-	LSN     chunk.LSN
-	Epoch   chunk.Epoch
-	Offset  chunk.Offset // where the log ends before the chunk
-	Hole    chunk.Offset // offsets without records between Offset and the first record
-	Records uint32
-	Bytes   uint32 // the full length, which windows and limits count
-	Type    chunk.Type
-	Flags   chunk.Flags
+	LSN        chunk.LSN
+	Epoch      chunk.Epoch
+	Offset     chunk.Offset // where the log ends before the chunk
+	GapOffsets chunk.Offset // offsets without records between Offset and the first record
+	Records    uint32
+	Bytes      uint32 // the full length, which windows and limits count
+	Type       chunk.Type
+	Flags      chunk.Flags
 	// Before and After are the running hash over the log's messages around the chunk.
 	Before, After chunk.Digest
 }
@@ -19,22 +19,22 @@ type Chunk struct {
 // ChunkOf describes a chunk by its header.
 func ChunkOf(h *chunk.Header) Chunk {
 	return Chunk{
-		LSN: h.LSN, Epoch: h.Epoch, Offset: h.Start(), Hole: h.Hole, Records: h.Records, Bytes: uint32(h.Length()),
+		LSN: h.LSN, Epoch: h.Epoch, Offset: h.Start(), GapOffsets: h.Hole, Records: h.Records, Bytes: uint32(h.Length()),
 		Type: h.Type, Flags: h.Flags, Before: h.DigestBefore, After: h.DigestAfter(),
 	}
 }
 
 // Next is the offset after the chunk's last record.
-func (c *Chunk) Next() chunk.Offset { return c.Offset + c.Hole + chunk.Offset(c.Records) }
+func (c *Chunk) Next() chunk.Offset { return c.Offset + c.GapOffsets + chunk.Offset(c.Records) }
 
 // Tail returns the chunk's epoch and LSN.
 func (c *Chunk) Tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN} }
 
 func (c *Chunk) has(f chunk.Flags) bool { return c.Flags&f == f }
 
-// Gap stands for chunks that compaction dropped between two that are sent (rule C5 in
+// CompactedRange stands for chunks that compaction dropped between two that are sent (rule C5 in
 // replication/PROTOCOL.md). The LSNs of the gap end just below the chunk it comes with.
-type Gap struct {
+type CompactedRange struct {
 	Lines    []EpochLine   // epochs that begin inside, the chunk's own included
 	Segments []SegmentMark // segments that begin inside
 }

@@ -48,7 +48,7 @@
 // Metadata. InFence, InAssign, InConfig and InRegistered come from the metadata.
 // OutReport, OutRefuse and OutPropose go there. Followers need InConfig too.
 //
-// Disk. The driver performs OutWrite, OutGap, OutTruncate, OutReset and OutLogStart in
+// Disk. The driver performs OutWrite, OutSkipCompacted, OutTruncate, OutReset and OutLogStart in
 // order. Only InDurable says that a write has finished. The driver answers OutTruncate
 // and OutReset once they are durable, and the replica accepts no chunk until then. After
 // any error the driver steps InFailed, recovers the log and creates a Replica with a new

@@ -84,10 +84,10 @@ func TestEpochTable_keepsWhatHoldsTheStart(t *testing.T) {
 // retention moves the table.
 func TestEpochTable_gapLinesAreCopied(t *testing.T) {
 	table := lines(2, 1, 3, 5, 7, 6)
-	gap := table.Between(1, 5)
+	compacted := table.Between(1, 5)
 	table.retain(7)
-	if want := []EpochLine{{Epoch: 3, LSN: 5}}; !slices.Equal(gap, want) {
-		t.Errorf("gap lines became %v", gap)
+	if want := []EpochLine{{Epoch: 3, LSN: 5}}; !slices.Equal(compacted, want) {
+		t.Errorf("gap lines became %v", compacted)
 	}
 }
 

@@ -181,12 +181,12 @@ func (f *Follower) chunk(m *Message, out []Output) []Output {
 		return out
 	}
 	c := &m.Chunk
-	gap := c.LSN > f.tail+1
-	if !f.continues(m, gap) {
+	afterCompacted := c.LSN > f.tail+1
+	if !f.continues(m, afterCompacted) {
 		return f.leave(ReasonOrder, out)
 	}
 	f.first = false
-	if gap {
+	if afterCompacted {
 		out = f.skip(m, out)
 		if f.stopReason != 0 {
 			return out
@@ -197,14 +197,14 @@ func (f *Follower) chunk(m *Message, out []Output) []Output {
 	return f.advance(f.leaderCommit, out)
 }
 
-func (f *Follower) continues(m *Message, gap bool) bool {
+func (f *Follower) continues(m *Message, afterCompacted bool) bool {
 	c := &m.Chunk
 	switch {
 	case c.LSN <= f.tail, c.Offset != f.next, c.Before != f.digest:
 		return false
-	case (gap || f.first) && (!m.First || m.Tail != f.tailOf(f.tail)):
+	case (afterCompacted || f.first) && (!m.First || m.Tail != f.tailOf(f.tail)):
 		return false
-	case gap != (m.Gap != nil):
+	case afterCompacted != (m.Compacted != nil):
 		return false
 	}
 	return c.Epoch >= f.table.Last() && c.Epoch <= m.Epoch
@@ -215,15 +215,15 @@ func (f *Follower) continues(m *Message, gap bool) bool {
 func (f *Follower) skip(m *Message, out []Output) []Output {
 	end := m.Chunk.LSN - 1
 	if m.Commit < end {
-		f.stopReason = ReasonGapUncommitted
+		f.stopReason = ReasonCompactedUncommitted
 		return out
 	}
-	for _, l := range m.Gap.Lines {
+	for _, l := range m.Compacted.Lines {
 		f.table.add(l)
 	}
 	f.backlog.release(f.tail)
 	f.commitOffset = f.next // a gap holds no records
-	return append(out, Output{Kind: OutGap, LSN: end, Chunk: m.Chunk, Gap: m.Gap})
+	return append(out, Output{Kind: OutSkipCompacted, LSN: end, Chunk: m.Chunk, Compacted: m.Compacted})
 }
 
 // committed takes the leader's commit and log start (B5).

@@ -34,8 +34,8 @@ func TestFollower_takesOnlyWhatContinuesItsLog(t *testing.T) {
 		"another digest":          func(m *Message) { m.Chunk.Before = 1 },
 		"an epoch above":          func(m *Message) { m.Chunk.Epoch = 2 },
 		"an epoch below":          func(m *Message) { m.Chunk.Epoch = 0 },
-		"a gap that is none":      func(m *Message) { m.Gap = &Gap{} },
-		"a gap after another end": func(m *Message) { m.Gap, m.Chunk.LSN, m.First, m.Tail.LSN = &Gap{}, 3, true, 2 },
+		"a gap that is none":      func(m *Message) { m.Compacted = &CompactedRange{} },
+		"a gap after another end": func(m *Message) { m.Compacted, m.Chunk.LSN, m.First, m.Tail.LSN = &CompactedRange{}, 3, true, 2 },
 	} {
 		m := good
 		spoil(&m)
@@ -143,7 +143,7 @@ func TestFollower_commitIsAtMostItsTail(t *testing.T) {
 
 // TestFollower_gapAboveTheCommitStops is C5.
 func TestFollower_gapAboveTheCommitStops(t *testing.T) {
-	m := Message{Kind: MsgChunk, Chunk: user(5, 0), First: true, Tail: chunk.Tail{Epoch: 1, LSN: 1}, Gap: &Gap{}, Commit: 3}
+	m := Message{Kind: MsgChunk, Chunk: user(5, 0), First: true, Tail: chunk.Tail{Epoch: 1, LSN: 1}, Compacted: &CompactedRange{}, Commit: 3}
 	d := following(t)
 	d.want(hear(m), "refuse>b stopped")
 	d = following(t)

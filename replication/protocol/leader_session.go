@@ -147,15 +147,15 @@ func (l *Leader) read(now Tick, in *Input, out []Output) []Output {
 	if p == nil || !p.reading || in.ID != uint64(p.session) || c.LSN < p.next {
 		return out
 	}
-	var gap *Gap
+	var compacted *CompactedRange
 	if c.LSN > p.next {
 		if c.LSN-1 > l.commit {
-			l.stopReason = ReasonGapUncommitted
+			l.stopReason = ReasonCompactedUncommitted
 			return out
 		}
-		gap = &Gap{Lines: l.table.Between(p.next-1, c.LSN), Segments: in.Segments}
+		compacted = &CompactedRange{Lines: l.table.Between(p.next-1, c.LSN), Segments: in.Segments}
 	}
-	return l.send(p, c, gap, now, out)
+	return l.send(p, c, compacted, now, out)
 }
 
 // readEnd ends a read. A read without any chunk has failed and ends the session.
@@ -174,11 +174,11 @@ func (l *Leader) readEnd(now Tick, in *Input, out []Output) []Output {
 
 // send sends one chunk. The first of a session and each after a gap names the
 // chunk before it (B2).
-func (l *Leader) send(p *Progress, c *Chunk, gap *Gap, now Tick, out []Output) []Output {
+func (l *Leader) send(p *Progress, c *Chunk, compacted *CompactedRange, now Tick, out []Output) []Output {
 	out = append(out, Output{Kind: OutSend, Peer: p.Member.Node, LSN: c.LSN})
 	m := &out[len(out)-1].Message
-	m.Kind, m.Epoch, m.Session, m.Chunk, m.Gap, m.Commit = MsgChunk, l.epoch, p.session, *c, gap, l.commit
-	if p.first || gap != nil {
+	m.Kind, m.Epoch, m.Session, m.Chunk, m.Compacted, m.Commit = MsgChunk, l.epoch, p.session, *c, compacted, l.commit
+	if p.first || compacted != nil {
 		m.First, m.Tail = true, l.tailOf(p.next-1)
 		p.first = false
 	}

@@ -153,8 +153,8 @@ func TestLeader_lateFollowerCatchesUpAtFullLoad(t *testing.T) {
 			ackAll("c")
 		}
 	}
-	if gap := l.commit - l.peer("c").acked; l.commit < 40*window || gap > window {
-		t.Fatalf("c lacks %d of %d committed chunks", gap, l.commit)
+	if compacted := l.commit - l.peer("c").acked; l.commit < 40*window || compacted > window {
+		t.Fatalf("c lacks %d of %d committed chunks", compacted, l.commit)
 	}
 }
 

@@ -67,7 +67,7 @@ type Message struct {
 	Tail      chunk.Tail
 	ID        uint64
 	Chunk     Chunk
-	Gap       *Gap
+	Compacted *CompactedRange
 
 	Start        LogStart
 	Stream       chunk.Incarnation

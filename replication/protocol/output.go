@@ -40,9 +40,9 @@ const (
 
 	// OutPersist: sync Journal to the node journal, then InPersisted ID.
 	OutPersist
-	// OutGap: skip the LSNs up to Chunk.LSN − 1 before the next write. Gap lists the epochs
+	// OutSkipCompacted: skip the LSNs up to Chunk.LSN − 1 before the next write. Gap lists the epochs
 	// and segments that begin among them.
-	OutGap
+	OutSkipCompacted
 	// OutWrite: append Chunk.
 	OutWrite
 	// OutSync: sync the log, then InDurable ID with what is durable. Do it once, after all
@@ -104,11 +104,11 @@ type Output struct {
 	Chunk     Chunk
 	Message   Message
 
-	Gap      *Gap
-	Start    LogStart
-	Report   *Report
-	Journal  Journal
-	Proposal Proposal
+	Compacted *CompactedRange
+	Start     LogStart
+	Report    *Report
+	Journal   Journal
+	Proposal  Proposal
 }
 
 // Journal is what a replica must remember apart from its log.
@@ -181,12 +181,12 @@ const (
 
 	// Stops.
 
-	ReasonTwoLeaders        // two leaders in one epoch (I1)
-	ReasonTruncateCommitted // a truncation would truncate committed chunks (B6)
-	ReasonResetCommitted    // a reset would drop committed chunks (C4)
-	ReasonGapUncommitted    // a gap ends above the commit (C5)
-	ReasonTrackingUnknown   // the winner's stored offsets and sequences are incomplete (A6)
-	ReasonStorage           // a write or sync failed
+	ReasonTwoLeaders           // two leaders in one epoch (I1)
+	ReasonTruncateCommitted    // a truncation would truncate committed chunks (B6)
+	ReasonResetCommitted       // a reset would drop committed chunks (C4)
+	ReasonCompactedUncommitted // a gap ends above the commit (C5)
+	ReasonTrackingUnknown      // the winner's stored offsets and sequences are incomplete (A6)
+	ReasonStorage              // a write or sync failed
 )
 
 var reasonNames = [...]string{"", "a higher epoch is promised", "already leads", "not the leader",

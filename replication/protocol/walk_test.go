@@ -276,7 +276,7 @@ func (k *walker) trouble() {
 	case 13:
 		if l := k.leader(); l != nil && l != p && l.d.tail() >= l.d.start.LSN {
 			n := l.d.start.LSN + uniform(k.rng, l.d.tail()-l.d.start.LSN+1)
-			if l.d.at(n).hole || k.rng.IntN(2) == 0 {
+			if l.d.at(n).gap || k.rng.IntN(2) == 0 {
 				n = 0
 			}
 			k.do("inject %s %s chunk=%d", l.id, p.id, n)

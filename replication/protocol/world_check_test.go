@@ -58,9 +58,9 @@ func (w *world) match(p *peer, l chunk.LSN) {
 	switch {
 	case p.d.epochAt(l) != g.c.Epoch:
 		w.fail("%s has epoch %d at committed LSN %d of epoch %d", p.id, p.d.epochAt(l), l, g.c.Epoch)
-	case e.hole && g.c.Type == chunk.User:
+	case e.gap && g.c.Type == chunk.User:
 		w.fail("%s lacks committed message %d", p.id, g.msg)
-	case !e.hole && !e.same(g):
+	case !e.gap && !e.same(g):
 		w.fail("%s differs at committed LSN %d", p.id, l)
 	}
 }
@@ -113,7 +113,7 @@ func (w *world) decide(p *peer, l *Leader, n chunk.LSN) {
 	}
 	for k := chunk.LSN(len(w.committed)) + 1; k <= n; k++ {
 		e := *p.d.at(k)
-		if e.hole {
+		if e.gap {
 			w.fail("%s commits LSN %d, which it has dropped before", p.id, k)
 			e = entry{c: Chunk{Epoch: p.d.epochAt(k), Type: chunk.Delta}}
 		}
@@ -195,7 +195,7 @@ func (w *world) check() {
 func (w *world) twins(p, q *peer) {
 	for l := max(p.d.start.LSN, q.d.start.LSN); l <= min(p.d.tail(), q.d.tail()); l++ {
 		a, b := p.d.at(l), q.d.at(l)
-		if a.hole || b.hole || a.c.Epoch != b.c.Epoch {
+		if a.gap || b.gap || a.c.Epoch != b.c.Epoch {
 			continue
 		}
 		if c := *a; !c.same(*b) && !b.same(c) {

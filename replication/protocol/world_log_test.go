@@ -11,7 +11,7 @@ import (
 // the tracking in it are.
 type entry struct {
 	c        Chunk
-	hole     bool      // compaction dropped it
+	gap      bool      // compaction dropped it
 	stripped bool      // compaction took its trailer
 	part     bool      // the first part of a split snapshot
 	split    bool      // a snapshot that needs the part before it
@@ -31,7 +31,7 @@ func (e entry) same(g entry) bool {
 }
 
 func (e entry) String() string {
-	if e.hole {
+	if e.gap {
 		return "-"
 	}
 	s := ""
@@ -74,7 +74,7 @@ func (t *track) apply(e *entry, n chunk.LSN, w worldRules) {
 	half := t.half
 	t.half = false
 	switch {
-	case e.hole:
+	case e.gap:
 		t.ok = false
 	case e.part:
 		t.half = true
@@ -127,7 +127,7 @@ func (d *disk) epochAt(n chunk.LSN) chunk.Epoch {
 // put writes a chunk beyond the tail; LSNs between become holes.
 func (d *disk) put(e entry) {
 	for d.tail()+1 < e.c.LSN {
-		d.log = append(d.log, entry{hole: true})
+		d.log = append(d.log, entry{gap: true})
 	}
 	d.log = append(d.log, e)
 	d.line(EpochLine{e.c.Epoch, e.c.LSN, e.c.Offset})
@@ -146,7 +146,7 @@ func (d *disk) line(l EpochLine) {
 func (d *disk) truncate(n chunk.LSN) {
 	for d.tail() > n {
 		e := d.at(d.tail())
-		if !e.hole {
+		if !e.gap {
 			d.next, d.digest = e.c.Offset, e.c.Before
 		}
 		delete(d.segs, d.tail())
@@ -173,7 +173,7 @@ func (d *disk) startAt(n chunk.LSN) LogStart {
 	t := EpochTable{d.lines}
 	s := LogStart{LSN: n, Offset: d.next, Line: t.Line(n - 1), Digest: d.digest}
 	for l := n; l <= d.tail(); l++ {
-		if e := d.at(l); !e.hole {
+		if e := d.at(l); !e.gap {
 			s.Offset, s.Digest = e.c.Offset, e.c.Before
 			break
 		}
@@ -204,7 +204,7 @@ func (d *disk) fold(n chunk.LSN, w worldRules) track {
 // whole: a complete snapshot ends at k and begins at or after from.
 func (d *disk) whole(k, from chunk.LSN) bool {
 	e := d.at(k)
-	return !e.hole && e.snapshot() && (!e.split || k > from && d.at(k-1).part)
+	return !e.gap && e.snapshot() && (!e.split || k > from && d.at(k-1).part)
 }
 
 // proof is the highest LSN that must have been committed, since it is missing
@@ -212,7 +212,7 @@ func (d *disk) whole(k, from chunk.LSN) bool {
 func (d *disk) proof() chunk.LSN {
 	p := d.start.LSN - 1
 	for l := d.start.LSN; l <= d.tail(); l++ {
-		if d.at(l).hole || d.at(l).stripped {
+		if d.at(l).gap || d.at(l).stripped {
 			p = l
 		}
 	}
@@ -246,7 +246,7 @@ func (d *disk) truncatedStart(want, commit chunk.LSN, w worldRules) chunk.LSN {
 // superseded: compaction may drop k, given a complete snapshot that ends at s.
 func (d *disk) superseded(k, s chunk.LSN, w worldRules) bool {
 	e := d.at(k)
-	if e.hole || e.c.Type == chunk.User && (e.stripped || e.seq == 0 && e.off == 0) {
+	if e.gap || e.c.Type == chunk.User && (e.stripped || e.seq == 0 && e.off == 0) {
 		return false
 	}
 	if !w.compLater {
@@ -279,7 +279,7 @@ func (d *disk) compact(commit chunk.LSN, w worldRules) int {
 			if e := d.at(k); e.c.Type == chunk.User {
 				e.stripped, e.seq, e.off = true, 0, 0
 			} else {
-				*e = entry{hole: true}
+				*e = entry{gap: true}
 			}
 		}
 	}
@@ -291,7 +291,7 @@ func (d *disk) compact(commit chunk.LSN, w worldRules) int {
 func (d *disk) linesOfChunks() []EpochLine {
 	var t EpochTable
 	for l := d.start.LSN; l <= d.tail(); l++ {
-		if e := d.at(l); !e.hole {
+		if e := d.at(l); !e.gap {
 			t.add(EpochLine{e.c.Epoch, l, e.c.Offset})
 		}
 	}

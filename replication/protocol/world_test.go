@@ -227,14 +227,14 @@ func (w *world) do(p *peer, o *Output) {
 	case OutStopped:
 		w.say("%s: stopped, %v", p.id, o.Reason)
 		w.fail("alarm at %s: %v", p.id, o.Reason)
-	case OutGap:
-		for _, l := range o.Gap.Lines {
+	case OutSkipCompacted:
+		for _, l := range o.Compacted.Lines {
 			p.d.line(l)
 		}
-		for _, s := range o.Gap.Segments {
+		for _, s := range o.Compacted.Segments {
 			p.d.segs[s.LSN] = true
 		}
-		w.say("%s: gap to %d, lines %v", p.id, o.LSN, o.Gap.Lines)
+		w.say("%s: gap to %d, lines %v", p.id, o.LSN, o.Compacted.Lines)
 	case OutWrite:
 		w.write(p, o)
 	case OutSync:
@@ -341,7 +341,7 @@ func (w *world) append(p *peer, e entry) {
 
 func (w *world) truncate(p *peer, n chunk.LSN) {
 	for l := n + 1; l <= min(p.d.tail(), chunk.LSN(len(w.committed))); l++ {
-		if e := *p.d.at(l); l <= p.d.durable && !e.hole && e.same(w.committed[l-1]) {
+		if e := *p.d.at(l); l <= p.d.durable && !e.gap && e.same(w.committed[l-1]) {
 			w.fail("%s truncates committed LSN %d", p.id, l)
 		}
 	}
@@ -365,7 +365,7 @@ func (w *world) read(p *peer, o *Output) {
 	var marks []SegmentMark
 	for l := o.LSN; l <= o.Limit && l <= p.d.tail(); l++ {
 		e := p.d.at(l)
-		if e.hole {
+		if e.gap {
 			if p.d.segs[l] {
 				marks = append(marks, SegmentMark{LSN: l})
 			}

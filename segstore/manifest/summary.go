@@ -65,7 +65,7 @@ type Summary struct {
 	FirstTimestamp, LastTimestamp chunk.Timestamp
 
 	UserChunks, Entries, Records uint64
-	Holes                        uint64 // offsets without a record
+	GapOffsets                   uint64 // offsets without a record
 	UserBytes                    int64  // client headers and data of user chunks
 	TrailerBytes, FilterBytes    int64  // of user chunks; the size of a hole counts as filter
 	DeltaChunks, SnapshotChunks  uint64
@@ -147,7 +147,7 @@ func (s *Summary) addUser(h *chunk.Header) {
 	s.UserChunks++
 	s.Entries += uint64(h.Entries)
 	s.Records += uint64(h.Records)
-	s.Holes += uint64(h.Hole)
+	s.GapOffsets += uint64(h.Hole)
 	s.UserBytes += h.UserBytes()
 	s.TrailerBytes += int64(h.TrailerLength)
 	s.FilterBytes += int64(h.FixedLength())
@@ -206,7 +206,7 @@ func (s *Summary) Check() error {
 		return bad("LSNs")
 	case s.FirstEpoch > s.LastEpoch:
 		return bad("epochs")
-	case s.NextOffset < s.BaseOffset || s.Records+s.Holes < s.Holes || uint64(s.NextOffset-s.BaseOffset) != s.Records+s.Holes:
+	case s.NextOffset < s.BaseOffset || s.Records+s.GapOffsets < s.GapOffsets || uint64(s.NextOffset-s.BaseOffset) != s.Records+s.GapOffsets:
 		return bad("offsets and records differ")
 	case s.UserBytes < 0 || s.TrailerBytes < 0 || s.FilterBytes < 0 || s.DeltaBytes < 0 || s.SnapshotBytes < 0 || s.Size != sum:
 		return bad("bytes by kind and size differ")

@@ -46,7 +46,7 @@ func appendSummary(dst []byte, s *Summary) []byte {
 		uint64(s.Size), uint64(s.LastUser),
 		uint64(s.Snapshot.First.LSN), uint64(s.Snapshot.First.Position),
 		uint64(s.Snapshot.Last.LSN), uint64(s.Snapshot.Last.Position),
-		uint64(s.DroppedLSN), uint64(s.SequenceBytes.Trailer), uint64(s.SequenceBytes.Snapshot), s.Holes,
+		uint64(s.DroppedLSN), uint64(s.SequenceBytes.Trailer), uint64(s.SequenceBytes.Snapshot), s.GapOffsets,
 	} {
 		dst = be.AppendUint64(dst, v)
 	}
@@ -89,7 +89,7 @@ func readSummary(b []byte) (Summary, error) {
 	s.Snapshot.First, s.Snapshot.Last = place(), place()
 	s.DroppedLSN = chunk.LSN(next())
 	s.SequenceBytes.Trailer, s.SequenceBytes.Snapshot = int64(next()), int64(next())
-	s.Holes = next()
+	s.GapOffsets = next()
 	if flags&^summaryUnitStart != 0 {
 		return Summary{}, fmt.Errorf("%w: reserved bits of a summary are set", ErrContradiction)
 	}

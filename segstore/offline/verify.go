@@ -140,7 +140,7 @@ func (v *verification) end() {
 	if want.Generation == 0 && !segfile.SameSummary(sum, want) {
 		whole("chunks differ from MANIFEST's summary")
 	}
-	if sum.Size != want.Size || sum.Chain != want.Chain || sum.UserBytes != want.UserBytes || sum.Records != want.Records || sum.Holes != want.Holes {
+	if sum.Size != want.Size || sum.Chain != want.Chain || sum.UserBytes != want.UserBytes || sum.Records != want.Records || sum.GapOffsets != want.GapOffsets {
 		whole("chunks and MANIFEST's counts differ")
 	}
 }

@@ -28,7 +28,7 @@ type Location struct {
 type Sizes struct {
 	BytesMax, UnitBytes uint64
 	Segments            []manifest.Summary
-	Holes               chunk.Holes
+	Gaps                chunk.Holes
 	// Past is nil if the stream begins with its log. Otherwise Locate finds a message there, or an earlier one.
 	Past   *Past
 	Locate func(chunk.Offset) (Location, bool)
@@ -66,7 +66,7 @@ func (s *Sizes) Backlog(from chunk.Offset) (_ Backlog, ok bool) {
 // share estimates how many of the bytes between two marks lie at or after an offset.
 func (s *Sizes) share(from chunk.Offset, start, end Mark) uint64 {
 	messages := func(from chunk.Offset) float64 {
-		return float64(excess(uint64(end.Offset), uint64(from)) - s.Holes.Between(from, end.Offset))
+		return float64(excess(uint64(end.Offset), uint64(from)) - s.Gaps.Between(from, end.Offset))
 	}
 	return uint64(float64(excess(end.Bytes, start.Bytes)) * messages(max(from, start.Offset)) / max(messages(start.Offset), 1))
 }

@@ -10,7 +10,7 @@ import (
 func TestSizes_Backlog(t *testing.T) {
 	const gapEnd = 1 << 52
 	s := Sizes{
-		BytesMax: 1000, UnitBytes: 2000, Holes: chunk.Holes{{From: 45, To: gapEnd}},
+		BytesMax: 1000, UnitBytes: 2000, Gaps: chunk.Holes{{From: 45, To: gapEnd}},
 		Segments: []manifest.Summary{
 			{BaseOffset: 20, NextOffset: 30, UserBytes: 100, UnitStart: true},
 			{BaseOffset: 30, NextOffset: 40, UserBytes: 100},

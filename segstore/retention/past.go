@@ -65,7 +65,7 @@ type Past struct {
 }
 
 // PastOf describes the messages before a log, without a policy. holes counts their offsets without a message.
-func PastOf(saved *Saved, start chunk.Offset, holes uint64, segments []manifest.Summary) *Past {
+func PastOf(saved *Saved, start chunk.Offset, gapOffsets uint64, segments []manifest.Summary) *Past {
 	p := &Past{First: saved.First, Last: Mark{Offset: start}}
 	var local, unsaved uint64
 	for i := range segments {
@@ -81,7 +81,7 @@ func PastOf(saved *Saved, start chunk.Offset, holes uint64, segments []manifest.
 	offsets := uint64(start - p.First.Offset)
 	p.EndBytes = max(saved.Next.Bytes+max(unsaved, saved.RestBytes), p.First.Bytes+local)
 	p.Last.Bytes = p.EndBytes - local
-	p.Last.Messages = p.First.Messages + offsets - min(holes, offsets)
+	p.Last.Messages = p.First.Messages + offsets - min(gapOffsets, offsets)
 	return p
 }
 

@@ -45,15 +45,15 @@ var errBadCheckpoint = errors.New("segstore: bad checkpoint")
 func EncodeCheckpoint(inc chunk.Incarnation, c *Checkpoint, x Index) []byte {
 	be := binary.BigEndian
 	footer := manifest.AppendFooter(nil, &c.Summary)
-	holes := c.Summary.Holes > 0
-	b := make([]byte, checkpointHead, checkpointHead+checkpointFixed+len(footer)+entryLength(holes)*x.Len()+len(c.Tracking))
+	withGaps := c.Summary.GapOffsets > 0
+	b := make([]byte, checkpointHead, checkpointHead+checkpointFixed+len(footer)+entryLength(withGaps)*x.Len()+len(c.Tracking))
 	b = be.AppendUint64(b, uint64(c.Last))
 	b = be.AppendUint64(b, uint64(c.LastAt))
 	b = be.AppendUint32(b, c.LastCRC)
 	b = be.AppendUint32(b, uint32(len(footer)))
 	b = be.AppendUint32(b, uint32(x.Len()))
 	b = append(b, footer...)
-	b = appendEntries(b, x, holes)
+	b = appendEntries(b, x, withGaps)
 	b = append(b, c.Tracking...)
 	be.PutUint32(b[0:], checkpointMagic)
 	be.PutUint32(b[4:], chunk.CRC(inc, b[checkpointHead:]))
@@ -81,10 +81,10 @@ func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
 	if c.Summary, err = manifest.DecodeFooter(inc, b[:footer]); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadCheckpoint, err)
 	}
-	b, holes := b[footer:], c.Summary.Holes > 0
-	if len(b)/entryLength(holes) < n {
+	b, withGaps := b[footer:], c.Summary.GapOffsets > 0
+	if len(b)/entryLength(withGaps) < n {
 		return nil, errBadCheckpoint
 	}
-	c.Index, c.Tracking = readEntries(b[:n*entryLength(holes)], holes), b[n*entryLength(holes):]
+	c.Index, c.Tracking = readEntries(b[:n*entryLength(withGaps)], withGaps), b[n*entryLength(withGaps):]
 	return c, nil
 }

@@ -16,11 +16,11 @@ const indexStride = 64 << 10
 // IndexEntry tells where one chunk of a segment lies, of whatever type. The
 // first chunk always has one.
 type IndexEntry struct {
-	Base      chunk.Offset // the offset at which the log ended before the chunk
-	LSN       chunk.LSN
-	Timestamp chunk.Timestamp
-	Position  int64
-	Holes     uint64 // the segment's offsets below Base that have no record
+	Base       chunk.Offset // the offset at which the log ended before the chunk
+	LSN        chunk.LSN
+	Timestamp  chunk.Timestamp
+	Position   int64
+	GapOffsets uint64 // the segment's offsets below Base that have no record
 }
 
 // Index gives a position at which to start a search. It is only a hint.
@@ -43,9 +43,9 @@ func Search(x Index, ok func(IndexEntry) bool) (i int, position int64) {
 type Sparse struct {
 	// backing holds the entries in its first n places. It is replaced by a larger copy before n grows
 	// beyond it, so a quiet stream needs only one entry's memory.
-	backing atomic.Pointer[[]IndexEntry]
-	n       atomic.Int64
-	holes   uint64 // of all noted chunks; only the adding goroutine uses it
+	backing    atomic.Pointer[[]IndexEntry]
+	n          atomic.Int64
+	gapOffsets uint64 // of all noted chunks; only the adding goroutine uses it
 }
 
 func (x *Sparse) Len() int { return int(x.n.Load()) }
@@ -69,9 +69,9 @@ func (x *Sparse) Add(e IndexEntry) {
 // Note adds an entry for the first chunk, and then one every indexStride bytes.
 func (x *Sparse) Note(h *chunk.Header, position int64) {
 	if n := x.Len(); n == 0 || position >= x.At(n-1).Position+indexStride {
-		x.Add(IndexEntry{Base: h.Start(), LSN: h.LSN, Timestamp: h.Timestamp, Position: position, Holes: x.holes})
+		x.Add(IndexEntry{Base: h.Start(), LSN: h.LSN, Timestamp: h.Timestamp, Position: position, GapOffsets: x.gapOffsets})
 	}
-	x.holes += uint64(h.Hole)
+	x.gapOffsets += uint64(h.Hole)
 }
 
 // Resume fills an empty index from a checkpoint.
@@ -79,12 +79,12 @@ func (x *Sparse) Resume(c *Checkpoint) {
 	for _, e := range c.Index {
 		x.Add(e)
 	}
-	x.holes = c.Summary.Holes
+	x.gapOffsets = c.Summary.GapOffsets
 }
 
 // FileSize returns the size that the index would have as a file.
 func (x *Sparse) FileSize() int64 {
-	return indexHeaderLength + int64(entryLength(hasHoles(x))*x.Len())
+	return indexHeaderLength + int64(entryLength(hasGaps(x))*x.Len())
 }
 
 // Entries is an index read from a file.
@@ -98,15 +98,15 @@ const (
 	indexHeaderLength = 16
 	indexEntryLength  = 32
 	// Version 2 adds Holes to each entry.
-	holesIndexMagic  = indexMagic + 1
-	holesEntryLength = indexEntryLength + 8
+	gapsIndexMagic  = indexMagic + 1
+	gapsEntryLength = indexEntryLength + 8
 )
 
-func hasHoles(x Index) bool { return x.Len() > 0 && x.At(x.Len()-1).Holes > 0 }
+func hasGaps(x Index) bool { return x.Len() > 0 && x.At(x.Len()-1).GapOffsets > 0 }
 
-func entryLength(holes bool) int {
-	if holes {
-		return holesEntryLength
+func entryLength(withGaps bool) int {
+	if withGaps {
+		return gapsEntryLength
 	}
 	return indexEntryLength
 }
@@ -125,18 +125,18 @@ var errBadIndex = errors.New("segstore: bad index file")
 // starts from the incarnation and covers the entries.
 func EncodeIndex(inc chunk.Incarnation, x Index) []byte {
 	be := binary.BigEndian
-	holes := hasHoles(x)
-	b := make([]byte, indexHeaderLength, indexHeaderLength+entryLength(holes)*x.Len())
-	b = appendEntries(b, x, holes)
-	if be.PutUint32(b[0:], indexMagic); holes {
-		be.PutUint32(b[0:], holesIndexMagic)
+	withGaps := hasGaps(x)
+	b := make([]byte, indexHeaderLength, indexHeaderLength+entryLength(withGaps)*x.Len())
+	b = appendEntries(b, x, withGaps)
+	if be.PutUint32(b[0:], indexMagic); withGaps {
+		be.PutUint32(b[0:], gapsIndexMagic)
 	}
 	be.PutUint32(b[4:], uint32(x.Len()))
 	be.PutUint32(b[8:], chunk.CRC(inc, b[indexHeaderLength:]))
 	return b
 }
 
-func appendEntries(b []byte, x Index, holes bool) []byte {
+func appendEntries(b []byte, x Index, withGaps bool) []byte {
 	be := binary.BigEndian
 	for i := range x.Len() {
 		e := x.At(i)
@@ -144,24 +144,24 @@ func appendEntries(b []byte, x Index, holes bool) []byte {
 		b = be.AppendUint64(b, uint64(e.LSN))
 		b = be.AppendUint64(b, uint64(e.Timestamp))
 		b = be.AppendUint64(b, uint64(e.Position))
-		if holes {
-			b = be.AppendUint64(b, e.Holes)
+		if withGaps {
+			b = be.AppendUint64(b, e.GapOffsets)
 		}
 	}
 	return b
 }
 
-func readEntries(b []byte, holes bool) Entries {
+func readEntries(b []byte, withGaps bool) Entries {
 	be := binary.BigEndian
-	x := make(Entries, len(b)/entryLength(holes))
+	x := make(Entries, len(b)/entryLength(withGaps))
 	for i := range x {
-		e := b[i*entryLength(holes):]
+		e := b[i*entryLength(withGaps):]
 		x[i] = IndexEntry{
 			Base: chunk.Offset(be.Uint64(e)), LSN: chunk.LSN(be.Uint64(e[8:])),
 			Timestamp: chunk.Timestamp(be.Uint64(e[16:])), Position: int64(be.Uint64(e[24:])),
 		}
-		if holes {
-			x[i].Holes = be.Uint64(e[32:])
+		if withGaps {
+			x[i].GapOffsets = be.Uint64(e[32:])
 		}
 	}
 	return x
@@ -171,15 +171,15 @@ func readEntries(b []byte, holes bool) Entries {
 // many bytes of chunks. Error: errBadIndex.
 func DecodeIndex(inc chunk.Incarnation, b []byte, first, last chunk.LSN, size int64) (Entries, error) {
 	be := binary.BigEndian
-	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic && be.Uint32(b) != holesIndexMagic || be.Uint32(b[12:]) != 0 {
+	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic && be.Uint32(b) != gapsIndexMagic || be.Uint32(b[12:]) != 0 {
 		return nil, fmt.Errorf("%w: header", errBadIndex)
 	}
-	body, holes := b[indexHeaderLength:], be.Uint32(b) == holesIndexMagic
-	if uint64(len(body)) != uint64(entryLength(holes))*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
+	body, withGaps := b[indexHeaderLength:], be.Uint32(b) == gapsIndexMagic
+	if uint64(len(body)) != uint64(entryLength(withGaps))*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
 		return nil, fmt.Errorf("%w: length or CRC", errBadIndex)
 	}
-	x := readEntries(body, holes)
-	if holes != hasHoles(x) {
+	x := readEntries(body, withGaps)
+	if withGaps != hasGaps(x) {
 		return nil, fmt.Errorf("%w: version", errBadIndex)
 	}
 	for i, e := range x {
@@ -187,7 +187,7 @@ func DecodeIndex(inc chunk.Incarnation, b []byte, first, last chunk.LSN, size in
 			return nil, fmt.Errorf("%w: entry %d is not of this segment", errBadIndex, i)
 		}
 		if i > 0 {
-			if p := x[i-1]; e.LSN <= p.LSN || e.Position <= p.Position || e.Base < p.Base || e.Timestamp < p.Timestamp || e.Holes < p.Holes {
+			if p := x[i-1]; e.LSN <= p.LSN || e.Position <= p.Position || e.Base < p.Base || e.Timestamp < p.Timestamp || e.GapOffsets < p.GapOffsets {
 				return nil, fmt.Errorf("%w: entry %d is out of order", errBadIndex, i)
 			}
 		}

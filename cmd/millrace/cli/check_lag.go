@@ -70,10 +70,10 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 	var expired uint64
 	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
 	for _, l := range list {
-		if reference != "" && l.Reference.Reference != reference {
+		if reference != "" && l.Name != reference {
 			continue
 		}
-		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Reference.Reference}] = true
+		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Name}] = true
 		age, ageText := time.Duration(0), "age unknown"
 		if l.LagMS != nil {
 			age = time.Duration(*l.LagMS) * time.Millisecond
@@ -93,15 +93,15 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 			level = checkCritical
 		}
 		if level > 0 {
-			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), ageText)
+			f.because(level, "%s on %s is %s behind, %s", l.Name, l.Stream, output.Plural(*l.Lag, "message"), ageText)
 		}
 		if l.Ahead {
-			f.because(checkWarning, "%s will skip new messages on %s, because its offset %d is beyond the end; move it with millrace tracking set", l.Reference.Reference, l.Stream, l.Value)
+			f.because(checkWarning, "%s will skip new messages on %s, because its offset %d is beyond the end; move it with millrace tracking set", l.Name, l.Stream, l.Value)
 		}
 		expired += l.Expired
 		judgeExpired(f, &l, limits)
 		if l.LagMS == nil && level != checkCritical && (limits.warningAge > 0 || limits.criticalAge > 0) {
-			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Reference.Reference, l.Stream)
+			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Name, l.Stream)
 		}
 	}
 	seen := len(consumers)
@@ -128,5 +128,5 @@ func judgeExpired(f *checkResult, l *readerLag, limits lagLimits) {
 	if limits.critical > 0 && l.Expired+*l.Lag >= limits.critical {
 		level = checkCritical
 	}
-	f.because(level, "%s expired before %s read them on %s", output.Plural(l.Expired, "message"), l.Reference.Reference, l.Stream)
+	f.because(level, "%s expired before %s read them on %s", output.Plural(l.Expired, "message"), l.Name, l.Stream)
 }

@@ -24,11 +24,11 @@ func TestChecks_levels(t *testing.T) {
 		return func(f *checkResult) { _ = judgeDisk(f, &admin.Status{Node: "n1", Disk: admin.Disk{Level: level}}) }
 	}
 	lag := func(limits lagLimits) func(*checkResult) {
-		list := []readerLag{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10), LagMS: ms(60_000)}}}
+		list := []readerLag{{Stream: "s", TrackingEntry: admin.TrackingEntry{Name: "app", Lag: n(10), LagMS: ms(60_000)}}}
 		return func(f *checkResult) { judgeLag(f, list, "", limits) }
 	}
 	ageless := func(limits lagLimits) func(*checkResult) {
-		list := []readerLag{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10)}}}
+		list := []readerLag{{Stream: "s", TrackingEntry: admin.TrackingEntry{Name: "app", Lag: n(10)}}}
 		return func(f *checkResult) { judgeLag(f, list, "", limits) }
 	}
 	address := map[string]string{"stream": "n1:5552"}

@@ -70,7 +70,7 @@ root or as the node's user; the files keep their owner.`,
 				return err
 			}
 		}
-		if err := membership.Recover(dir, plan.holes); err != nil {
+		if err := membership.Recover(dir, plan.gaps); err != nil {
 			return recoveryProblem(err)
 		}
 		return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "are") })
@@ -87,11 +87,11 @@ type clusterRecovery struct {
 	// Bucket is the URL of the cluster's folder, which may have more than this node.
 	Bucket string `json:"bucket,omitempty"`
 
-	holes map[chunk.Incarnation]chunk.Holes
+	gaps map[chunk.Incarnation]chunk.Holes
 }
 
 func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *clusterRecovery, err error) {
-	r := &clusterRecovery{Streams: []admin.RecoveredStream{}, holes: map[chunk.Incarnation]chunk.Holes{}}
+	r := &clusterRecovery{Streams: []admin.RecoveredStream{}, gaps: map[chunk.Incarnation]chunk.Holes{}}
 	if r.Recovery, err = membership.PlanRecovery(dir); err != nil {
 		return nil, err
 	}
@@ -127,11 +127,11 @@ func (r *clusterRecovery) add(v *hosting.Survivor, noGap bool, now chunk.Timesta
 	next, complete := max(v.Remains.Next, s.Origin.FirstOffset), s.CompleteAlone(v.Remains)
 	// A sole replica that does not open loses nothing now. Its files return, or stream recover leaves the gap.
 	waits := v.Err != nil && len(s.Replicas) == 1
-	holes := s.HolesAfterRecovery(next, complete || waits, noGap, now)
-	r.holes[s.Incarnation] = holes
+	gaps := s.GapsAfterRecovery(next, complete || waits, noGap, now)
+	r.gaps[s.Incarnation] = gaps
 	entry := admin.RecoveredStream{
 		VHost: s.VHost, Stream: s.Name, From: string(r.Node), GivenUp: []string{}, Complete: complete, DamagedSegments: v.Remains.DamagedSegments,
-		NextOffset: uint64(next), ContinuesAt: uint64(max(next, holes.Reached(next).End())),
+		NextOffset: uint64(next), ContinuesAt: uint64(max(next, gaps.Reached(next).End())),
 	}
 	for _, replica := range s.Replicas {
 		if replica.Node != r.Node {

@@ -22,7 +22,7 @@ type readerLag struct {
 	Stream      string `json:"stream"`
 	VHost       string `json:"vhost"`
 	SuperStream string `json:"super_stream,omitempty"` // of which Stream is a partition
-	admin.Reference
+	admin.TrackingEntry
 }
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {
@@ -65,7 +65,7 @@ unstored where it has no offset. Unless it is subscribed there, all messages cou
 			list = sumPartitions(list)
 		}
 		list = slices.DeleteFunc(list, func(l readerLag) bool {
-			return reference != "" && l.Reference.Reference != reference || over > 0 && *l.Lag <= over
+			return reference != "" && l.Name != reference || over > 0 && *l.Lag <= over
 		})
 		if err := q.printLags(list); err != nil || len(leaderless) == 0 {
 			return err
@@ -133,7 +133,7 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 // readerLags asks each stream's leader for its consumers. It also returns the streams without a leader.
 func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
 	for _, s := range streams {
-		var references []admin.Reference
+		var references []admin.TrackingEntry
 		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+admin.LagQuery, nil, &references)
 		var p *terminal.Problem
 		switch {
@@ -147,7 +147,7 @@ func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (lis
 		}
 		for _, r := range references {
 			if !r.Elsewhere { // see withUnstored
-				list = append(list, readerLag{Stream: s.Name, VHost: s.VHost, Reference: r})
+				list = append(list, readerLag{Stream: s.Name, VHost: s.VHost, TrackingEntry: r})
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func (q *apiCall) printLags(list []readerLag) error {
 	out := output.NewListing(output.Left("CONSUMER").Formerly("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
 		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")), expiredColumn)
 	for _, l := range list {
-		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost, expiredCell(&l.Reference))
+		out.Add(l, l.Name, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.TrackingEntry), lastStore(&l.TrackingEntry), referenceState(&l.TrackingEntry), l.VHost, expiredCell(&l.TrackingEntry))
 	}
 	return q.print(out)
 }

@@ -192,8 +192,8 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
 	cmd.Flags().BoolVar(&q.request.Force, "force", false, "promote whatever the report says")
-	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "the same as --no-gap")
-	command.AddNoGap(cmd, &q.request.NoHole)
+	cmd.Flags().BoolVar(&q.request.NoGap, "no-hole", false, "the same as --no-gap")
+	command.AddNoGap(cmd, &q.request.NoGap)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = strings.Join(args, "")
 		if q.request.Feed == "" && !q.request.Force {

@@ -82,7 +82,7 @@ func (l *lookup) readers(stream string) []string {
 	return l.ask(func(ctx context.Context, q *vhostCall) (names []string) {
 		list, _, _ := q.readers(ctx, l.vhost(), stream)
 		for _, r := range list {
-			names = append(names, r.Reference.Reference)
+			names = append(names, r.Name)
 		}
 		return names
 	})

@@ -137,7 +137,7 @@ func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error 
 	}
 	for _, l := range list {
 		if c.dry && l.Kind == admin.KindWriter && l.Sessions > 0 {
-			return terminal.Fail(terminal.Conflict, "a publisher of %s uses the name %q", l.Stream, l.Reference.Reference).Suggest("close the publisher first")
+			return terminal.Fail(terminal.Conflict, "a publisher of %s uses the name %q", l.Stream, l.Name).Suggest("close the publisher first")
 		}
 	}
 	return nil

@@ -200,7 +200,7 @@ Disk         %s in %s   messages %s   trailers %s   deltas %s   snapshots %s   f
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
-		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.LogStats),
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), gapText(&s.LogStats),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.StatsOf)
@@ -317,8 +317,8 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// holeText explains offsets that are far higher than the number of messages.
-func holeText(f *admin.LogStats) (text string) {
+// gapText explains offsets that are far higher than the number of messages.
+func gapText(f *admin.LogStats) (text string) {
 	if f.SkippedOffsets > 0 {
 		text += "   " + output.Count(f.SkippedOffsets) + " skipped"
 	}

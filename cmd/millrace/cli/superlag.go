@@ -55,9 +55,9 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 			continue
 		}
 		l.SuperStream = cmp.Or(l.SuperStream, super.Name)
-		listed[l.Stream] = append(listed[l.Stream], l.Reference.Reference)
+		listed[l.Stream] = append(listed[l.Stream], l.Name)
 		if !l.Elsewhere && !l.Subscribed {
-			stored[l.Stream] = append(stored[l.Stream], l.Reference.Reference)
+			stored[l.Stream] = append(stored[l.Stream], l.Name)
 		}
 	}
 	consumers := lag.ConsumersOf(slices.Collect(maps.Values(stored))...)
@@ -65,23 +65,23 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		if p.Messages == 0 && p.StatsOf != "" || !answered(&p) {
 			continue
 		}
-		var r admin.Reference // all consumers without an offset have the same lag, so one is asked for
+		var r admin.TrackingEntry // all consumers without an offset have the same lag, so one is asked for
 		slices.Sort(listed[p.Name])
 		for _, name := range consumers {
 			if _, ok := slices.BinarySearch(listed[p.Name], name); ok {
 				continue
 			}
 			if r.State != admin.StateUnstored {
-				r = admin.Reference{}
+				r = admin.TrackingEntry{}
 				err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(name)+"?unstored=true", nil, &r)
 				if isMissing(err) { // an older leader can't tell the age
-					r = admin.Reference{Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
+					r = admin.TrackingEntry{Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
 				} else if err != nil {
 					return nil, err
 				}
 			}
 			r.Elsewhere = r.State == admin.StateUnstored
-			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r.Named(name)})
+			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, TrackingEntry: r.Named(name)})
 		}
 	}
 	return list, nil
@@ -99,11 +99,11 @@ func sumPartitions(list []readerLag) (sums []readerLag) {
 			sums = append(sums, l)
 			continue
 		}
-		key := [3]string{l.VHost, l.SuperStream, l.Reference.Reference}
+		key := [3]string{l.VHost, l.SuperStream, l.Name}
 		if _, ok := at[key]; !ok {
 			at[key] = len(sums)
-			sums = append(sums, readerLag{Stream: l.SuperStream, VHost: l.VHost, SuperStream: l.SuperStream, Reference: admin.Reference{
-				Reference: l.Reference.Reference, ReferenceBase64: l.ReferenceBase64, Kind: l.Kind, State: stateSum, Lag: new(uint64), LagMS: new(int64),
+			sums = append(sums, readerLag{Stream: l.SuperStream, VHost: l.VHost, SuperStream: l.SuperStream, TrackingEntry: admin.TrackingEntry{
+				Name: l.Name, NameBase64: l.NameBase64, Kind: l.Kind, State: stateSum, Lag: new(uint64), LagMS: new(int64),
 			}})
 		}
 		sum := &sums[at[key]]

@@ -82,7 +82,7 @@ messages, and ahead if it is beyond the stream's end.`,
 		if kind != "" {
 			path += "?kind=" + url.QueryEscape(kind)
 		}
-		var list []admin.Reference
+		var list []admin.TrackingEntry
 		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
@@ -91,10 +91,10 @@ messages, and ahead if it is beyond the stream's end.`,
 	return cmd
 }
 
-func (q *apiCall) printReferences(list []admin.Reference) error {
+func (q *apiCall) printReferences(list []admin.TrackingEntry) error {
 	rows := make([]readerLag, len(list))
 	for i, r := range list {
-		rows[i].Reference = r
+		rows[i].TrackingEntry = r
 	}
 	return q.printReferenceRows(rows, false)
 }
@@ -106,12 +106,12 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
 	}
 	for _, l := range list {
-		r := l.Reference
+		r := l.TrackingEntry
 		lsn, sessions := output.TextCell(output.None), output.None
 		if r.Kind != admin.KindOffset {
 			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
 		}
-		cells := []any{r.Reference, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
+		cells := []any{r.Name, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
 		if withStream {
 			out.Add(l, slices.Insert(cells, 1, any(l.Stream))...)
 		} else {
@@ -124,21 +124,21 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 // expiredColumn comes last, because scripts may read the others by their position.
 var expiredColumn = output.Right("EXPIRED").Named("expired_messages_total")
 
-func expiredCell(r *admin.Reference) output.Cell {
+func expiredCell(r *admin.TrackingEntry) output.Cell {
 	if uncounted := r.Stale && r.ExpiredTotal == 0; uncounted || r.Kind != admin.KindOffset { // an older leader does not count
 		return output.TextCell(output.None)
 	}
 	return output.CountCell(r.ExpiredTotal)
 }
 
-func storedValue(r *admin.Reference) output.Cell {
+func storedValue(r *admin.TrackingEntry) output.Cell {
 	if r.State == admin.StateUnstored || r.State == stateSum {
 		return output.TextCell(output.None)
 	}
 	return output.CountCell(r.Value)
 }
 
-func lastStore(r *admin.Reference) output.Cell {
+func lastStore(r *admin.TrackingEntry) output.Cell {
 	if r.AgeMS == nil {
 		return output.TextCell(output.None)
 	}
@@ -157,7 +157,7 @@ func behind(ms *int64) output.Cell {
 	return output.DurationCell(*ms, output.Period(time.Duration(*ms)*time.Millisecond))
 }
 
-func referenceState(r *admin.Reference) string {
+func referenceState(r *admin.TrackingEntry) string {
 	words := []string{r.State}
 	if r.Stale {
 		words = append(words, "stale")
@@ -191,12 +191,12 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 		} else if super != nil {
 			return q.showSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
-		var r admin.Reference
+		var r admin.TrackingEntry
 		if err := q.Call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
 			return err
 		}
 		return output.PrintOne(t.Out, q.format, r, func(w io.Writer) error {
-			return q.printReferences([]admin.Reference{r})
+			return q.printReferences([]admin.TrackingEntry{r})
 		})
 	}
 	return cmd
@@ -294,7 +294,7 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 	}
 	if !c.dry {
 		if warning := moveWarning(&m); warning != "" {
-			if err := c.confirm(warning, m.Reference); err != nil {
+			if err := c.confirm(warning, m.Name); err != nil {
 				return err
 			}
 		}
@@ -304,7 +304,7 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 		}
 	}
 	if method == "PUT" && m.isNewName() { // a copy usually goes to a new name
-		c.noteNewName(m.Reference)
+		c.noteNewName(m.Name)
 	}
 	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, moveReport(&m))
@@ -329,15 +329,15 @@ func (c *confirmedCall) noteNewName(name string) {
 func moveWarning(m *offsetMove) string {
 	switch {
 	case m.FromStart && !m.Removed:
-		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Reference, output.Count(m.Value))
+		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Name, output.Count(m.Value))
 	case m.Before == nil || *m.Before == m.Value && !m.Removed:
 		return ""
 	case m.deleted:
-		return terminal.Sprintf("This removes the offset %s of %s.", output.Count(*m.Before), m.Reference)
+		return terminal.Sprintf("This removes the offset %s of %s.", output.Count(*m.Before), m.Name)
 	case m.Removed:
-		return terminal.Sprintf("This moves %s from offset %s to the start.", m.Reference, output.Count(*m.Before))
+		return terminal.Sprintf("This moves %s from offset %s to the start.", m.Name, output.Count(*m.Before))
 	}
-	warning := terminal.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
+	warning := terminal.Sprintf("This moves %s from offset %s to %s.", m.Name, output.Count(*m.Before), output.Count(m.Value))
 	if m.Value > *m.Before {
 		warning += " It will skip the messages in between."
 	}
@@ -353,13 +353,13 @@ func moveReport(m *offsetMove) string {
 	}
 	switch {
 	case !m.Removed:
-		return terminal.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
+		return terminal.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Name, from, output.Count(m.Value))
 	case !m.deleted:
-		return terminal.Sprintf("%s %s from %s to the start; %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.StartAtFirst)
+		return terminal.Sprintf("%s %s from %s to the start; %s", did(m.DryRun, "moved", "would move"), m.Name, from, output.StartAtFirst)
 	case m.Before == nil:
-		return terminal.Sprintf("%s has no offset", m.Reference)
+		return terminal.Sprintf("%s has no offset", m.Name)
 	}
-	return terminal.Sprintf("%s the offset %s of %s", did(m.DryRun, "removed", "would remove"), from, m.Reference)
+	return terminal.Sprintf("%s the offset %s of %s", did(m.DryRun, "removed", "would remove"), from, m.Name)
 }
 
 func did(dry bool, done, would string) string {
@@ -429,35 +429,35 @@ must not be connected.`,
 			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
 		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
-		var r admin.Reference
+		var r admin.TrackingEntry
 		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
 			return err
 		}
-		if err := c.tryDelete(cmd.Context(), readerLag{Stream: args[0], Reference: r}); err != nil {
+		if err := c.tryDelete(cmd.Context(), readerLag{Stream: args[0], TrackingEntry: r}); err != nil {
 			return err
 		}
 		if !c.dry {
-			if err := c.confirm(lossOf(&r), r.Reference); err != nil {
+			if err := c.confirm(lossOf(&r), r.Name); err != nil {
 				return err
 			}
 			if err := c.change(cmd.Context(), "DELETE", path, nil, nil); err != nil {
 				return err
 			}
 		}
-		return c.done(r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
+		return c.done(r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Name)
 	}
 	return cmd
 }
 
 // lossOf returns the warning shown before a reference is deleted.
-func lossOf(r *admin.Reference) string {
+func lossOf(r *admin.TrackingEntry) string {
 	if r.Kind == admin.KindWriter {
-		return terminal.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, output.Count(r.Value))
+		return terminal.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Name, output.Count(r.Value))
 	}
 	if r.State == admin.StateUnstored {
-		return terminal.Sprintf("This forgets that %s begins at offset 0.", r.Reference)
+		return terminal.Sprintf("This forgets that %s begins at offset 0.", r.Name)
 	}
-	return terminal.Sprintf("This forgets that %s has read up to offset %s.", r.Reference, output.Count(r.Value))
+	return terminal.Sprintf("This forgets that %s has read up to offset %s.", r.Name, output.Count(r.Value))
 }
 
 func trackingExpire(t *terminal.Terminal) *cobra.Command {
@@ -482,7 +482,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 			return c.expireSuper(cmd.Context(), super, age, olderThan)
 		}
 		path := remote.StreamPath(c.vhost, args[0]) + "/tracking/expire"
-		expire := func(dry bool) (list []admin.Reference, err error) {
+		expire := func(dry bool) (list []admin.TrackingEntry, err error) {
 			err = c.change(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
 			return list, err
 		}

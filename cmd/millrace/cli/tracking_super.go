@@ -23,13 +23,13 @@ import (
 // kind matches all. If a name is given, it lists only that reference, which must exist.
 func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
 	for _, p := range partitionsOf(super) {
-		var references []admin.Reference
+		var references []admin.TrackingEntry
 		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking?kind="+url.QueryEscape(kind), nil, &references); err != nil {
 			return nil, err
 		}
 		for _, r := range references {
-			if len(name) == 0 || r.Reference == name[0] {
-				list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r})
+			if len(name) == 0 || r.Name == name[0] {
+				list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, TrackingEntry: r})
 			}
 		}
 	}
@@ -48,7 +48,7 @@ func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kin
 	if list, err = q.withUnstored(ctx, list, super, func(*admin.Stream) bool { return true }); err != nil {
 		return err
 	}
-	slices.SortStableFunc(list, func(a, b readerLag) int { return strings.Compare(a.Reference.Reference, b.Reference.Reference) })
+	slices.SortStableFunc(list, func(a, b readerLag) int { return strings.Compare(a.Name, b.Name) })
 	if q.format == "table" || q.format == "wide" {
 		list = append(list, sumPartitions(slices.DeleteFunc(slices.Clone(list), func(l readerLag) bool { return l.Kind != admin.KindOffset }))...)
 	}
@@ -101,9 +101,9 @@ func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream,
 
 // removeOffset removes the consumer's offset in a partition for which a set or copy has no offset to store.
 func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (offsetMove, error) {
-	m := offsetMove{MovedOffset: admin.MovedOffset{Reference: reference, Removed: true, DryRun: dry}, deleted: true}
+	m := offsetMove{MovedOffset: admin.MovedOffset{Name: reference, Removed: true, DryRun: dry}, deleted: true}
 	path := c.referencePath(p.Name, reference, "")
-	var r admin.Reference
+	var r admin.TrackingEntry
 	err := c.change(ctx, "GET", path, nil, &r)
 	if isMissing(err) {
 		return m, nil
@@ -172,7 +172,7 @@ func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStrea
 	if !c.dry {
 		var warnings []string
 		for _, l := range list {
-			warnings = append(warnings, terminal.Sprintf("%s: ", l.Stream)+lossOf(&l.Reference))
+			warnings = append(warnings, terminal.Sprintf("%s: ", l.Stream)+lossOf(&l.TrackingEntry))
 		}
 		if err := c.confirm(strings.Join(warnings, "\n"), reference); err != nil {
 			return err
@@ -187,7 +187,7 @@ func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStrea
 
 func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 	for i, l := range list {
-		if err := c.change(ctx, "DELETE", c.referencePath(l.Stream, l.Reference.Reference, l.Kind), nil, nil); err != nil && !isMissing(err) {
+		if err := c.change(ctx, "DELETE", c.referencePath(l.Stream, l.Name, l.Kind), nil, nil); err != nil && !isMissing(err) {
 			return c.stoppedAt(l.Stream, i, err)
 		}
 	}
@@ -203,7 +203,7 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 			return nil, err
 		}
 		kept, err := c.keptByExpire(ctx, list, age)
-		return slices.DeleteFunc(list, func(l readerLag) bool { return kept[l.Reference.Reference] > 0 }), err
+		return slices.DeleteFunc(list, func(l readerLag) bool { return kept[l.Name] > 0 }), err
 	}
 	list, err := idle()
 	if err == nil {
@@ -235,18 +235,18 @@ func (c *confirmedCall) keptByExpire(ctx context.Context, list []readerLag, age 
 	kept := map[string]int{}
 	asked := map[string]bool{}
 	for _, l := range list {
-		kept[l.Reference.Reference]++
+		kept[l.Name]++
 		if asked[l.Stream] {
 			continue
 		}
 		asked[l.Stream] = true
-		var expired []admin.Reference
+		var expired []admin.TrackingEntry
 		request := admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: true}
 		if err := c.change(ctx, "POST", remote.StreamPath(c.vhost, l.Stream)+"/tracking/expire", request, &expired); err != nil {
 			return nil, err
 		}
 		for _, o := range expired {
-			kept[admin.Exact(o.Reference, o.ReferenceBase64)]--
+			kept[admin.Exact(o.Name, o.NameBase64)]--
 		}
 	}
 	return kept, nil

@@ -183,7 +183,7 @@ func TestRestore_countsNoGapAsExpired(t *testing.T) {
 	o.publish("orders", 3)
 	o.run("stream trim orders --all --yes")
 	restore()
-	r := rig.GetJSON[admin.Reference](t, o.Node, "/api/v1/streams/%2F/orders/tracking/worker")
+	r := rig.GetJSON[admin.TrackingEntry](t, o.Node, "/api/v1/streams/%2F/orders/tracking/worker")
 	same(t, "expired messages, now and in total", []uint64{r.Expired, r.ExpiredTotal}, []uint64{8, 8})
 }
 

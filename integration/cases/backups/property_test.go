@@ -323,10 +323,10 @@ func (o operator) contents() map[string]string {
 		var limits admin.Retention
 		harness.Must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/retention", s.VHost, s.Name)), nil, &limits))
 		all["limits of "+name] = fmt.Sprint(limits.MaxBytes, limits.MaxAgeMS)
-		var references []admin.Reference
+		var references []admin.TrackingEntry
 		harness.Must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/tracking", s.VHost, s.Name)), nil, &references))
 		for _, r := range references {
-			all[fmt.Sprintf("%s %q of %s", r.Kind, admin.Exact(r.Reference, r.ReferenceBase64), name)] = fmt.Sprint(r.Value)
+			all[fmt.Sprintf("%s %q of %s", r.Kind, admin.Exact(r.Name, r.NameBase64), name)] = fmt.Sprint(r.Value)
 		}
 		if s.Messages > 0 {
 			conn, err := client.DialLeader(o.t.Context(), client.Config{Addr: o.Stream, VirtualHost: s.VHost}, s.Name)

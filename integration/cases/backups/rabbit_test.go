@@ -51,8 +51,8 @@ func (r *recorded) after(offset uint64) uint64 {
 	return uint64(len(r.offsets) - i)
 }
 
-// hole returns an offset without a message, and that of the next message.
-func (r *recorded) hole(t *testing.T) (offset, next uint64) {
+// gap returns an offset without a message, and that of the next message.
+func (r *recorded) gap(t *testing.T) (offset, next uint64) {
 	for i := len(r.offsets) / 2; i < len(r.offsets); i++ {
 		if r.offsets[i] > r.offsets[i-1]+1 {
 			return r.offsets[i] - 1, r.offsets[i]
@@ -67,9 +67,9 @@ func (o operator) wantRecorded(r *recorded) {
 	t, conn := o.t, o.connect()
 	t.Helper()
 	same(t, r.name, rig.Portrait(t, conn, r.name, r.end(), r.references["publisher"], r.references["consumer"]), r.portrait)
-	inHole, next := r.hole(t)
+	inGap, next := r.gap(t)
 	var first []uint64
-	harness.Must(t, rig.ReadRecords(t.Context(), conn, r.name, wire.FromOffset(inHole), 0, func(record client.Record) error {
+	harness.Must(t, rig.ReadRecords(t.Context(), conn, r.name, wire.FromOffset(inGap), 0, func(record client.Record) error {
 		first = append(first, uint64(record.Offset))
 		return nil
 	}))
@@ -97,7 +97,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	same(t, "max-age", o.describe(whole.name).Arguments["max-age"], "100Y")
 
 	leader := c.Leader(whole.name)
-	var slow admin.Reference
+	var slow admin.TrackingEntry
 	harness.Must(t, o.Call("GET", "/api/v1/streams/%2F/whole/tracking/slow", nil, &slow))
 	same(t, "lag", *slow.Lag, whole.after(0))
 	rig.Eventually(t, "the metrics have the exact lag", func() bool {

@@ -307,7 +307,7 @@ func limitsHistory(t *testing.T, store testStore) {
 	time.Sleep(2*time.Second - time.Since(stored))
 	s.fill("orders", 1)
 	s.awaitHistory(s.Node, "orders")
-	billing := rig.GetJSON[admin.Reference](t, s.Node, ordersPath+"/tracking/billing")
+	billing := rig.GetJSON[admin.TrackingEntry](t, s.Node, ordersPath+"/tracking/billing")
 	if billing.Value != 7 || billing.Stale || int(*billing.Lag) != s.Next["orders"]-8 || billing.LagMS == nil {
 		t.Errorf("billing is %+v", billing)
 	}

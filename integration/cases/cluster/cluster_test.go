@@ -108,15 +108,15 @@ func TestCluster_transferToHungNode(t *testing.T) {
 	if to == c.Cluster.MetaLeader() {
 		to = c.Cluster.Others(from)[1]
 	}
-	s.Traffic.Gap()
+	s.Traffic.LongestConfirmWait()
 	to.Pause()
 	var move sync.WaitGroup
 	move.Go(func() {
 		from.Request("PUT", "/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}).Want(t, 200)
 	})
 	pass(7 * time.Second) // a transfer waits five seconds for its target
-	if leader, gap := c.Cluster.Leader(s.Name), s.Traffic.Gap(); leader != from || gap > rig.GapMax {
-		t.Errorf("%s leads after a gap of %v, and %s led before", leader.Name, gap, from.Name)
+	if leader, confirmWait := c.Cluster.Leader(s.Name), s.Traffic.LongestConfirmWait(); leader != from || confirmWait > rig.ConfirmWaitMax {
+		t.Errorf("%s leads after a gap of %v, and %s led before", leader.Name, confirmWait, from.Name)
 	}
 	to.Continue()
 	move.Wait()

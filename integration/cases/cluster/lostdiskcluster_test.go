@@ -19,7 +19,7 @@ func TestLostDisk_inACluster(t *testing.T) {
 	c.Start()
 	victim := c.Cluster.MetaLeader()
 	c.Move(c.Streams[0], victim)
-	c.Gap()
+	c.LongestConfirmWait()
 	now := time.Now()
 	for _, s := range c.Streams {
 		s.Traffic.Killed(now)
@@ -36,11 +36,11 @@ func TestLostDisk_inACluster(t *testing.T) {
 	})
 	told := time.Since(now)
 	c.Flows()
-	gap := c.Gap()
+	confirmWait := c.LongestConfirmWait()
 	t.Logf("FIGURE lost disk: with its directory emptied, %s is not ready after %d ms; longest gap %d ms; goal %d ms",
-		victim.Name, told.Milliseconds(), gap.Milliseconds(), rig.GapMax.Milliseconds())
-	if gap > 5*rig.GapMax {
-		t.Errorf("the longest gap is %v", gap)
+		victim.Name, told.Milliseconds(), confirmWait.Milliseconds(), rig.ConfirmWaitMax.Milliseconds())
+	if confirmWait > 5*rig.ConfirmWaitMax {
+		t.Errorf("the longest gap is %v", confirmWait)
 	}
 	if !victim.Running() {
 		t.Error("the node has ended, and can't say why")

@@ -23,10 +23,10 @@ import (
 const (
 	// cutFor is longer than the timeouts of links, gossip and raft.
 	cutFor = 3 * time.Second
-	// cutGapMax is how long publishers may be without a confirm while a majority
+	// cutWaitMax is how long publishers may be without a confirm while a majority
 	// is connected. It holds the time that clients lose with a leader that has
 	// been cut off and does not know.
-	cutGapMax = 10 * time.Second
+	cutWaitMax = 10 * time.Second
 	// uncommittedMax is what a leader without a majority accepts (B7), and
 	// uncommittedSlack what may be on its way when it begins to refuse.
 	uncommittedMax   = 64 << 20
@@ -39,7 +39,7 @@ var strayAllowance = []string{"--stream-unconfirmed-bytes", "134217728"}
 
 // cut tells the traffic that leaders may be lost from now on, and cuts.
 func cut(c *rig.WatchedCluster, how func()) (at time.Time) {
-	c.Gap()
+	c.LongestConfirmWait()
 	at = time.Now()
 	for _, s := range c.Streams {
 		s.Traffic.Cut(at)
@@ -257,7 +257,7 @@ func cutMinority(c *rig.WatchedCluster) {
 	first := y.firstRefused(c)
 	refusedAfter := time.Since(at)
 	c.Flows()
-	gap := c.Gap()
+	confirmWait := c.LongestConfirmWait()
 	lasts(at)
 	y.mu.Lock()
 	if y.confirmed != kept {
@@ -290,7 +290,7 @@ func cutMinority(c *rig.WatchedCluster) {
 		c.T.Errorf("the stray's offset is %d (%v), not %d as before the cut", got, err, strayOffset)
 	}
 	c.T.Logf("FIGURE %s: a stream's leader in the minority took %d MiB in %d ms, refused the rest and confirmed nothing; %d ms after healing it had taken all back, tracking too; others' longest gap %d ms",
-		c.T.Name(), accepted>>20, refusedAfter.Milliseconds(), back.Milliseconds(), gap.Milliseconds())
+		c.T.Name(), accepted>>20, refusedAfter.Milliseconds(), back.Milliseconds(), confirmWait.Milliseconds())
 }
 
 // cutApart cuts all nodes from each other, so no leader is elected, and the old leader continues
@@ -376,14 +376,14 @@ func cutLate(c *rig.WatchedCluster) {
 	other := c.Dial(meta)
 	defer other.Close()
 	wantStored(other, 50)
-	reportCut(c, fmt.Sprintf("a store held for %d ms while leadership went there and back", held.Milliseconds()), c.Gap(), back)
+	reportCut(c, fmt.Sprintf("a store held for %d ms while leadership went there and back", held.Milliseconds()), c.LongestConfirmWait(), back)
 }
 
-func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
+func reportCut(c *rig.WatchedCluster, what string, confirmWait, back time.Duration) {
 	c.T.Helper()
-	c.T.Logf("FIGURE %s: %s: longest gap %d ms, all follow %d ms after healing", c.T.Name(), what, gap.Milliseconds(), back.Milliseconds())
-	if gap > cutGapMax {
-		c.T.Errorf("the longest gap is %v", gap)
+	c.T.Logf("FIGURE %s: %s: longest gap %d ms, all follow %d ms after healing", c.T.Name(), what, confirmWait.Milliseconds(), back.Milliseconds())
+	if confirmWait > cutWaitMax {
+		c.T.Errorf("the longest gap is %v", confirmWait)
 	}
 }
 

@@ -148,7 +148,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 		}
 		return nil
 	})
-	s.Ledger.Hole(100, c.Stats(survivor, s).ContinuesAt) // consumers have read up to 150
+	s.Ledger.Gap(100, c.Stats(survivor, s).ContinuesAt) // consumers have read up to 150
 	publishOrders(c, survivor, 2, 20)
 
 	c.Cluster.Restart(stranger, voter)

@@ -25,7 +25,7 @@ import (
 // damagedStream is a stream whose files a test damages while its node is down. One producer writes
 // all messages, numbered from 1.
 type damagedStream struct {
-	afterHole uint64 // the offset at which a recovery lets it continue, or 0
+	afterGap uint64 // the offset at which a recovery lets it continue, or 0
 
 	t      *testing.T
 	node   *harness.Node
@@ -92,7 +92,7 @@ func (r *damagedStream) read(from wire.OffsetSpec) (messages []uint64, next uint
 		producer, counter, err := harness.ParseMessage(record.Message)
 		offset := uint64(record.Offset)
 		n := len(messages)
-		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next && offset != r.afterHole) {
+		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next && offset != r.afterGap) {
 			r.t.Errorf("offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
 		}
 		messages, next = append(messages, counter), offset+1

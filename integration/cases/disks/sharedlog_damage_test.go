@@ -66,9 +66,9 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 				way(t, n, problem)
 				problem.Ends()
 				for _, r := range streams {
-					r.afterHole = rig.GetJSON[admin.Stream](t, n, "/api/v1/streams/%2F/"+r.stream).ContinuesAt
+					r.afterGap = rig.GetJSON[admin.Stream](t, n, "/api/v1/streams/%2F/"+r.stream).ContinuesAt
 				}
-				if streams[0].afterHole == 0 {
+				if streams[0].afterGap == 0 {
 					t.Error("the stream that has lost messages has no offset gap at its end")
 				}
 				wantHealthy(t, n, streams...)

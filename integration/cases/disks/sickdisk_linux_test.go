@@ -118,10 +118,10 @@ func (s *sickDisks) served(fault string) {
 	if err := s.traffic.AwaitConfirms(ctx); err != nil {
 		s.T.Fatalf("%s: %v", fault, err)
 	}
-	gap := s.traffic.Gap()
-	s.T.Logf("FIGURE %s: publishers waited %d ms; limit %d ms", fault, gap.Milliseconds(), servedWithin.Milliseconds())
-	if gap > servedWithin {
-		s.T.Errorf("%s: publishers waited %v", fault, gap)
+	confirmWait := s.traffic.LongestConfirmWait()
+	s.T.Logf("FIGURE %s: publishers waited %d ms; limit %d ms", fault, confirmWait.Milliseconds(), servedWithin.Milliseconds())
+	if confirmWait > servedWithin {
+		s.T.Errorf("%s: publishers waited %v", fault, confirmWait)
 	}
 }
 

@@ -98,11 +98,11 @@ var limitsOfClients = map[string]func(*limit){
 		l.below(err)
 		l.below(pub.Drain(l.Context()))
 		kept := func() (names []string) {
-			var list []admin.Reference
+			var list []admin.TrackingEntry
 			text, err := n.Get("/api/v1/streams/%2F/orders/tracking")
 			l.below(errors.Join(err, json.Unmarshal(text, &list)))
 			for _, r := range list {
-				names = append(names, r.Reference)
+				names = append(names, r.Name)
 			}
 			slices.Sort(names)
 			return names

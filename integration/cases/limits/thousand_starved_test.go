@@ -99,7 +99,7 @@ func TestThousand_starved(t *testing.T) {
 		victim := c.cluster.MetaLeader()
 		led := c.leaders()[victim.Name]
 		watched := c.watch(c.cluster.Others(victim)[0])
-		traffic.Gap()
+		traffic.LongestConfirmWait()
 		for end := time.Now().Add(long); time.Now().Before(end); {
 			for _, s := range traffic.Streams { // it may answer before it hears that it leads no more
 				s.Traffic.Cut(time.Now())
@@ -110,9 +110,9 @@ func TestThousand_starved(t *testing.T) {
 			time.Sleep(way.runs)
 		}
 		moved, most := watched.end()
-		gap := traffic.Gap()
+		confirmWait := traffic.LongestConfirmWait()
 		t.Logf("FIGURE thousand: a node that led %d of %d streams and the metadata %s for %v: the leaders of %d streams moved, each %d times at most, goal %d", led, streams, way.name, long, moved, most, movesMax)
-		c.goal("longest time without a confirm meanwhile", gap, rig.GapMax)
+		c.goal("longest time without a confirm meanwhile", confirmWait, rig.ConfirmWaitMax)
 		if most > movesMax {
 			t.Errorf("a leader moved %d times while a node %s", most, way.name)
 		}

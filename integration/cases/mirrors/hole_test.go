@@ -18,8 +18,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// promoteWithHole promotes one stream that ends at next, and returns where it continues.
-func promoteWithHole(s rig.Site, line string, next uint64) uint64 {
+// promoteWithGap promotes one stream that ends at next, and returns where it continues.
+func promoteWithGap(s rig.Site, line string, next uint64) uint64 {
 	s.T.Helper()
 	got := promoteOne(s, line)
 	if got[0] != next || got[1] <= max(next, uint64(chunk.HoleEndMin)) {
@@ -55,7 +55,7 @@ func mirrorOfThree(s rig.Site, streams ...string) {
 func lags(s rig.Site, stream string) (list []uint64) {
 	s.T.Helper()
 	for _, name := range []string{"behind", "inside"} {
-		r := rig.GetJSON[admin.Reference](s.T, s.Node, "/api/v1/streams/%2F/"+stream+"/tracking/"+name)
+		r := rig.GetJSON[admin.TrackingEntry](s.T, s.Node, "/api/v1/streams/%2F/"+stream+"/tracking/"+name)
 		if r.Ahead {
 			s.T.Errorf("%s counts as beyond the end", name)
 		}
@@ -87,9 +87,9 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	cluster := harness.StartCluster(t, 3)
 	b := rig.Site{T: t, Node: cluster.Nodes[0]}
 	mirrorOfThree(b, "s")
-	earlier := promoteWithHole(b, "old --force --dry-run", 3)
-	afterHole := promoteWithHole(b, "old --force", 3)
-	same(t, "a later promotion of the same state continues higher", afterHole > earlier, true)
+	earlier := promoteWithGap(b, "old --force --dry-run", 3)
+	afterGap := promoteWithGap(b, "old --force", 3)
+	same(t, "a later promotion of the same state continues higher", afterGap > earlier, true)
 	b.Run("tracking set s behind 0")
 	b.Run("tracking set s inside 7")
 	b.Run("stream delete s --yes")
@@ -99,20 +99,20 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	b.Node = cluster.Others(leader)[0]
 	rig.Eventually(t, "another node leads", func() bool { return describe(b, "s").Leads })
 	b.Node = cluster.Named(describe(b, "s").Leader)
-	b.Expect(0, "continues at "+output.Count(afterHole), "stream describe s")
+	b.Expect(0, "continues at "+output.Count(afterGap), "stream describe s")
 	same(t, "the lags before the first message", lags(b, "s"), []int{2, 0})
 
 	conn := b.Connect()
 	publish(t, conn, "s", "own", 1)
 	publish(t, conn, "s", "own", 2)
-	same(t, "the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterHole+2)), []uint64{afterHole, afterHole + 1})
+	same(t, "the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterGap+2)), []uint64{afterGap, afterGap + 1})
 	same(t, "the lags", lags(b, "s"), []int{4, 2})
 	same(t, "the counts", []uint64{describe(b, "s").Messages, published(b, "s")}, []int{5, 5})
 	last := b.Run("consume s --last 4 -o json --stream", b.Stream)
 	same(t, "the last messages", []int{strings.Count(last, `"offset"`), strings.Count(last, `"offset":0`)}, []int{4, 0})
 
 	b.Run("stream retention s --set max-age=1s --yes")
-	rig.Eventually(t, "retention deletes the hole", func() bool { return describe(b, "s").FirstOffset > afterHole })
+	rig.Eventually(t, "retention deletes the hole", func() bool { return describe(b, "s").FirstOffset > afterGap })
 	same(t, "the lags after retention", lags(b, "s"), []int{4, 2})
 	same(t, "the count after retention", published(b, "s"), 5)
 }
@@ -127,12 +127,12 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	same(t, "with --no-gap", promoteOne(b, "old --stream narrow --force --no-gap"), []int{3, 3})
 	b.Run("stream demote narrow")
 	same(t, "an undone demotion", promoteOne(b, "--force"), []int{3, 3})
-	afterIdle := promoteWithHole(b, "old --force --stream idle", 3)
-	afterHole := promoteWithHole(b, "old --force", 3)
+	afterIdle := promoteWithGap(b, "old --force --stream idle", 3)
+	afterGap := promoteWithGap(b, "old --force", 3)
 	publish(t, b.Connect(), "busy", "own", 1)
 
 	folder := t.TempDir()
-	for name, want := range map[string][]uint64{"idle": {afterIdle + 1, 4}, "busy": {afterHole + 2, 5}} {
+	for name, want := range map[string][]uint64{"idle": {afterIdle + 1, 4}, "busy": {afterGap + 2, 5}} {
 		b.Run("stream export", name, filepath.Join(folder, name))
 		c.Run("stream import", filepath.Join(folder, name), name+".copy")
 		publish(t, c.Connect(), name+".copy", "q", 1)
@@ -142,12 +142,12 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	c.Run("mirror create dr", from(b))
 	c.Await("idle", mirror.Level, 3)
 	c.Await("narrow", mirror.Level, 3)
-	c.Await("busy", mirror.Level, afterHole+1)
+	c.Await("busy", mirror.Level, afterGap+1)
 	c.Expect(0, "10 offsets copied, 0 behind", "mirror status dr")
 	b.Run("stream demote idle busy narrow")
 	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterIdle})
 	c.Run("mirror delete dr")
-	promoteWithHole(c, "--stream busy --force", afterHole+1) // a second disaster
+	promoteWithGap(c, "--stream busy --force", afterGap+1) // a second disaster
 	same(t, "a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
 	publish(t, b.Connect(), "idle", "own", 1)
 	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
@@ -162,7 +162,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	mixed, old := rig.Site{T: t, Node: cluster.Nodes[0]}, rig.Site{T: t, Node: cluster.Nodes[1]}
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy")
-	afterHole := promoteWithHole(b, "old --force --stream busy", 3)
+	afterGap := promoteWithGap(b, "old --force --stream busy", 3)
 	b.Run("mirror promote old --force")
 	publish(t, b.Connect(), "busy", "own", 1)
 
@@ -173,10 +173,10 @@ func TestHole_besideRelease03(t *testing.T) {
 	old.Run("stream import", filepath.Join(folder, "busy"), "busy.copy")
 
 	old.Run("mirror create dr --stream busy", from(b))
-	old.Await("busy", mirror.Level, afterHole+1)
+	old.Await("busy", mirror.Level, afterGap+1)
 	mixed.Expect(0, "needs version 0.4.0 on all nodes", "mirror promote dr --force")
 	publish(t, mixed.Connect(), "busy", "own", 2)
-	same(t, "the end", describe(mixed, "busy").NextOffset, afterHole+2)
+	same(t, "the end", describe(mixed, "busy").NextOffset, afterGap+2)
 }
 
 // A mirror begins after its source's offset gap, and copies a stored offset from before the gap.
@@ -192,6 +192,6 @@ func TestMirror_countsNoGapAsExpired(t *testing.T) {
 	b.Run("mirror create dr", wayTo(a).flag)
 	awaitOffset(b, "worker", 1)
 	rig.Eventually(t, "two messages count as expired", func() bool {
-		return rig.GetJSON[admin.Reference](t, b.Node, "/api/v1/streams/%2F/orders/tracking/worker").ExpiredTotal == 2
+		return rig.GetJSON[admin.TrackingEntry](t, b.Node, "/api/v1/streams/%2F/orders/tracking/worker").ExpiredTotal == 2
 	})
 }

@@ -199,7 +199,7 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 			d.change(a, true)
 		}
 	})
-	request := mirror.Request{Feed: "dr", Force: forced, NoHole: true, ShortenRetention: true, Accept: mirror.Acceptable}
+	request := mirror.Request{Feed: "dr", Force: forced, NoGap: true, ShortenRetention: true, Accept: mirror.Acceptable}
 	for try := 0; len(report.Streams) == 0; try++ {
 		if !forced {
 			oldest = time.Now()

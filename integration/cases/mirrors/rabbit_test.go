@@ -197,11 +197,11 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	awaitCheckpoint(site, "old")
 	source.SetDown(true)
 	site.Expect(7, "can't be read", "mirror promote old --stream cut")
-	afterHole := promoteWithHole(site, "old --stream cut --force", 1)
+	afterGap := promoteWithGap(site, "old --stream cut --force", 1)
 	conn := site.Connect()
 	same(t, "tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
 	publish(t, conn, "cut", "p", 101)
-	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, afterHole+1)), []uint64{0, afterHole})
+	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, afterGap+1)), []uint64{0, afterGap})
 
 	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
 	source.SetDown(false)

@@ -303,8 +303,8 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	w.finish()
 	w.b.Kill()
 	for _, name := range []string{"closed", "one"} {
-		if hole := promoteOne(w.a, "--force --vhost one --stream "+name); hole[1] <= hole[0] {
-			t.Errorf("%s continues at %d, without a hole", name, hole[1])
+		if gap := promoteOne(w.a, "--force --vhost one --stream "+name); gap[1] <= gap[0] {
+			t.Errorf("%s continues at %d, without a hole", name, gap[1])
 		}
 	}
 }

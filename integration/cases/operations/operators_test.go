@@ -89,7 +89,7 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	at.Run(o.T, "tracking", "set", stream, "app", fmt.Sprint(value), "--yes").Want(0)
 	at.Run(o.T, "tracking", "copy", stream, "app", "copied", "--yes").Want(0)
 	for _, reference := range []string{"app", "copied"} {
-		if r := rig.Parsed[admin.Reference](o, other.Run(o.T, "tracking", "get", stream, reference, "-o", "json").Want(0)); r.Value != value {
+		if r := rig.Parsed[admin.TrackingEntry](o, other.Run(o.T, "tracking", "get", stream, reference, "-o", "json").Want(0)); r.Value != value {
 			o.T.Errorf("%s of %s: %d was set at %s, %s says %d", reference, stream, value, at.Name, other.Name, r.Value)
 		}
 	}
@@ -97,7 +97,7 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	if s := at.Run(o.T, "tracking", "get", stream, "copied"); s.Code != 3 {
 		o.T.Errorf("copied of %s was deleted at %s; at %s: exit %d: %s", stream, other.Name, at.Name, s.Code, s.Out)
 	}
-	if list := rig.Parsed[[]admin.Reference](o, at.Run(o.T, "tracking", "expire", stream, "--older-than", "1h", "--dry-run", "-o", "json").Want(0)); len(list) != 0 {
+	if list := rig.Parsed[[]admin.TrackingEntry](o, at.Run(o.T, "tracking", "expire", stream, "--older-than", "1h", "--dry-run", "-o", "json").Want(0)); len(list) != 0 {
 		o.T.Errorf("expire at %s: %+v", at.Name, list)
 	}
 }

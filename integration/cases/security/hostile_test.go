@@ -163,8 +163,8 @@ func (h *hostileTest) stands(after string) {
 		}
 	}
 	h.Flows()
-	if gap := h.Gap(); gap > rig.GapMax {
-		h.T.Errorf("%s: a publisher was without a confirm for %v", after, gap)
+	if confirmWait := h.LongestConfirmWait(); confirmWait > rig.ConfirmWaitMax {
+		h.T.Errorf("%s: a publisher was without a confirm for %v", after, confirmWait)
 	}
 }
 
@@ -227,11 +227,11 @@ func testNodePort(h *hostileTest) {
 	h.stands("handshakes that stop half way")
 	// A member's key in other hands: the member itself is down.
 	bad := h.Cluster.MetaLeader()
-	h.Gap()
+	h.LongestConfirmWait()
 	h.Kill(bad)
 	h.down = bad
 	h.Flows()
-	h.Gap()
+	h.LongestConfirmWait()
 	victims := h.Cluster.Others(bad)
 	h.raftBytes(bad, victims[0])
 	for _, to := range victims {

@@ -161,7 +161,7 @@ func offline(d *rig.TrackingNode) {
 // references checks each reference's last value and exact lag.
 func references(d *rig.TrackingNode) {
 	d.T.Helper()
-	var list []admin.Reference
+	var list []admin.TrackingEntry
 	runCommand(d, &list, "tracking", "list", "orders", "-o", "json")
 	if len(list) != rig.TrackingReferences {
 		d.T.Errorf("%d references, want %d", len(list), rig.TrackingReferences)

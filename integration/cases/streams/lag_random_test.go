@@ -199,9 +199,9 @@ func (w *lagWorld) expectInAllPartitions() {
 	}
 }
 
-func (got lagTable) add(stream string, rows ...admin.Reference) {
+func (got lagTable) add(stream string, rows ...admin.TrackingEntry) {
 	for _, r := range rows {
-		got[lagKey{stream, r.Reference}] += *r.Lag
+		got[lagKey{stream, r.Name}] += *r.Lag
 	}
 }
 
@@ -220,25 +220,25 @@ func (w *lagWorld) fromMetrics(got lagTable, nodes []*harness.Node) {
 
 func (w *lagWorld) fromAPI(got lagTable) {
 	for _, s := range w.streams {
-		got.add(s.name, rig.GetJSON[[]admin.Reference](w.t, w.node, "/api/v1/streams/%2F/"+s.name+admin.LagQuery)...)
+		got.add(s.name, rig.GetJSON[[]admin.TrackingEntry](w.t, w.node, "/api/v1/streams/%2F/"+s.name+admin.LagQuery)...)
 	}
 }
 
 func (w *lagWorld) fromCommand(got lagTable) {
 	var rows []struct {
 		Stream string
-		admin.Reference
+		admin.TrackingEntry
 	}
 	harness.Must(w.t, json.Unmarshal([]byte(w.node.Run(w.t, "consumer", "lag", "-o", "json").Out), &rows))
 	for _, r := range rows {
-		got.add(r.Stream, r.Reference)
+		got.add(r.Stream, r.TrackingEntry)
 	}
 }
 
 func (w *lagWorld) fromConsole(got lagTable) {
 	type row struct {
 		Name    string
-		Readers []admin.Reference
+		Readers []admin.TrackingEntry
 	}
 	for _, s := range rig.GetJSON[admin.Across[row]](w.t, w.node, "/console/streams").Items {
 		got.add(s.Name, s.Readers...)

@@ -179,7 +179,7 @@ func TestLag_offsetBeyondTheEnd(t *testing.T) {
 	if count, err := asked.Metric("/metrics", `millrace_problems{kind="offset_ahead"}`); count != 1 {
 		t.Errorf("the alert's metric is %v: %v", count, err)
 	}
-	rows := rig.GetJSON[admin.Across[struct{ Readers []admin.Reference }]](t, asked, "/console/streams").Items[0].Readers
+	rows := rig.GetJSON[admin.Across[struct{ Readers []admin.TrackingEntry }]](t, asked, "/console/streams").Items[0].Readers
 	if len(rows) != 2 || !rows[0].Ahead || rows[1].Ahead {
 		t.Errorf("the console has %+v", rows)
 	}

@@ -65,7 +65,7 @@ func TestTracking_changesAreForGood(t *testing.T) {
 	runCommand(d, &moved, "tracking", "set", "orders", "kept", "301", "--yes", "-o", "json") // all is written by it
 	mustStore(d, "gone", 310)                                                                // in memory alone
 	mustStore(d, "back", 310)
-	var gone admin.Reference
+	var gone admin.TrackingEntry
 	runCommand(d, &gone, "tracking", "delete", "orders", "gone", "--yes", "-o", "json")
 	runCommand(d, &moved, "tracking", "set", "orders", "back", "100", "--yes", "-o", "json")
 	if moved.Before == nil || *moved.Before != 310 || moved.Value != 100 {
@@ -108,12 +108,12 @@ func TestTracking_specialValues(t *testing.T) {
 	for reference, value := range values {
 		wantStored(d, "killed", reference, value)
 	}
-	var list []admin.Reference
+	var list []admin.TrackingEntry
 	runCommand(d, &list, "tracking", "list", "orders", "--kind", "offset", "-o", "json")
 	lags := map[string]uint64{"zero": 499, "middle": 249, "last": 0, "far": 0, "farthest": 0}
 	for _, r := range list {
-		if ahead := r.Value > 499; r.Value != values[r.Reference] || *r.Lag != lags[r.Reference] || r.Ahead != ahead || r.Stale {
-			t.Errorf("%s is listed as %+v with a lag of %d", r.Reference, r, *r.Lag)
+		if ahead := r.Value > 499; r.Value != values[r.Name] || *r.Lag != lags[r.Name] || r.Ahead != ahead || r.Stale {
+			t.Errorf("%s is listed as %+v with a lag of %d", r.Name, r, *r.Lag)
 		}
 	}
 	if len(list) != len(values) {
@@ -197,7 +197,7 @@ func TestTracking_stale(t *testing.T) {
 					return
 				}
 				wantStored(d, when, "slow", 10)
-				var r admin.Reference
+				var r admin.TrackingEntry
 				runCommand(d, &r, "tracking", "get", "orders", "slow", "-o", "json")
 				if !r.Stale || r.Expired == 0 || *r.Lag+r.Expired != d.Id-1-10 {
 					t.Errorf("%s: shown as %+v with a lag of %d, want stale, %d", when, r, *r.Lag, d.Id-1-10)

@@ -91,8 +91,8 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	}
 	publishSubBatches(t, leader, 0)
 	wantChunks(t, last, "s", 2, 2, 2, 2)
-	const importHoles = "stream import ../../../backup/archive/testdata/v2.stream holes"
-	rig.WantCommand(t, leader, importHoles, 4, `"n3" runs 0.2`)
+	const importGaps = "stream import ../../../backup/archive/testdata/v2.stream holes"
+	rig.WantCommand(t, leader, importGaps, 4, `"n3" runs 0.2`)
 	rig.WantCommand(t, leader, "stream describe holes", 3, "")
 	rig.WantCommand(t, leader, "stream create later --initial-offset 5", 4, `"n3" runs 0.2`)
 	rig.WantCommand(t, leader, "stream create s --initial-offset 5", 4, "with the same arguments")
@@ -101,7 +101,7 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	rig.Eventually(t, "the leader raises its format", func() bool { return formatOf(t, leader) == journal.Newest.Version })
 	publishSubBatches(t, leader, 8)
 	wantChunks(t, last, "s", 2, 2, 2, 2, 8)
-	rig.WantCommand(t, leader, importHoles, 0, "imported 7 messages")
+	rig.WantCommand(t, leader, importGaps, 0, "imported 7 messages")
 
 	now, old := filepath.Join(folder, "now"), filepath.Join(folder, "old")
 	rig.WantCommand(t, leader, "stream export s "+now, 0, "exported 16 messages")

@@ -17,10 +17,10 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// upgradeGapMax is how long publishers may be without a confirm when a node stops
+// upgradeWaitMax is how long publishers may be without a confirm when a node stops
 // to be upgraded. Machines that test other things too are slower: only five times
 // as long fails.
-const upgradeGapMax = 3 * time.Second
+const upgradeWaitMax = 3 * time.Second
 
 // Three nodes of each release are upgraded one by one under load, and the first one is downgraded
 // once in between. At the end the nodes use the new features, and refuse a node of the old release.
@@ -40,7 +40,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		for _, s := range c.Streams {
 			c.Level(s) // the other two are a majority without it
 		}
-		c.Gap()
+		c.LongestConfirmWait()
 		if code := n.Stop(); code != 0 {
 			t.Errorf("%s ended with %d", n.Name, code)
 		}
@@ -48,9 +48,9 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 			t.Fatalf("%s does not start as %s: %v", n.Name, as, err)
 		}
 		c.Flows()
-		gap := c.Gap()
-		worst = max(worst, gap)
-		t.Logf("%s is %s: longest gap %d ms", n.Name, as, gap.Milliseconds())
+		confirmWait := c.LongestConfirmWait()
+		worst = max(worst, confirmWait)
+		t.Logf("%s is %s: longest gap %d ms", n.Name, as, confirmWait.Milliseconds())
 	}
 	first, last := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
 	createShort(c.LoadedCluster, last, "before")
@@ -82,8 +82,8 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	for _, n := range c.Cluster.Nodes {
 		wantCommonVersion(c.LoadedCluster, n, catalog.ReleaseOf(catalog.Version))
 	}
-	t.Logf("FIGURE rolling upgrade from %s: longest gap between confirms %d ms; goal %d ms", release.Name, worst.Milliseconds(), upgradeGapMax.Milliseconds())
-	if worst > 5*upgradeGapMax {
+	t.Logf("FIGURE rolling upgrade from %s: longest gap between confirms %d ms; goal %d ms", release.Name, worst.Milliseconds(), upgradeWaitMax.Milliseconds())
+	if worst > 5*upgradeWaitMax {
 		t.Errorf("publishers had nothing confirmed for %v", worst)
 	}
 	rig.WantCommand(t, first, policy, 0, "new retention for 1 stream;")

@@ -16,11 +16,11 @@ import (
 // planGap decides where the stream continues. saved are the gaps that it had.
 func (j *importJob) planGap(saved chunk.Holes) {
 	next := j.begin.Next
-	j.end.Skips = saved.Reached(next)
-	if holes, ok := saved.Skip(next, 0, chunk.Timestamp(time.Now().UnixMilli())); ok && j.leavesGap {
-		j.end.Skips = holes
+	j.end.Gaps = saved.Reached(next)
+	if gaps, ok := saved.Skip(next, 0, chunk.Timestamp(time.Now().UnixMilli())); ok && j.leavesGap {
+		j.end.Gaps = gaps
 	}
-	j.report.ContinuesAt = new(max(next, j.end.Skips.End()))
+	j.report.ContinuesAt = new(max(next, j.end.Gaps.End()))
 }
 
 // readGap reports the gap that a finished stream has got. It differs from the plan if an earlier run has
@@ -30,16 +30,16 @@ func (j *importJob) readGap(ctx context.Context, s *session) error {
 	if err != nil || stream == nil {
 		return err
 	}
-	if stream.Skips == nil {
+	if stream.Gaps == nil {
 		point, err := s.restorePoint(ctx, stream)
 		if err != nil && !hasCode(err, terminal.NotAllowed) { // that is release 0.2, which has no gaps
 			return err
 		}
 		if err == nil {
-			stream.Skips = point.Description.Skips
+			stream.Gaps = point.Description.Gaps
 		}
 	}
-	j.report.ContinuesAt = new(max(j.begin.Next, stream.Skips.Reached(j.begin.Next).End()))
+	j.report.ContinuesAt = new(max(j.begin.Next, stream.Gaps.Reached(j.begin.Next).End()))
 	return nil
 }
 

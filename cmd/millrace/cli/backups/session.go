@@ -73,7 +73,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 			err = terminal.Fail(terminal.Interrupted, "interrupted")
 		}
 		p := terminal.Explain(err)
-		if p.Code == terminal.Interrupted || temporary(p) {
+		if p.Code == terminal.Interrupted || isRetriable(p) {
 			p.Try = append([]string{"run the same command again; it continues where it stopped"}, p.Try...)
 		}
 		return p
@@ -111,7 +111,7 @@ func (s *session) retry(ctx context.Context, method, path string, body, into any
 		if deadline.IsZero() {
 			deadline = time.Now().Add(s.Timeout)
 		}
-		if !temporary(err) || time.Now().After(deadline) {
+		if !isRetriable(err) || time.Now().After(deadline) {
 			return err
 		}
 		s.PassOver()
@@ -123,8 +123,8 @@ func (s *session) retry(ctx context.Context, method, path string, body, into any
 	}
 }
 
-// temporary reports whether a failed call may succeed later.
-func temporary(err error) bool {
+// isRetriable reports whether a failed call may succeed later.
+func isRetriable(err error) bool {
 	return hasCode(err, terminal.Unreachable) || errors.Is(err, remote.ErrAnswerLost)
 }
 

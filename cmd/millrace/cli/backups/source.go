@@ -29,7 +29,7 @@ var errNoAnswer = errors.New("the cluster does not answer")
 // the metadata that a node knows. All later calls then accept that too.
 func (s *session) orStale(ctx context.Context, call func() error) error {
 	err := call()
-	if !temporary(err) || s.Call(ctx, "GET", backup.Path+"ready", nil, nil) != nil {
+	if !isRetriable(err) || s.Call(ctx, "GET", backup.Path+"ready", nil, nil) != nil {
 		return err
 	}
 	s.stale = true
@@ -82,11 +82,11 @@ func (s *session) betterSource(ctx context.Context, stream *backup.Stream, tried
 		return next, next == nil || next.Best.Node != tried.Best.Node || next.Best.Epoch != tried.Best.Epoch, err
 	}
 	// A stream with one replica has no other copy from which to repair corruption.
-	if !temporary(failure) && (!hasCode(failure, terminal.Failed) || len(stream.Nodes) > 1) {
+	if !isRetriable(failure) && (!hasCode(failure, terminal.Failed) || len(stream.Nodes) > 1) {
 		return nil, false, nil
 	}
 	source, err := s.source(ctx, stream, "&survey=true")
-	return &survivor{Source: source}, source.Best.Node != "" && (temporary(failure) || source.Best.Damaged), err
+	return &survivor{Source: source}, source.Best.Node != "" && (isRetriable(failure) || source.Best.Damaged), err
 }
 
 // awaitSource returns nil for a stream that has a leader, or can elect one. Otherwise it waits
@@ -123,7 +123,7 @@ func (s *session) source(ctx context.Context, stream *backup.Stream, query strin
 	switch {
 	case errors.Is(err, remote.ErrNoSuchCall):
 		return backup.Source{Led: true}, nil
-	case temporary(err):
+	case isRetriable(err):
 		p := *terminal.Explain(err)
 		p.Err = errors.Join(p.Err, errNoAnswer)
 		return source, &p

@@ -193,7 +193,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 		return nil, err
 	}
 	point.Description.MayLack = lost.leaderLacks()
-	point.Description.Skips = backup.SkipLostEnd(point.Description, w.Next())
+	point.Description.Gaps = backup.SkipLostEnd(point.Description, w.Next())
 	report, err := finishExport(w, point, buffer, file)
 	if err == nil {
 		report.Resumed = resumed

@@ -174,11 +174,11 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
 	j.begin.Created = 0  // earlier releases refuse this field too
-	if !contents.EndsBeforeHole() {
-		j.begin.Skips = nil // they refuse this too, so send it only for an offset gap that no chunk shows
+	if !contents.EndsBeforeGap() {
+		j.begin.Gaps = nil // they refuse this too, so send it only for an offset gap that no chunk shows
 	}
 	j.report = reportOf(wouldImport, contents)
-	j.planGap(contents.Skips)
+	j.planGap(contents.Gaps)
 	for _, o := range contents.Offsets {
 		if o.AtStart() {
 			j.atStart = append(j.atStart, o.Reference)

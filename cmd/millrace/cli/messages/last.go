@@ -33,8 +33,8 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 			n -= s.to - s.from
 		}
 		rest.to = window.from
-		if len(filled) == 0 && width >= wideHole {
-			if rest.to, err = startOfHole(ctx, conn, stream, rest, late); err != nil {
+		if len(filled) == 0 && width >= wideGap {
+			if rest.to, err = startOfGap(ctx, conn, stream, rest, late); err != nil {
 				return 0, err
 			}
 			width = n
@@ -43,12 +43,12 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 	return rest.from, nil
 }
 
-// wideHole is the width from which an empty window is taken for the huge hole that a mirror leaves when
+// wideGap is the width from which an empty window is taken for the huge hole that a mirror leaves when
 // it is promoted by force. Windows that double across such a hole would end by reading the whole stream.
-const wideHole = 1 << 10
+const wideGap = 1 << 10
 
-// startOfHole returns the offset after the last message of a range, by bisection. A message must follow the range.
-func startOfHole(ctx context.Context, conn *client.Conn, stream string, rest span, late <-chan time.Time) (uint64, error) {
+// startOfGap returns the offset after the last message of a range, by bisection. A message must follow the range.
+func startOfGap(ctx context.Context, conn *client.Conn, stream string, rest span, late <-chan time.Time) (uint64, error) {
 	for end := rest.to; rest.from < rest.to; {
 		middle := rest.from + (rest.to-rest.from)/2
 		var first span

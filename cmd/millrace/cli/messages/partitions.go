@@ -56,7 +56,7 @@ const routePause = 100 * time.Millisecond
 func (s *superStream) lookUp(ctx context.Context, key string, forwarders []*forwarder) ([]string, error) {
 	for _, out := range forwarders {
 		if conn := out.Conn(); conn != nil {
-			if partitions, err := conn.Route(ctx, s.Name, key); !isOutage(err) {
+			if partitions, err := conn.Route(ctx, s.Name, key); !isRetriable(err) {
 				return partitions, err
 			}
 		}
@@ -69,8 +69,8 @@ func (s *superStream) lookUp(ctx context.Context, key string, forwarders []*forw
 	return conn.Route(ctx, s.Name, key)
 }
 
-// isOutage reports whether a request has failed for a reason that may pass.
-func isOutage(err error) bool {
+// isRetriable reports whether a request has failed for a reason that may pass.
+func isRetriable(err error) bool {
 	code := client.Code(err)
 	return err != nil && !errors.Is(err, client.ErrName) &&
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
@@ -81,7 +81,7 @@ func (s *superStream) partition(ctx context.Context, key string, forwarders []*f
 	partitions, err := s.Route(key, func() ([]string, error) {
 		for began := time.Now(); ; {
 			partitions, err := s.lookUp(ctx, key, forwarders)
-			if !isOutage(err) || time.Since(began) >= timeout {
+			if !isRetriable(err) || time.Since(began) >= timeout {
 				return partitions, err
 			}
 			select {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	gap = 2 // blanks between columns
+	columnSpacing = 2 // blanks between columns
 	// narrowest is the width up to which a cell always stays in its column.
 	narrowest = 24
 )
@@ -35,14 +35,14 @@ func (l *Listing) printTable(w io.Writer, wide bool) error {
 	for row := range len(l.rows) + 1 {
 		line, end := "", 0
 		for _, c := range columns {
-			end += c.width + gap
+			end += c.width + columnSpacing
 			switch cell, spare := c.cells[row], c.width-c.sizes[row]; {
 			case spare < 0:
 				line += cell + "\n" + strings.Repeat(" ", end)
 			case c.right:
-				line += strings.Repeat(" ", spare) + cell + strings.Repeat(" ", gap)
+				line += strings.Repeat(" ", spare) + cell + strings.Repeat(" ", columnSpacing)
 			default:
-				line += cell + strings.Repeat(" ", spare+gap)
+				line += cell + strings.Repeat(" ", spare+columnSpacing)
 			}
 		}
 		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
@@ -75,9 +75,9 @@ func (l *Listing) tableColumns(wide bool) (columns []*tableColumn) {
 // narrow shrinks the widest column to its next shorter cell, until the table fits the available width.
 func narrow(columns []*tableColumn, space int) {
 	for {
-		total := -gap
+		total := -columnSpacing
 		for _, c := range columns {
-			total += c.width + gap
+			total += c.width + columnSpacing
 		}
 		widest := slices.MaxFunc(columns, func(a, b *tableColumn) int { return a.width - b.width })
 		if total <= space || widest.width <= narrowest {

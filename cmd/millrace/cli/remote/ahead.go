@@ -21,14 +21,14 @@ func (a *API) ConsumersAhead(ctx context.Context, selects func(vhost, stream str
 		if !selects(s.VHost, s.Name) {
 			continue
 		}
-		var references []admin.Reference
+		var references []admin.TrackingEntry
 		led := s.Leader != "" && s.StatsOf == s.Leader
 		if !led || a.Call(ctx, "GET", StreamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references) != nil {
 			unread = append(unread, s.Name)
 		}
 		for k := range references {
 			if r := &references[k]; r.State != admin.StateUnstored {
-				list = append(list, output.Ahead(s.VHost, s.Name, admin.Exact(r.Reference, r.ReferenceBase64)))
+				list = append(list, output.Ahead(s.VHost, s.Name, admin.Exact(r.Name, r.NameBase64)))
 			}
 		}
 	}

@@ -295,14 +295,14 @@ func StreamPath(vhost, name string) string {
 // restoreNames decodes the names that the node sent in base64 because they are not UTF-8.
 func restoreNames(answer any) {
 	switch a := answer.(type) {
-	case *[]admin.Reference:
+	case *[]admin.TrackingEntry:
 		for i := range *a {
 			restoreNames(&(*a)[i])
 		}
-	case *admin.Reference:
-		a.Reference = admin.Exact(a.Reference, a.ReferenceBase64)
+	case *admin.TrackingEntry:
+		a.Name = admin.Exact(a.Name, a.NameBase64)
 	case *admin.MovedOffset:
-		a.Reference = admin.Exact(a.Reference, a.ReferenceBase64)
+		a.Name = admin.Exact(a.Name, a.NameBase64)
 	case *admin.Across[admin.Publisher]:
 		for i := range a.Items {
 			a.Items[i].Reference = admin.Exact(a.Items[i].Reference, a.Items[i].ReferenceBase64)

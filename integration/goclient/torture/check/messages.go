@@ -19,18 +19,18 @@ func duplicatesStored(v *resultBuilder, s *stream) {
 // requireStored reports the confirmed messages that the log lacks. A message is excused if it fits
 // into a hole: a range that retention removed before anybody read it.
 func requireStored(v *resultBuilder, s *stream, messages []*message) {
-	type hole struct{ before, after *message }
-	var holes []hole
+	type gap struct{ before, after *message }
+	var gaps []gap
 	var next uint64
 	for _, offset := range append(slices.Clip(s.offsets), s.end) {
 		if offset > next && s.mayStartAt(offset, s.finished) {
-			holes = append(holes, hole{s.at(next - 1), s.at(offset)})
+			gaps = append(gaps, gap{s.at(next - 1), s.at(offset)})
 		}
 		next = offset + 1
 	}
 	for _, m := range messages {
-		fits := func(h hole) bool { return !m.precedes(h.before) && !h.after.precedes(m) }
-		if m.confirmed == nil || m.stored == nil && slices.ContainsFunc(holes, fits) {
+		fits := func(h gap) bool { return !m.precedes(h.before) && !h.after.precedes(m) }
+		if m.confirmed == nil || m.stored == nil && slices.ContainsFunc(gaps, fits) {
 			continue
 		}
 		if v.Judged++; m.stored == nil {

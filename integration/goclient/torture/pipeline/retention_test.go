@@ -62,7 +62,7 @@ func (s *scenario) limitAge(age string) {
 
 // expired reads the metric, once it has caught up with the API.
 func (s *scenario) expired(stream, reference string) int {
-	want := rig.GetJSON[admin.Reference](s.t, s.site.Node, "/api/v1/streams/%2F/"+stream+"/tracking/"+reference).ExpiredTotal
+	want := rig.GetJSON[admin.TrackingEntry](s.t, s.site.Node, "/api/v1/streams/%2F/"+stream+"/tracking/"+reference).ExpiredTotal
 	series := fmt.Sprintf(`millrace_consumer_expired_messages_total{vhost="/",stream=%q,reference=%q}`, stream, reference)
 	var count float64
 	rig.Eventually(s.t, fmt.Sprint(series, " is ", want), func() bool {

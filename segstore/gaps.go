@@ -9,55 +9,55 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Holes counts the offsets from one up to another that lie in the log and have no record (offset
+// GapOffsets counts the offsets from one up to another that lie in the log and have no record (offset
 // gaps). A stream has them if it was copied from another broker, or has skipped offsets after a
 // loss. It reads from the disk only if an end of the range lies inside a segment with holes.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
-func (l *Log) Holes(from, to chunk.Offset) (holes uint64, err error) {
+func (l *Log) GapOffsets(from, to chunk.Offset) (gapOffsets uint64, err error) {
 	r := l.newReader()
 	err = r.lookUp(func() error {
 		lay := l.segments.layout.Load()
-		holes = 0
+		gapOffsets = 0
 		for i := max(lay.at(from), 0); from < to && i < len(lay.segments) && lay.segments[i].base < to; i++ {
-			below, err := r.holesBelow(lay.segments[i], from)
+			below, err := r.gapOffsetsBelow(lay.segments[i], from)
 			if err != nil {
 				return err
 			}
-			all, err := r.holesBelow(lay.segments[i], to)
+			all, err := r.gapOffsetsBelow(lay.segments[i], to)
 			if err != nil {
 				return err
 			}
-			holes += all - below
+			gapOffsets += all - below
 		}
 		return nil
 	})
 	if err != nil {
 		return 0, l.folder.wrap("count the offset gaps after offset "+from.String(), err)
 	}
-	return holes, nil
+	return gapOffsets, nil
 }
 
-// holesBelow counts a segment's offsets below o that have no record.
-func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error) {
+// gapOffsetsBelow counts a segment's offsets below o that have no record.
+func (r *Reader) gapOffsetsBelow(s *segment, o chunk.Offset) (gapOffsets uint64, err error) {
 	sum, _ := r.progress.summaryOf(s)
 	switch {
-	case sum.Holes == 0 || o <= sum.BaseOffset:
+	case sum.GapOffsets == 0 || o <= sum.BaseOffset:
 		return 0, nil
 	case o >= sum.NextOffset:
-		return sum.Holes, nil
+		return sum.GapOffsets, nil
 	}
 	counted := sum.BaseOffset // holes covers the offsets below it
 	// The search always tries the entry that it ends with, and that has the most holes.
 	indexed := func(e segfile.IndexEntry) bool {
 		if e.Base <= o {
-			holes, counted = max(holes, e.Holes), max(counted, e.Base)
+			gapOffsets, counted = max(gapOffsets, e.GapOffsets), max(counted, e.Base)
 		}
 		return e.Base <= o
 	}
 	if x := s.sparse.Load(); x != nil {
-		if segfile.Search(x, indexed); holes == sum.Holes {
-			return holes, nil
+		if segfile.Search(x, indexed); gapOffsets == sum.GapOffsets {
+			return gapOffsets, nil
 		}
 	}
 	if d := s.damage.Load(); d != nil {
@@ -67,7 +67,7 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 		if h.Start() != counted {
 			return true // a chunk with offsets is missing
 		}
-		holes += uint64(min(h.BaseOffset, o) - min(h.Start(), o))
+		gapOffsets += uint64(min(h.BaseOffset, o) - min(h.Start(), o))
 		counted = h.Next()
 		return counted >= o
 	})
@@ -80,5 +80,5 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 	case err != nil:
 		return 0, r.diagnoseAt(s, at, err)
 	}
-	return holes, nil
+	return gapOffsets, nil
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Gap is chunks that compaction had dropped at the leader before the follower got them (rule
+// CompactedRange is chunks that compaction had dropped at the leader before the follower got them (rule
 // C5 in replication/PROTOCOL.md). All of them were control chunks, which hold no messages,
 // below the leader's commit.
-type Gap struct {
+type CompactedRange struct {
 	Last chunk.LSN // of the missing chunks; the first follows the tail
 	// Lines holds the epoch table's entries for the epochs that begin in the gap.
 	Lines []manifest.EpochLine
 	// Segments lists the leader's segments that begin in the gap, ascending.
-	Segments []GapSegment
+	Segments []CompactedSegment
 }
 
-// GapSegment is a segment whose first chunk is missing.
-type GapSegment struct {
+// CompactedSegment is a segment whose first chunk is missing.
+type CompactedSegment struct {
 	FirstLSN  chunk.LSN
 	UnitStart bool
 }
@@ -35,7 +35,7 @@ type GapSegment struct {
 //
 // Errors: ErrNotContiguous, I/O errors, ErrPoisoned, ErrDamaged,
 // ErrClosed.
-func (l *Log) Skip(g Gap) error {
+func (l *Log) Skip(g CompactedRange) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
@@ -45,17 +45,17 @@ func (l *Log) Skip(g Gap) error {
 	if err := l.writer.recordLines(g.Lines); err != nil {
 		return l.folder.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
-	if err := l.writer.beginAfterGap(g.Segments); err != nil {
+	if err := l.writer.beginAfterCompacted(g.Segments); err != nil {
 		return l.folder.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
 	l.writer.skipped = g.Last
 	return nil
 }
 
-// beginAfterGap makes the next chunk begin a segment if one began in the gap. If a retention
+// beginAfterCompacted makes the next chunk begin a segment if one began in the gap. If a retention
 // unit (a run of segments that are deleted together) began there, it records that in
 // MANIFEST, because the chunk whose flag says so is missing.
-func (w *writer) beginAfterGap(inside []GapSegment) error {
+func (w *writer) beginAfterCompacted(inside []CompactedSegment) error {
 	if len(inside) == 0 {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (w *writer) beginAfterGap(inside []GapSegment) error {
 		}
 	}
 	lsn, _, _, _ := w.segments.state.End()
-	if w.segments.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s GapSegment) bool { return s.UnitStart }) {
+	if w.segments.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s CompactedSegment) bool { return s.UnitStart }) {
 		return nil
 	}
 	return w.segments.record(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
@@ -104,12 +104,12 @@ func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
 	return chunk.Tail{Epoch: epoch, LSN: lsn}
 }
 
-// passGap moves the tail over missing chunks up to an LSN, right before the chunk after them
+// passCompacted moves the tail over missing chunks up to an LSN, right before the chunk after them
 // is counted.
-func (w *writer) passGap(to chunk.LSN) {
+func (w *writer) passCompacted(to chunk.LSN) {
 	w.skipped = 0
 	if to > w.progress.tail.LSN {
-		w.progress.passGap(w.tailAt(to), w.segments.state.Lines)
+		w.progress.passCompacted(w.tailAt(to), w.segments.state.Lines)
 	}
 }
 

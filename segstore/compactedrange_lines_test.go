@@ -16,7 +16,7 @@ import (
 func (f *fixture) skipEpochs() {
 	f.t.Helper()
 	tail := f.log.Tail().LSN
-	f.must(f.log.Skip(Gap{Last: tail + 6, Lines: []manifest.EpochLine{
+	f.must(f.log.Skip(CompactedRange{Last: tail + 6, Lines: []manifest.EpochLine{
 		{Epoch: f.epoch + 1, LSN: tail + 2, Offset: f.log.Next()},
 		{Epoch: f.epoch + 2, LSN: tail + 4, Offset: f.log.Next()},
 	}}))

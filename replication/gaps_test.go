@@ -20,7 +20,7 @@ func TestHoles_surviveCrashes(t *testing.T) {
 		f := newMirror(t, m)
 		f.must(f.mirror(copied(1)))
 		f.stream.Settings.Mirror = false
-		f.stream.Settings.Holes = chunk.Holes{{From: 2, To: 1e12}}
+		f.stream.Settings.Gaps = chunk.Holes{{From: 2, To: 1e12}}
 		m.Observe(func(vfstest.Op, string) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -58,7 +58,7 @@ func TestHoles_learnedLateAreNotExpired(t *testing.T) {
 		f.lead(1)
 		f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 1003, Offsets: []TrackingChange{{Reference: "c", Offset: 4}}}))
 		f.tracked()
-		f.stream.Settings.Holes = chunk.Holes{{From: 10, To: 1000}}
+		f.stream.Settings.Gaps = chunk.Holes{{From: 10, To: 1000}}
 		f.replica.SetSettings(f.stream.Settings)
 		if got := f.tracked().Progress["c"].Expired; got != 8 {
 			t.Errorf("%d messages count as expired, want 8", got)

@@ -25,7 +25,7 @@ func (k *tracker) copyTo(to *fixture, from chunk.LSN) (gaps int) {
 		}
 		if tail := to.log.Tail().LSN; v.Header.LSN > tail+1 {
 			gaps++
-			g := Gap{Last: v.Header.LSN - 1}
+			g := CompactedRange{Last: v.Header.LSN - 1}
 			for _, line := range k.log.Epochs() {
 				if line.LSN > tail && line.LSN <= g.Last {
 					g.Lines = append(g.Lines, line)
@@ -33,7 +33,7 @@ func (k *tracker) copyTo(to *fixture, from chunk.LSN) (gaps int) {
 			}
 			for _, s := range k.log.Segments() {
 				if s.FirstLSN > tail && s.FirstLSN <= g.Last {
-					g.Segments = append(g.Segments, GapSegment{s.FirstLSN, s.UnitStart})
+					g.Segments = append(g.Segments, CompactedSegment{s.FirstLSN, s.UnitStart})
 				}
 			}
 			k.must(to.log.Skip(g))
@@ -116,7 +116,7 @@ func TestSkip_unitStartSurvives(t *testing.T) {
 	f.publish(2, 10)
 	f.sync()
 	tail := f.log.Tail()
-	g := Gap{Last: tail.LSN + 3, Segments: []GapSegment{{FirstLSN: tail.LSN + 1, UnitStart: true}}}
+	g := CompactedRange{Last: tail.LSN + 3, Segments: []CompactedSegment{{FirstLSN: tail.LSN + 1, UnitStart: true}}}
 	want := func(when string, size int64) {
 		t.Helper()
 		if got := units(f.log); len(got) == 0 || got[len(got)-1] != 4 || f.log.writer.unit.userBytes != size {
@@ -157,10 +157,10 @@ func TestSkip_crashBeforeTheChunk(t *testing.T) {
 	f.publish(2, 10)
 	f.sync()
 	tail := f.log.Tail()
-	g := Gap{
+	g := CompactedRange{
 		Last:     tail.LSN + 10,
 		Lines:    []manifest.EpochLine{{Epoch: tail.Epoch + 1, LSN: tail.LSN + 3, Offset: f.log.Next()}},
-		Segments: []GapSegment{{FirstLSN: tail.LSN + 5, UnitStart: true}},
+		Segments: []CompactedSegment{{FirstLSN: tail.LSN + 5, UnitStart: true}},
 	}
 	for range 2 {
 		must(t, f.log.Skip(g))
@@ -173,7 +173,7 @@ func TestSkip_crashBeforeTheChunk(t *testing.T) {
 			t.Fatalf("epochs %v reach beyond the tail", lines)
 		}
 	}
-	if err := f.log.Skip(Gap{Last: tail.LSN}); !errors.Is(err, ErrNotContiguous) {
+	if err := f.log.Skip(CompactedRange{Last: tail.LSN}); !errors.Is(err, ErrNotContiguous) {
 		t.Errorf("a gap that ends at the tail: %v", err)
 	}
 }
@@ -241,7 +241,7 @@ func TestSkip_unsealedSegmentVerifies(t *testing.T) {
 	k.must(err)
 	defer v.Release()
 	f := newFixture(t, vfstest.NewMem(), "data")
-	k.must(f.log.Skip(Gap{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
+	k.must(f.log.Skip(CompactedRange{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
 	f.append(v.Chunk())
 	if found, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
 		t.Errorf("the files do not verify: %v, %v", found, err)

@@ -15,14 +15,14 @@ import (
 // holed returns a log of several segments with holes.
 func holed(t *testing.T) *tracker {
 	k := newTracker(t)
-	k.holes = true
+	k.gaps = true
 	k.mixed()
 	return k
 }
 
-// wantHoles checks everything that a log tells about its offsets against the records that were
+// wantGaps checks everything that a log tells about its offsets against the records that were
 // written to it.
-func (f *fixture) wantHoles(when string, wrote map[chunk.Offset][]byte) {
+func (f *fixture) wantGaps(when string, wrote map[chunk.Offset][]byte) {
 	f.t.Helper()
 	f.wrote = wrote
 	f.uncached()
@@ -33,16 +33,16 @@ func (f *fixture) wantHoles(when string, wrote map[chunk.Offset][]byte) {
 			want = append(want, o)
 		}
 	}
-	holes := uint64(next-first) - uint64(len(want))
-	if got, st := f.content(Spec{Kind: First}), f.log.Stats(); holes == 0 || !slices.Equal(got, want) || st.Holes != holes || st.Records != uint64(len(want)) {
-		f.t.Fatalf("%s: read %v with %d holes, want %v with %d", when, got, st.Holes, want, holes)
+	gapOffsets := uint64(next-first) - uint64(len(want))
+	if got, st := f.content(Spec{Kind: First}), f.log.Stats(); gapOffsets == 0 || !slices.Equal(got, want) || st.GapOffsets != gapOffsets || st.Records != uint64(len(want)) {
+		f.t.Fatalf("%s: read %v with %d holes, want %v with %d", when, got, st.GapOffsets, want, gapOffsets)
 	}
 	for o := first; o < next; o++ {
 		i := sort.Search(len(want), func(i int) bool { return want[i] >= o })
-		below, err := f.log.Holes(0, o)
-		above, errAbove := f.log.Holes(o, next+5)
-		if f.must(errors.Join(err, errAbove)); below != uint64(o-first)-uint64(i) || below+above != holes {
-			f.t.Fatalf("%s: %d holes below offset %d and %d from it on, of %d", when, below, o, above, holes)
+		below, err := f.log.GapOffsets(0, o)
+		above, errAbove := f.log.GapOffsets(o, next+5)
+		if f.must(errors.Join(err, errAbove)); below != uint64(o-first)-uint64(i) || below+above != gapOffsets {
+			f.t.Fatalf("%s: %d holes below offset %d and %d from it on, of %d", when, below, o, above, gapOffsets)
 		}
 		r, err := f.log.Attach(Spec{Kind: AtOffset, Offset: o}, f.log.Tail().LSN)
 		f.must(err)
@@ -67,9 +67,9 @@ func (f *fixture) wantHoles(when string, wrote map[chunk.Offset][]byte) {
 
 func TestHoles_surviveCompactionGapsAndALostManifest(t *testing.T) {
 	k := holed(t)
-	k.wantHoles("written", k.wrote)
+	k.wantGaps("written", k.wrote)
 	k.compactAll()
-	k.wantHoles("compacted", k.wrote)
+	k.wantGaps("compacted", k.wrote)
 	follower := newFixture(t, memFS(), "data")
 	if gaps := k.copyTo(follower, 1); gaps < 3 {
 		t.Fatalf("%d gaps", gaps)
@@ -77,7 +77,7 @@ func TestHoles_surviveCompactionGapsAndALostManifest(t *testing.T) {
 	follower.sync()
 	for _, f := range []*fixture{k.fixture, follower} {
 		f.powerOff()
-		f.wantHoles("after a power loss", k.wrote)
+		f.wantGaps("after a power loss", k.wrote)
 		f.sync()
 		f.must(f.log.Retention.RaiseLogStart(k.log.Segments()[1].FirstLSN))
 		start := f.log.LogStart()
@@ -88,7 +88,7 @@ func TestHoles_surviveCompactionGapsAndALostManifest(t *testing.T) {
 		if got := f.log.LogStart(); got.Offset != start.Offset || !f.found.ManifestRebuilt {
 			t.Fatalf("the log starts at %+v, want %+v", got, start)
 		}
-		f.wantHoles("without MANIFEST", k.wrote)
+		f.wantGaps("without MANIFEST", k.wrote)
 	}
 }
 
@@ -98,12 +98,12 @@ func TestHoles_lostManifestBeforeAHole(t *testing.T) {
 	f.publish(1, 10)
 	f.sync()
 	first := f.log.Tail().LSN + 1
-	f.must(f.log.Skip(Gap{Last: first + 1, Segments: []GapSegment{{FirstLSN: first}}}))
-	f.holes = true
+	f.must(f.log.Skip(CompactedRange{Last: first + 1, Segments: []CompactedSegment{{FirstLSN: first}}}))
+	f.gaps = true
 	f.publish(2, 10)
 	f.must(f.fs.Remove(f.log.folder.file(segmentOf(1))))
 	f.crashWithoutManifest()
-	if f.wantHoles("without MANIFEST", f.wrote); f.log.First() != 2 || f.wrote[2] != nil {
+	if f.wantGaps("without MANIFEST", f.wrote); f.log.First() != 2 || f.wrote[2] != nil {
 		t.Errorf("the log starts at %d, want the hole at 2", f.log.First())
 	}
 }
@@ -111,16 +111,16 @@ func TestHoles_lostManifestBeforeAHole(t *testing.T) {
 // Each chunk has an index entry, so the counts come from the index and from the checkpoint.
 func TestHoles_areCountedFromTheIndex(t *testing.T) {
 	f := memFixture(t)
-	f.holes = true
+	f.gaps = true
 	f.publish(6, 40<<10)
 	f.restart()
 	f.publish(6, 40<<10)
-	f.wantHoles("after a checkpoint", f.wrote)
+	f.wantGaps("after a checkpoint", f.wrote)
 	f.roll(true)
 	f.sync()
-	f.wantHoles("sealed", f.wrote)
+	f.wantGaps("sealed", f.wrote)
 	f.must(f.fs.Remove(f.log.folder.file(segfile.IndexFile(nameOf(1)))))
-	f.wantHoles("without the index file", f.wrote)
+	f.wantGaps("without the index file", f.wrote)
 }
 
 func TestHoles_areRepaired(t *testing.T) {
@@ -136,14 +136,14 @@ func TestHoles_areRepaired(t *testing.T) {
 		here.meet(name)
 		must(t, here.repair(name, logSource{log: peer.log}))
 		here.restart()
-		here.wantHoles("repaired", here.wrote)
+		here.wantGaps("repaired", here.wrote)
 	}
 }
 
 // A search passes over a bad chunk in the unsealed segment, and that chunk's hole is unknown.
 func TestHoles_areNotMiscountedBehindRot(t *testing.T) {
 	f := memFixture(t)
-	f.holes = true
+	f.gaps = true
 	f.publish(1, 10)
 	rotten := f.log.Segments()[0].Size
 	f.publish(3, 10)
@@ -151,14 +151,14 @@ func TestHoles_areNotMiscountedBehindRot(t *testing.T) {
 	f.sync()
 	f.flip(f.log.folder.file(segmentOf(1)), int(rotten)+20)
 	var damage *DamageError
-	if holes, err := f.log.Holes(from, f.log.Next()); !errors.As(err, &damage) {
-		t.Errorf("the last message's offset has %d holes, and the error is %v", holes, err)
+	if gapOffsets, err := f.log.GapOffsets(from, f.log.Next()); !errors.As(err, &damage) {
+		t.Errorf("the last message's offset has %d holes, and the error is %v", gapOffsets, err)
 	}
 }
 
 func TestHoles_aTruncationTakesTheHoleWithItsChunk(t *testing.T) {
 	f := memFixture(t)
-	f.holes = true
+	f.gaps = true
 	f.publish(1, 10)
 	tail, next := f.log.Tail().LSN, f.log.Next()
 	f.publish(1, 10)
@@ -166,14 +166,14 @@ func TestHoles_aTruncationTakesTheHoleWithItsChunk(t *testing.T) {
 	if f.must(err); f.log.Next() != next {
 		t.Errorf("the log ends at %d, want %d", f.log.Next(), next)
 	}
-	f.wantHoles("truncated", f.wrote)
+	f.wantGaps("truncated", f.wrote)
 }
 
 func TestHoles_mustHaveTheStatedSize(t *testing.T) {
 	f := memFixture(t)
-	for _, row := range []struct{ base, hole chunk.Offset }{{3, 0}, {3, 2}} {
+	for _, row := range []struct{ base, gap chunk.Offset }{{3, 0}, {3, 2}} {
 		m := f.meta(0)
-		m.BaseOffset, m.Hole = row.base, row.hole
+		m.BaseOffset, m.Hole = row.base, row.gap
 		if err := f.log.Append(built(&m, chunk.AppendSimple(nil, nil), 1, 1)); !errors.Is(err, ErrNotContiguous) {
 			t.Errorf("%+v: %v", row, err)
 		}

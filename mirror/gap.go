@@ -12,9 +12,9 @@ import (
 // offsets, and would skip new messages that got them again. So a forced promotion, which makes a
 // mirror writable without waiting for its source, leaves a hole (an offset gap).
 
-// holeRequest describes the promotion of one mirror.
-type holeRequest struct {
-	Force, NoHole bool
+// gapRequest describes the promotion of one mirror.
+type gapRequest struct {
+	Force, NoGap bool
 	// Undo means that an aborted switchover reopens the stream that it had demoted (made read-only).
 	Undo bool
 	// Next is the end of the mirror, and Shown the highest end that its source has shown.
@@ -22,35 +22,35 @@ type holeRequest struct {
 	Now         chunk.Timestamp
 }
 
-// holePlan says how a promoted stream continues.
-type holePlan struct {
-	Holes       *chunk.Holes // for ChangeMirror; nil if they stay as they are
+// gapPlan says how a promoted stream continues.
+type gapPlan struct {
+	Gaps        *chunk.Holes // for ChangeMirror; nil if they stay as they are
 	ContinuesAt chunk.Offset // the offset of its first own message
 	Warning     string       // why a forced promotion can leave no hole
 }
 
 const reusesOffsets = "; new messages reuse the offsets of those that were not copied, so restart the consumers"
 
-// planHole decides where a promoted stream continues. If the promotion leaves no new hole, the stream still keeps the
+// planGap decides where a promoted stream continues. If the promotion leaves no new hole, the stream still keeps the
 // holes of its source that it has reached.
-func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holePlan) {
-	holes, ok := s.Holes.Reached(q.Next), true
+func planGap(view *catalog.State, s *catalog.Stream, q gapRequest) (plan gapPlan) {
+	gaps, ok := s.Gaps.Reached(q.Next), true
 	switch {
-	case q.NoHole:
-		holes = s.Holes.Before(q.Next)
+	case q.NoGap:
+		gaps = s.Gaps.Before(q.Next)
 	case !q.Force, undoesDemotion(s, q.Undo):
 	case view.Agreed() < catalog.Release04:
 		plan.Warning = "it has no offset gap, because that needs version 0.4.0 on all nodes" + reusesOffsets
 	default:
-		if holes, ok = s.Holes.Skip(q.Next, q.Shown, q.Now); !ok {
-			holes = s.Holes.Reached(q.Next)
+		if gaps, ok = s.Gaps.Skip(q.Next, q.Shown, q.Now); !ok {
+			gaps = s.Gaps.Reached(q.Next)
 			plan.Warning = "it has no offset gap, because its offsets are too high for one" + reusesOffsets
 		}
 	}
-	if !slices.Equal(holes, s.Holes) {
-		plan.Holes = replacing(holes)
+	if !slices.Equal(gaps, s.Gaps) {
+		plan.Gaps = replacing(gaps)
 	}
-	plan.ContinuesAt = max(q.Next, holes.End())
+	plan.ContinuesAt = max(q.Next, gaps.End())
 	return plan
 }
 
@@ -62,25 +62,25 @@ func undoesDemotion(s *catalog.Stream, bySwitch bool) bool {
 }
 
 // replacing never points to a nil list, which JSON would turn into a nil pointer.
-func replacing(holes chunk.Holes) *chunk.Holes { return new(append(chunk.Holes{}, holes...)) }
+func replacing(gaps chunk.Holes) *chunk.Holes { return new(append(chunk.Holes{}, gaps...)) }
 
-// holes returns the mirror's holes as the catalog has them now. The worker's own copy may be old,
+// gaps returns the mirror's holes as the catalog has them now. The worker's own copy may be old,
 // because a change of holes does not restart it.
-func (w *worker) holes() chunk.Holes {
+func (w *worker) gaps() chunk.Holes {
 	if s, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
-		return s.Holes
+		return s.Gaps
 	}
 	return nil
 }
 
-// adoptHoles gives a mirror that ends at next the holes of its source, before it copies up to them.
-func (w *worker) adoptHoles(ctx context.Context, source chunk.Holes, next chunk.Offset) error {
-	own := w.holes()
-	holes := adopted(own, source, next)
-	if slices.Equal(holes, own) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
+// adoptGaps gives a mirror that ends at next the holes of its source, before it copies up to them.
+func (w *worker) adoptGaps(ctx context.Context, source chunk.Holes, next chunk.Offset) error {
+	own := w.gaps()
+	gaps := adopted(own, source, next)
+	if slices.Equal(gaps, own) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
 		return nil
 	}
-	return w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorHoles, Holes: replacing(holes)})
+	return w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorGaps, Gaps: replacing(gaps)})
 }
 
 // adopted returns the source's holes, unless the mirror has messages inside one and so has diverged.
