@@ -113,13 +113,16 @@ func TestAPI_streamLife(t *testing.T) {
 	if list := decode[[]Stream](t, body); len(list) != 1 || list[0].Name != "a b/c" {
 		t.Errorf("list: %s", body)
 	}
-	if _, body = call(t, handler, "watcher", "GET", path+"/segments", nil); len(decode[[]Segment](t, body)) != 1 {
+	_, body = call(t, handler, "watcher", "GET", path+"/segments", nil)
+	if len(decode[[]Segment](t, body)) != 1 {
 		t.Errorf("segments: %s", body)
 	}
-	if _, body = call(t, handler, "watcher", "POST", path+"/verify", nil); len(decode[[]VerifyResult](t, body)) != 1 {
+	_, body = call(t, handler, "watcher", "POST", path+"/verify", nil)
+	if len(decode[[]VerifyResult](t, body)) != 1 {
 		t.Errorf("verify: %s", body)
 	}
-	if res, body = call(t, handler, "root", "DELETE", path, nil); res.StatusCode != 204 {
+	res, body = call(t, handler, "root", "DELETE", path, nil)
+	if res.StatusCode != 204 {
 		t.Fatalf("delete: %d %s", res.StatusCode, body)
 	}
 	if res, _ = call(t, handler, "root", "GET", path, nil); res.StatusCode != 404 {

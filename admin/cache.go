@@ -26,7 +26,8 @@ func (l *latest[T]) get(timeout time.Duration, compute func() T) T {
 			next := compute()
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.value, l.working = next, nil
+			l.value = next
+			l.working = nil
 			close(working)
 		}()
 	}

@@ -187,7 +187,8 @@ func listAtStreams[T interface{ identity() AtStream }](p *Peers, r *Request, pat
 	all, err := AskAll(p, r, path, own)
 	all.Items = slices.DeleteFunc(all.Items, func(x T) bool { return !r.SeesAll && x.identity().User != r.User })
 	slices.SortFunc(all.Items, func(x, y T) int {
-		a, b := x.identity(), y.identity()
+		a := x.identity()
+		b := y.identity()
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Reference, b.Reference),
 			cmp.Compare(a.Node, b.Node), cmp.Compare(a.Connection, b.Connection), cmp.Compare(a.ID, b.ID))
 	})

@@ -212,7 +212,8 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 			c.stranded.add(s)
 		}
 		if s.Restoring() {
-			if c.restoring.count++; c.restoring.count <= namedMax {
+			c.restoring.count++
+			if c.restoring.count <= namedMax {
 				c.restoring.names = append(c.restoring.names, s.Name)
 			}
 		}
@@ -226,8 +227,10 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 // countReplicas counts a stream as under-replicated or moving. The old replica of a move votes
 // until the new one does, so a move alone endangers nothing.
 func (c *Cluster) countReplicas(s *catalog.Stream, up func(protocol.NodeID) bool) {
-	good, staying := 0, 0
-	short, moving := c.census.lacksReplicas(s), false
+	good := 0
+	staying := 0
+	short := c.census.lacksReplicas(s)
+	moving := false
 	for _, r := range s.Replicas {
 		moving = moving || r.Leaving
 		if !r.Leaving {

@@ -20,7 +20,9 @@ func TestCluster_callsAndRefusals(t *testing.T) {
 	h.until("it is down", func() bool { return !h.Cluster.Up("down") })
 	h.down = []string{"down"}
 	other := nodeConfig(t, config.Server(), "other")
-	other.NodeAddr, other.SecretFile, other.BootstrapExpect = "127.0.0.1:0", h.Config.SecretFile, 1
+	other.NodeAddr = "127.0.0.1:0"
+	other.SecretFile = h.Config.SecretFile
+	other.BootstrapExpect = 1
 	alone := start(t, other)[0]
 	stranger, _ := alone.view().Node("other")
 	for _, row := range []struct {
@@ -79,7 +81,8 @@ func TestCluster_saysWhatIsWrong(t *testing.T) {
 	if c := read(); len(c.Problems) != 0 || c.Members[0].Leaders != 1 || c.Members[1].Replicas != 1 {
 		t.Errorf("all is well: %+v", c)
 	}
-	down, headless = "n2", true
+	down = "n2"
+	headless = true
 	c := read()
 	if c.WithoutLeader != 1 || c.UnderReplicated != 1 || len(c.Problems) != 4 || !strings.Contains(strings.Join(c.Problems, "; "), "down: n2") {
 		t.Errorf("a node down, no majority: %+v", c)

@@ -112,7 +112,8 @@ type tally struct {
 const tallyNamesMax = 5
 
 func (t *tally) add(s *catalog.Stream) {
-	if t.count++; t.count <= tallyNamesMax {
+	t.count++
+	if t.count <= tallyNamesMax {
 		t.names = append(t.names, s.Name)
 	}
 }
@@ -130,7 +131,8 @@ func takeCensus(members []Member, view *catalog.State) census {
 	var votes []string
 	for i := range members {
 		m := &members[i]
-		if rackOf[m.Node] = m.Rack; m.Voter {
+		rackOf[m.Node] = m.Rack
+		if m.Voter {
 			votes = append(votes, m.Rack)
 		}
 	}

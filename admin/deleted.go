@@ -107,7 +107,8 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 			case answers[node] == nil:
 				s.Silent = append(s.Silent, string(node))
 			case has && (!c.NonVoting || s.CopiesNeeded == 1):
-				s.Copies, s.DiskBytes = append(s.Copies, string(node)), max(s.DiskBytes, c.Bytes)
+				s.Copies = append(s.Copies, string(node))
+				s.DiskBytes = max(s.DiskBytes, c.Bytes)
 			}
 		}
 		streams = append(streams, s)

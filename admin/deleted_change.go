@@ -61,7 +61,8 @@ func (q *DeletedRequest) find(view *catalog.State) ([]*catalog.Deleted, error) {
 	case at < 0:
 		return nil, fmt.Errorf("%w: %q with id %q", catalog.ErrNotKept, q.Name, q.ID)
 	}
-	serial, newest := list[at].Serial, list[len(list)-1]
+	serial := list[at].Serial
+	newest := list[len(list)-1]
 	if q.ID == "" && newest.Serial != serial {
 		return nil, fmt.Errorf("%w: %q; the newest has id %s", ErrManyDeleted, q.Name, newest.Stream.Incarnation)
 	}

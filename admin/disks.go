@@ -15,7 +15,10 @@ const (
 )
 
 // SetDisk fills in DiskPace and Withdrawn. A node withdraws (closes its connections) when its disk stalls.
-func (h *Health) SetDisk(s disks.State) { h.DiskPace, h.Withdrawn = paceOf(s), s.Is(disks.Withdrawn) }
+func (h *Health) SetDisk(s disks.State) {
+	h.DiskPace = paceOf(s)
+	h.Withdrawn = s.Is(disks.Withdrawn)
+}
 
 func paceOf(s disks.State) string {
 	switch {

@@ -76,7 +76,8 @@ func listEvents(r *Request) (any, error) {
 	if err := r.Reserve(int(min(limit, eventsMax)) * eventBytes); err != nil {
 		return nil, err
 	}
-	query, list := r.URL.Query(), r.Events()
+	query := r.URL.Query()
+	list := r.Events()
 	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
 	list.Events = slices.DeleteFunc(list.Events, func(e Event) bool {
 		other := query.Has("name") && !(catalog.AuditEntry{Class: catalog.EventClass(e.Class), Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))

@@ -52,9 +52,16 @@ type fixture struct {
 }
 
 func nodeConfig(t *testing.T, c config.Config, name string) config.Config {
-	c.NodeName, c.DataDir, c.HTTPHosts = name, t.TempDir(), []string{"example.com"}
-	c.StreamAddr, c.HTTPAddr, c.GossipAddr, c.ManagementAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", ""
-	c.Disk, c.DiskStallAfter = config.Dev().Disk, 0 // the machine's disk may be busy or nearly full
+	c.NodeName = name
+	c.DataDir = t.TempDir()
+	c.HTTPHosts = []string{"example.com"}
+	c.StreamAddr = "127.0.0.1:0"
+	c.HTTPAddr = "127.0.0.1:0"
+	c.GossipAddr = "127.0.0.1:0"
+	c.ManagementAddr = ""
+	// The machine's disk may be busy or nearly full.
+	c.Disk = config.Dev().Disk
+	c.DiskStallAfter = 0
 	c.LeadersBalance = "off"
 	return c
 }
@@ -71,7 +78,10 @@ func newCluster(t *testing.T) (n1, n2, n3 *fixture) {
 	for i := range configs {
 		addresses[i] = nettest.FreeAddress(t)
 		c := nodeConfig(t, config.Server(), fmt.Sprint("n", i+1))
-		c.NodeAddr, c.Join, c.BootstrapExpect, c.SecretFile = addresses[i], addresses, 3, secret
+		c.NodeAddr = addresses[i]
+		c.Join = addresses
+		c.BootstrapExpect = 3
+		c.SecretFile = secret
 		configs[i] = c
 	}
 	all := start(t, configs...)
@@ -159,7 +169,13 @@ func (h *fixture) pretendLeader(node protocol.NodeID) {
 func (h *fixture) view() *catalog.State { return cmp.Or(h.pretended, h.Cluster.View()) }
 
 // reset undoes what a test has done to the network and the catalog's view.
-func (h *fixture) reset() { h.pretended, h.down, h.silent, h.canned, h.asked = nil, nil, nil, nil, nil }
+func (h *fixture) reset() {
+	h.pretended = nil
+	h.down = nil
+	h.silent = nil
+	h.canned = nil
+	h.asked = nil
+}
 
 func (h *fixture) addUser(name string, tags ...string) {
 	h.must(h.do(&catalog.PutUser{Name: name, Hash: password.GuestHash, Tags: tags}))
@@ -266,7 +282,8 @@ func (h *fixture) server() *Server {
 	})
 	p.Health = func() Health {
 		now := h.health
-		now.Node, now.Version = h.Config.NodeName, "1.2.3"
+		now.Node = h.Config.NodeName
+		now.Version = "1.2.3"
 		return now
 	}
 	p.Status = func() Status {

@@ -54,7 +54,8 @@ func (a groupsAPI) routes() []Route {
 // list returns groups by virtual host, stream and name, with the members that the user may
 // see. ?vhost= and ?stream= narrow the list.
 func (a groupsAPI) list(r *Request) (any, error) {
-	vhost, stream := r.Query("vhost"), r.Query("stream")
+	vhost := r.Query("vhost")
+	stream := r.Query("stream")
 	if _, err := r.VHost(vhost); vhost != "" && err != nil {
 		return nil, err
 	}
@@ -164,9 +165,12 @@ func explainActivity(r *Request, list []Consumer) {
 
 // reasons explains the role of each member.
 func reasons(g *catalog.Group, visible connectionSet) []string {
-	list, contact, waits := make([]string, len(g.Members)), inContact(g), waitsFor(g, visible)
+	list := make([]string, len(g.Members))
+	contact := inContact(g)
+	waits := waitsFor(g, visible)
 	for i := range g.Members {
-		if list[i] = reason(g, &g.Members[i], contact); list[i] == "" {
+		list[i] = reason(g, &g.Members[i], contact)
+		if list[i] == "" {
 			list[i] = waits
 		}
 	}

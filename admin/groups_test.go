@@ -106,7 +106,8 @@ func TestGroups_activate(t *testing.T) {
 			Stream: "s", Offset: from, Deliver: func(*client.Delivery) {},
 			Properties: map[string]string{"single-active-consumer": "true", "name": "part", "super-stream": "super"},
 			Update: func(active bool) wire.OffsetSpec {
-				if told <- active; !active {
+				told <- active
+				if !active {
 					<-t.Context().Done()
 				}
 				return from

@@ -147,8 +147,12 @@ func (v *HealthView) showStatus(r *Request) (any, error) {
 
 // Own returns this node's status without problems and counts. A hung disk delays it briefly.
 func (v *HealthView) Own() Status {
-	health, status := v.own(), v.lastStatus.get(healthTimeout, v.status)
-	status.Node, status.Version, status.Health, status.Reason = health.Node, health.Version, health, health.unready()
+	health := v.own()
+	status := v.lastStatus.get(healthTimeout, v.status)
+	status.Node = health.Node
+	status.Version = health.Version
+	status.Health = health
+	status.Reason = health.unready()
 	status.Ready = status.Reason == ""
 	return status
 }
@@ -189,7 +193,8 @@ func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse
 // collect asks the metadata's leader and all other nodes in parallel. Other requests reuse
 // the result, so no request's context may cancel it.
 func (v *HealthView) collect() *Seen {
-	own, view := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker)), v.cluster.View()
+	own := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker))
+	view := v.cluster.View()
 	seen := &Seen{Nodes: []Health{own}}
 	var leader sync.WaitGroup
 	leader.Go(func() {

@@ -38,7 +38,8 @@ func hostNames(c *config.Config) []string {
 func hostsOf(names []string) hosts {
 	var all hosts
 	for _, name := range names {
-		if name = hostOf(name); name != "" {
+		name = hostOf(name)
+		if name != "" {
 			all = append(all, name)
 		}
 	}

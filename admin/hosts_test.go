@@ -64,8 +64,13 @@ func TestHostNames_areTheNodesAndTheMachines(t *testing.T) {
 	}
 	short, _, _ := strings.Cut(machine, ".")
 	c := config.Server()
-	c.NodeName, c.HTTPAddr, c.ManagementAddr, c.NodeAdvertised = "n1", "http.example:7080", "management.example:15672", "node.example:7081"
-	c.AdvertisedHost, c.AdvertisedTLSHost, c.HTTPHosts = "clients.example", "tls.example", []string{"proxy.example"}
+	c.NodeName = "n1"
+	c.HTTPAddr = "http.example:7080"
+	c.ManagementAddr = "management.example:15672"
+	c.NodeAdvertised = "node.example:7081"
+	c.AdvertisedHost = "clients.example"
+	c.AdvertisedTLSHost = "tls.example"
+	c.HTTPHosts = []string{"proxy.example"}
 	got := hostNames(&c)
 	for _, name := range []string{"n1", "http.example", "management.example", "node.example", "clients.example", "tls.example", "proxy.example", machine, short} {
 		if !slices.Contains(got, name) {

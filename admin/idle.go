@@ -27,7 +27,8 @@ func (t *tally) addKeys(vhost, name string, keys []string) {
 	if len(keys) == 0 {
 		return
 	}
-	if t.count++; t.count <= tallyNamesMax {
+	t.count++
+	if t.count <= tallyNamesMax {
 		t.names = append(t.names, fmt.Sprintf("%q in %q has %s", name, vhost, strings.Trim(fmt.Sprintf("%q", keys), "[]")))
 	}
 }

@@ -130,7 +130,8 @@ func beginUnit(list []Segment) {
 }
 
 func describeStats(s *segstore.DetailedSegmentStats) Segment {
-	state, disk := "active", s.Size
+	state := "active"
+	disk := s.Size
 	switch {
 	case s.Damage != nil:
 		state = "damaged"
@@ -238,7 +239,8 @@ func (f StreamFolder) VerifyFile(name string) (VerifyResult, error) {
 	err = offline.DumpFile(f.files(), s.File, f.inc, func(d *offline.DumpedChunk) error {
 		switch {
 		case d.Footer != nil:
-			s.Summary, s.Sealed = *d.Footer, true
+			s.Summary = *d.Footer
+			s.Sealed = true
 		case d.Err != nil:
 		case s.Summary.Size == 0:
 			s.Summary = manifest.NewSummary(f.inc, 0, &d.Header)
@@ -257,7 +259,9 @@ func (f StreamFolder) VerifyFile(name string) (VerifyResult, error) {
 func verifyResultOf(file string, s *offline.InspectedSegment, problems []error) VerifyResult {
 	v := VerifyResult{File: file, Problems: []string{}}
 	if s != nil {
-		v.Chunks, v.Records, v.Bytes = s.Chunks(), s.Records, s.FileBytes
+		v.Chunks = s.Chunks()
+		v.Records = s.Records
+		v.Bytes = s.FileBytes
 	}
 	for _, p := range problems {
 		v.Problems = append(v.Problems, p.Error())

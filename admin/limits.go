@@ -31,7 +31,8 @@ type limitsAPI struct {
 }
 
 func limitRoutes(c *cluster.Cluster) []Route {
-	vhosts, users := limitsAPI{"vhost", catalog.VHostLimits, c.LimitVHost}, limitsAPI{"user", catalog.UserLimits, c.LimitUser}
+	vhosts := limitsAPI{"vhost", catalog.VHostLimits, c.LimitVHost}
+	users := limitsAPI{"user", catalog.UserLimits, c.LimitUser}
 	return []Route{
 		{"GET", "/api/v1/vhosts/{vhost}/limits", Tenant, here, showVHostLimits},
 		{"PUT", "/api/v1/vhosts/{vhost}/limits", Administrator, here, withBody(vhosts.set)},

@@ -166,7 +166,8 @@ func seenByProxy(req *http.Request) netip.Addr {
 		with, _ := netip.ParseAddrPort(seen) // some proxies add the port
 		address = with.Addr()
 	}
-	if address = address.Unmap(); !address.IsValid() || address.IsLoopback() {
+	address = address.Unmap()
+	if !address.IsValid() || address.IsLoopback() {
 		return netip.IPv4Unspecified()
 	}
 	return address

@@ -162,7 +162,9 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	if commitUnknown(&s) {
 		return LogStats{}, errCommitUnknown
 	}
-	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
+	log := &s.Log
+	tracked := &s.Tracking
+	c := &s.Log.Compaction
 	out := LogStats{
 		FirstOffset: uint64(s.First), NextOffset: uint64(s.Next), Messages: s.Messages,
 		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Gaps.Between(0, s.Next),

@@ -204,9 +204,11 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 }
 
 func (a *metricsAPI) routes() []Route {
-	node, streams := Anyone, Anyone
+	node := Anyone
+	streams := Anyone
 	if a.needsLogin {
-		node, streams = Monitor, Tenant
+		node = Monitor
+		streams = Tenant
 	}
 	return []Route{
 		{"GET", "/metrics", node, here, serving(promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}).ServeHTTP)},
@@ -233,7 +235,8 @@ type addSeries func(value float64, labels ...string)
 
 // family declares a metric with labels. A name that ends in _total makes it a counter.
 func family[T any](name, help string, series func(*T, addSeries), labels ...string) metric[T] {
-	desc, kind := prometheus.NewDesc("millrace_"+name, help, labels, nil), prometheus.GaugeValue
+	desc := prometheus.NewDesc("millrace_"+name, help, labels, nil)
+	kind := prometheus.GaugeValue
 	if strings.HasSuffix(name, "_total") {
 		kind = prometheus.CounterValue
 	}

@@ -239,7 +239,8 @@ func (p *metricsText) family(name, help string) {
 	if strings.HasSuffix(name, "_total") {
 		kind = "counter"
 	}
-	p.prefix, p.after = "millrace_"+name+"{", ""
+	p.prefix = "millrace_" + name + "{"
+	p.after = ""
 	p.text = fmt.Appendf(p.text, "# HELP millrace_%s %s\n# TYPE millrace_%s %s\n", name, help, name, kind)
 }
 

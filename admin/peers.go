@@ -274,7 +274,8 @@ type Across[T any] struct {
 // AskAll joins this node's part of a list with the parts that the other nodes serve under
 // path. With ?node= it returns the part of that node. A peer gets this node's part only.
 func AskAll[T any](p *Peers, r *Request, path string, own []T) (Across[T], error) {
-	all, nodes := Across[T]{Items: orEmpty(own), Unknown: []string{}}, p.others(r.View)
+	all := Across[T]{Items: orEmpty(own), Unknown: []string{}}
+	nodes := p.others(r.View)
 	switch only := r.Query("node"); {
 	case r.fromPeer || only == p.self:
 		return all, nil
@@ -282,7 +283,8 @@ func AskAll[T any](p *Peers, r *Request, path string, own []T) (Across[T], error
 		if err := checkMember(r.View, only); err != nil {
 			return all, err
 		}
-		all.Items, nodes = []T{}, []string{only}
+		all.Items = []T{}
+		nodes = []string{only}
 	}
 	for _, part := range inParallel(nodes, func(node string) (Across[T], error) { return fetch[Across[T]](p, r, node, path) }) {
 		all.Items = append(all.Items, part.value.Items...)

@@ -218,11 +218,13 @@ func everyReplica(t *testing.T, p, _ *fixture) {
 	if r := decode[Repair](t, body); len(r.Damaged) != 1 || !strings.HasPrefix(r.Damaged[0], "n2: ") || len(r.Unknown) != 0 {
 		t.Errorf("damage on n2: %+v", r)
 	}
-	p.asked, p.down = nil, []string{"n2"}
+	p.asked = nil
+	p.down = []string{"n2"}
 	if got := verdicts(); !slices.Equal(got, []string{"n1 0 false", "n2 1 true"}) || len(p.asked) > 0 {
 		t.Errorf("verdicts are %v where n2 is down, and asked was %q", got, p.asked)
 	}
-	p.silent, p.down = []string{"n2"}, nil
+	p.silent = []string{"n2"}
+	p.down = nil
 	if got := verdicts(); !slices.Equal(got, []string{"n1 0 false", "n2 1 true"}) {
 		t.Errorf("verdicts are %v where n2 is silent", got)
 	}

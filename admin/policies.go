@@ -187,7 +187,8 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 	if err := a.cluster.Current(ctx); err != nil { // an old view would leave streams out
 		return nil, fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
 	}
-	command.VHost, command.Shorten = q.VHost, q.ShortenRetention || q.DryRun
+	command.VHost = q.VHost
+	command.Shorten = q.ShortenRetention || q.DryRun
 	view := a.cluster.View()
 	_, trial, changes := view.Do(catalog.Command{Body: command})
 	if err := cmp.Or(view.Permits(catalog.Command{Body: command}), trial.Err()); err != nil {
@@ -196,10 +197,12 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 	if ctx.Err() != nil { // every node would take as long, and hold up all other commands
 		return nil, fmt.Errorf("%w: the patterns could not be matched against the streams within %v; simplify them", catalog.ErrLimit, changeTimeout)
 	}
-	out, shortened := PolicyEffect{DryRun: q.DryRun, Streams: []StreamEffect{}}, map[int]*catalog.Stream{}
+	out := PolicyEffect{DryRun: q.DryRun, Streams: []StreamEffect{}}
+	shortened := map[int]*catalog.Stream{}
 	for _, c := range changes {
 		effect := StreamEffect{Name: c.Stream.Name, Before: limitsInForce(c.Before), After: limitsInForce(c.Stream)}
-		if effect.Shortened = c.Stream.Retention().LoweredLimits(c.Before.Retention()) != ""; effect.Shortened {
+		effect.Shortened = c.Stream.Retention().LoweredLimits(c.Before.Retention()) != ""
+		if effect.Shortened {
 			shortened[len(out.Streams)] = c.Stream
 		}
 		if effect.Shortened || effect.Before != effect.After {
@@ -240,7 +243,8 @@ func (p *previewAnswer) fill(e *StreamEffect) {
 func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects []StreamEffect) {
 	led := map[string][]int{}
 	for i, s := range streams {
-		if effects[i].Unknown = ErrNotLed.Error(); s.Led() {
+		effects[i].Unknown = ErrNotLed.Error()
+		if s.Led() {
 			led[string(s.Leader.Node)] = append(led[string(s.Leader.Node)], i)
 		}
 	}

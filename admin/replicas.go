@@ -117,7 +117,8 @@ func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *cata
 	out.Why = stalledDisk(out.DiskPace)
 	switch {
 	case !a.peers.network.Up(entry.Node):
-		out.State, out.Why = replicaDown, cmp.Or(out.Why, "its node is down")
+		out.State = replicaDown
+		out.Why = cmp.Or(out.Why, "its node is down")
 		return out
 	case entry.Leaving:
 		out.State = replicaLeaving
@@ -132,9 +133,13 @@ func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *cata
 		return out
 	}
 	if there.Stopped != "" {
-		out.State, out.Why = replicaStopped, there.Stopped
+		out.State = replicaStopped
+		out.Why = there.Stopped
 	}
-	out.CommittedLSN, out.NextOffset, out.DiskBytes, out.Damaged = &there.CommittedLSN, &there.NextOffset, &there.Bytes.Disk, new(uint64(there.DamagedSegments))
+	out.CommittedLSN = &there.CommittedLSN
+	out.NextOffset = &there.NextOffset
+	out.DiskBytes = &there.Bytes.Disk
+	out.Damaged = new(uint64(there.DamagedSegments))
 	return out
 }
 
@@ -142,7 +147,8 @@ func catchingUp(r catalog.Replica) bool { return r.NonVoting || !r.Voter }
 
 // add creates a replica. With ?instead=NODE it replaces the replica on that node.
 func (a replicasAPI) add(r *Request, stream *catalog.Stream) (_ any, err error) {
-	node, instead := r.node(), protocol.NodeID(r.Query("instead"))
+	node := r.node()
+	instead := protocol.NodeID(r.Query("instead"))
 	if instead == "" {
 		err = a.cluster.AddReplica(r.Context(), stream.Incarnation, node)
 	} else {
@@ -186,7 +192,8 @@ func (a replicasAPI) accepted(r *Request, stream *catalog.Stream) (any, error) {
 // balance moves leaders, and with ?what=all replicas too. ?dry_run=true only lists the moves.
 // ?what=stop starts no further move of an earlier call.
 func (a replicasAPI) balance(r *Request) (any, error) {
-	what, dry := r.Query("what"), r.Query("dry_run")
+	what := r.Query("what")
+	dry := r.Query("dry_run")
 	if what != "" && what != "leaders" && what != "all" && what != "stop" || dry != "" && dry != "true" && dry != "false" {
 		return nil, fmt.Errorf("%w: what must be stop, leaders or all, and dry_run must be true or false", ErrBadQuery)
 	}
@@ -241,7 +248,8 @@ func (s *Streams) sampleSync(r *Request, streams []*catalog.Stream) []syncSample
 			if slices.ContainsFunc(samples[i].last.Followers, func(f Follower) bool {
 				return f.Linked && votes(stream, f.Node) && samples[i].outOfSync(f.Node) != ""
 			}) {
-				late, again = append(late, &samples[i]), append(again, stream)
+				late = append(late, &samples[i])
+				again = append(again, stream)
 			}
 		}
 		if len(late) == 0 || time.Now().Add(pause).After(end) {

@@ -71,7 +71,9 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	r.User, r.fromPeer = r.Context().Value(peerUser{}).(string)
 	if r.fromPeer || needed == Anyone {
 		// Any host name will do: probes and Prometheus use names that the node can't know.
-		r.View, r.SeesAll, r.IsAdministrator = s.view(), true, r.fromPeer
+		r.View = s.view()
+		r.SeesAll = true
+		r.IsAdministrator = r.fromPeer
 		return nil
 	}
 	if !s.hosts.include(r.Host) {
@@ -80,7 +82,8 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	if r.Identity, err = s.Sessions.identify(r); err != nil {
 		return err
 	}
-	r.User, r.View = r.Identity.Name, s.view()
+	r.User = r.Identity.Name
+	r.View = s.view()
 	tags, ok := r.Identity.Tags(r.View)
 	if !ok {
 		return errBadCredentials
@@ -91,7 +94,8 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	if err := s.refuseIfStale(needed, r); err != nil {
 		return err
 	}
-	r.SeesAll, r.IsAdministrator = Monitor.grantedTo(tags), Administrator.grantedTo(tags)
+	r.SeesAll = Monitor.grantedTo(tags)
+	r.IsAdministrator = Administrator.grantedTo(tags)
 	r.Request = r.WithContext(actor.With(r.Context(), catalog.Actor{User: r.User, Address: r.clientAddress(), Port: r.port, Node: s.Peers.self}))
 	return nil
 }

@@ -103,7 +103,8 @@ var needs = map[string]string{
 // tenants is a node with two virtual hosts and a user for each tag. All have a
 // permission in "own". Names of "other" begin with secret.
 func tenants(t *testing.T) (h *fixture, connections map[string]string) {
-	h, connections = newFixture(t), map[string]string{}
+	h = newFixture(t)
+	connections = map[string]string{}
 	h.must(h.do(&catalog.CreateVHost{Name: "own"}))
 	h.must(h.do(&catalog.CreateVHost{Name: "secret-vhost"}))
 	h.addUser("secret-user")

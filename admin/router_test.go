@@ -36,7 +36,8 @@ func TestRouter_names(t *testing.T) {
 	var called string
 	record := func(r Route) http.Handler {
 		return http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
-			called, got = r.Method+" "+r.Path, map[string]string{"other": req.URL.RawQuery, "uri": req.RequestURI}
+			called = r.Method + " " + r.Path
+			got = map[string]string{"other": req.URL.RawQuery, "uri": req.RequestURI}
 			for _, place := range router.Placeholders(r.Path) {
 				got[place] = req.PathValue(place)
 			}

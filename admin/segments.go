@@ -123,7 +123,8 @@ func (a segmentsAPI) repair(r *Request, stream *catalog.Stream) (any, error) {
 	}
 	all := Repair{Repaired: []string{}, Damaged: []string{}}
 	for _, got := range askReplicas[Repair](a.peers, r, stream) {
-		all.Repaired, all.Damaged = append(all.Repaired, got.value.Repaired...), append(all.Damaged, got.value.Damaged...)
+		all.Repaired = append(all.Repaired, got.value.Repaired...)
+		all.Damaged = append(all.Damaged, got.value.Damaged...)
 		switch _, refused := errors.AsType[*peerError](got.err); {
 		case refused && len(stream.Replicas) == 1:
 			return nil, got.err

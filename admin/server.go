@@ -147,7 +147,8 @@ func (s *Server) Mount(routes []Route, missing Handler, explain func(error) (int
 	if explain == nil {
 		explain = explainFailure
 	}
-	mounted, unknown := s.router(routes, managementPort, explain), s.handler(Route{Right: Tenant, Handle: missing}, managementPort, explain)
+	mounted := s.router(routes, managementPort, explain)
+	unknown := s.handler(Route{Right: Tenant, Handle: missing}, managementPort, explain)
 	mounted.Missing = func(w http.ResponseWriter, req *http.Request, _ []string) { unknown(w, req) }
 	return http.NewCrossOriginProtection().Handler(mounted)
 }

@@ -44,7 +44,8 @@ func (a clusterAPI) stopCheck(r *Request) (any, error) {
 			check.Streams = append(check.Streams, affected[i].Name+": "+why)
 		}
 	}
-	check.Checked, check.Safe = len(affected), check.Metadata == "" && len(check.Streams) == 0
+	check.Checked = len(affected)
+	check.Safe = check.Metadata == "" && len(check.Streams) == 0
 	return check, nil
 }
 
@@ -77,7 +78,8 @@ func unfitNodes(seen *Seen) map[string]string {
 // metadataWithout returns why the metadata would lose its majority without a node, or "".
 func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	var voters []string
-	isVoter, answering := false, 0
+	isVoter := false
+	answering := 0
 	for _, m := range c.Members {
 		if m.State != memberDown || m.Node == node {
 			answering++

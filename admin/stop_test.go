@@ -65,7 +65,11 @@ func TestStop_decisions(t *testing.T) {
 
 // TestStop_unfitNodes: a node counts only if it is known to be well.
 func TestStop_unfitNodes(t *testing.T) {
-	up := func(m Member) Member { m.Node, m.State = "b", memberUp; return m }
+	up := func(m Member) Member {
+		m.Node = "b"
+		m.State = memberUp
+		return m
+	}
 	for _, row := range []struct {
 		name   string
 		member Member

@@ -202,7 +202,8 @@ func (s *Streams) unpin(r *Request, stream *catalog.Stream) (any, error) {
 
 // listLocal lists the replicas on this node. With ?leading=true it lists only leaders.
 func (s *Streams) listLocal(r *Request) (any, error) {
-	list, leading := []localReplica{}, r.Query("leading") == "true"
+	list := []localReplica{}
+	leading := r.Query("leading") == "true"
 	for stream := range r.View.Streams() {
 		if leading && string(stream.Leader.Node) != s.peers.self {
 			continue
@@ -232,7 +233,9 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 			continue
 		}
 		if stats := answers[at].value[out.Incarnation]; stats != nil {
-			out.LogStats, out.StatsOf, out.Unknown = *stats, out.Leader, ""
+			out.LogStats = *stats
+			out.StatsOf = out.Leader
+			out.Unknown = ""
 		} else if out.StatsOf == "" && answers[at].err != nil {
 			out.Unknown = answers[at].err.Error()
 		}
@@ -274,7 +277,8 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	}
 	switch stats, err := s.local.Stats(stream.Incarnation); {
 	case err == nil:
-		out.LogStats, out.StatsOf = stats, s.peers.self
+		out.LogStats = stats
+		out.StatsOf = s.peers.self
 	case out.Leader == "":
 		out.Unknown = ErrNotLed.Error()
 	default:

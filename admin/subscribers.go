@@ -49,7 +49,8 @@ type subscriber struct {
 // route is for peers only. It lists this node's subscriptions to the streams of ?leader=.
 func (s *Subscribers) route() Route {
 	return NewRoute("GET", subscribersPath, Monitor, func(r *Request) (any, error) {
-		list, leader := []subscriber{}, r.Query("leader")
+		list := []subscriber{}
+		leader := r.Query("leader")
 		for _, conn := range s.broker.Connections() {
 			for _, c := range conn.Consumers {
 				stream, ok := r.View.Stream(conn.VHost, c.Stream)
@@ -74,7 +75,8 @@ func (s *Subscribers) Refresh(view *catalog.State) map[chunk.Incarnation]Positio
 func (s *Subscribers) Filtered() bool { return s.filtered.Load() }
 
 func (s *Subscribers) collect(view *catalog.State) map[chunk.Incarnation]Positions {
-	all, filtered := map[chunk.Incarnation]Positions{}, false
+	all := map[chunk.Incarnation]Positions{}
+	filtered := false
 	for stream, named := range slowestByName(s.ask(view)) {
 		all[stream] = Positions{}
 		scans := map[string]tracking.Scan{}

@@ -95,7 +95,8 @@ func (a superStreamsAPI) list(r *Request) (any, error) {
 		return nil, err
 	}
 	var supers []*catalog.SuperStream
-	partition, partitions := r.Query("partition"), 0
+	partition := r.Query("partition")
+	partitions := 0
 	for _, v := range vhosts {
 		for super := range r.View.SuperStreamsOf(v.Name) {
 			if partition == "" || slices.Contains(super.Streams(), partition) {
@@ -114,7 +115,8 @@ func (a superStreamsAPI) list(r *Request) (any, error) {
 func partitionsOf(view *catalog.State, super *catalog.SuperStream) (keys []string, streams []*catalog.Stream) {
 	for _, p := range super.Partitions {
 		if stream, ok := view.Stream(super.VHost, p.Stream); ok {
-			keys, streams = append(keys, p.Key), append(streams, stream)
+			keys = append(keys, p.Key)
+			streams = append(streams, stream)
 		}
 	}
 	return keys, streams
@@ -135,20 +137,23 @@ func (a superStreamsAPI) describe(r *Request, supers ...*catalog.SuperStream) []
 		keys[i], streams = partitionsOf(r.View, super)
 		all = append(all, streams...)
 	}
-	list, described := []SuperStream{}, a.streams.Describe(r, all)
+	list := []SuperStream{}
+	described := a.streams.Describe(r, all)
 	for i, super := range supers {
 		out := SuperStream{VHost: super.VHost, Name: super.Name, Created: timeOf(super.Created), Partitions: []Partition{}}
 		summed := map[string]bool{} // a stream may be bound by several keys
 		for j, key := range keys[i] {
 			s := described[j]
-			out.Partitions, out.Creator = append(out.Partitions, Partition{Key: key, Stream: s}), described[0].Creator
+			out.Partitions = append(out.Partitions, Partition{Key: key, Stream: s})
+			out.Creator = described[0].Creator
 			if !summed[s.Name] {
 				summed[s.Name] = true
 				out.Messages += s.Messages
 				out.UserBytes += s.UserBytes()
 			}
 		}
-		list, described = append(list, out), described[len(keys[i]):]
+		list = append(list, out)
+		described = described[len(keys[i]):]
 	}
 	return list
 }
@@ -158,7 +163,8 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	_, streams := partitionsOf(r.View, super)
 	silent := map[string]bool{} // a leader that has failed once is not waited for again
 	for i, sample := range a.streams.sampleSync(r, streams) {
-		p, leader := &out.Partitions[i], sample.last.Leader
+		p := &out.Partitions[i]
+		leader := sample.last.Leader
 		if leader == "" || sample.last.StatsOf != leader {
 			continue
 		}
@@ -170,7 +176,8 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 		}
 		if !silent[leader] {
 			offsets, err := fetch[[]TrackingEntry](a.peers, r, leader, streamPath(streams[i])+LagQuery)
-			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
+			p.WorstLag = largestLag(offsets)
+			silent[leader] = err != nil
 		}
 	}
 	return out, nil

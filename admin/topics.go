@@ -56,7 +56,8 @@ func (usersAPI) listTopicPermissions(r *Request) (any, error) {
 
 // setTopicPermission refuses a topic permission that would limit nothing.
 func (a usersAPI) setTopicPermission(r *Request, p TopicPatterns) (any, error) {
-	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	vhost := r.PathValue("vhost")
+	user := r.PathValue("user")
 	if x, exists := r.View.Exchange(vhost, p.Exchange); p.Exchange == "" || exists && x.Traits.Kind() != catalog.Topic {
 		return nil, fmt.Errorf("%w: %q is not a topic exchange, so its keys can't be limited", catalog.ErrBadArgument, p.Exchange)
 	}
@@ -72,7 +73,9 @@ func (a usersAPI) clearTopicPermission(r *Request) (any, error) {
 	if !r.URL.Query().Has("exchange") {
 		return nil, fmt.Errorf("%w: exchange is missing", ErrBadQuery)
 	}
-	vhost, user, exchange := r.PathValue("vhost"), r.PathValue("user"), r.Query("exchange")
+	vhost := r.PathValue("vhost")
+	user := r.PathValue("user")
+	exchange := r.Query("exchange")
 	result, err := a.cluster.Propose(r.Context(), &catalog.ClearTopicPermissions{VHost: vhost, User: user, Exchange: &exchange})
 	return nil, cmp.Or(err, result.Err())
 }

@@ -196,7 +196,8 @@ func TestTracking_failures(t *testing.T) {
 		t.Errorf("a place in an empty stream: %d %s", res.StatusCode, body)
 	}
 	h.pretendLeader("")
-	if res, body = call(t, handler, "root", "GET", trackingPath, nil); res.StatusCode != 503 || decode[Failure](t, body).Code != "not_led" {
+	res, body = call(t, handler, "root", "GET", trackingPath, nil)
+	if res.StatusCode != 503 || decode[Failure](t, body).Code != "not_led" {
 		t.Errorf("without a leader: %d %s", res.StatusCode, body)
 	}
 }

@@ -137,7 +137,8 @@ func (usersAPI) listVHosts(r *Request) (any, error) {
 	list := []VHost{}
 	for _, v := range vhosts {
 		out := VHost{Name: v.Name, Created: timeOf(v.Created), Users: []string{}, Streams: r.View.StreamCountIn(v.Name), Limits: LimitsOf(v.Limits)}
-		out.Description, out.Protected = v.Metadata.Description, v.Metadata.Protected
+		out.Description = v.Metadata.Description
+		out.Protected = v.Metadata.Protected
 		for range r.View.SuperStreamsOf(v.Name) {
 			out.SuperStreams++
 		}
@@ -278,11 +279,13 @@ func (usersAPI) listPermissions(r *Request) (any, error) {
 }
 
 func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
-	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	vhost := r.PathValue("vhost")
+	user := r.PathValue("user")
 	return nil, a.cluster.SetPermission(r.Context(), catalog.SetPermission{VHost: vhost, User: user, Configure: p.Configure, Write: p.Write, Read: p.Read})
 }
 
 func (a usersAPI) clearPermission(r *Request) (any, error) {
-	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	vhost := r.PathValue("vhost")
+	user := r.PathValue("user")
 	return nil, a.cluster.ClearPermission(r.Context(), vhost, user)
 }

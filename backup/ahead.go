@@ -60,7 +60,8 @@ func (s *service) chunks(r *admin.Request) (any, error) {
 func (s *service) batchFrom(ctx context.Context, r *admin.Request, from chunk.Offset) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	query, call := r.URL.Query(), *r
+	query := r.URL.Query()
+	call := *r
 	query.Set("from", strconv.FormatUint(uint64(from), 10))
 	query.Set("end", "true")
 	call.Request = r.Clone(ctx)

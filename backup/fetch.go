@@ -86,7 +86,8 @@ func (s *service) groupByLeader(ctx context.Context, wait time.Duration, request
 	defer cancel()
 	named := func(q FetchRequest) bool { return q.Incarnation == 0 }
 	stale := slices.ContainsFunc(requests, named) && s.Cluster.Current(ctx) != nil
-	view, byLeader := s.Cluster.View(), map[string][]int{}
+	view := s.Cluster.View()
+	byLeader := map[string][]int{}
 	for i, q := range requests {
 		stream, ok := view.Incarnation(q.Incarnation)
 		if named(q) {
@@ -180,7 +181,8 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 	}
 	batch := t.batchOf(t.point, a.starts)
 	batch.Description.Time = time.Time{} // it would make every restore point differ
-	result, point := FetchResult{Status: FetchUnchanged, Incarnation: q.Incarnation, Epoch: t.point.Epoch}, batch.Encode()
+	result := FetchResult{Status: FetchUnchanged, Incarnation: q.Incarnation, Epoch: t.point.Epoch}
+	point := batch.Encode()
 	if t.mirrorRestorePoints.first(a.request.User, q.Incarnation) {
 		a.request.Log("export started", "stream", t.stream.Name, "vhost", t.stream.VHost)
 	}
@@ -199,7 +201,8 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 
 // chunks returns nothing if they are large, in the bucket or unreadable. The caller then asks for them alone.
 func (a *fetchAnswer) chunks(ctx context.Context, q *FetchRequest, t takenPoint) []byte {
-	from, limit := q.From(t.point.Epoch, t.point.First), min(a.chunkBytes, fetchStreamBytes)
+	from := q.From(t.point.Epoch, t.point.First)
+	limit := min(a.chunkBytes, fetchStreamBytes)
 	wanted := q.Next < t.point.Next || q.Epoch == 0
 	if !wanted || from >= t.point.Next || from < t.point.LogFirst || limit <= 0 {
 		return nil

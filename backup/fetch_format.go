@@ -117,7 +117,8 @@ func encodeFetchResults(list []FetchResult) (b []byte) {
 
 // DecodeFetchResults reads the answer to count requests. The results share the body's memory.
 func DecodeFetchResults(body []byte, count int) ([]FetchResult, error) {
-	f, list := fields.NewReader(body), make([]FetchResult, count)
+	f := fields.NewReader(body)
+	list := make([]FetchResult, count)
 	for i := range list {
 		list[i] = FetchResult{
 			Status: FetchStatus(f.U8()), Incarnation: chunk.Incarnation(f.U64()), Epoch: chunk.Epoch(f.U64()),

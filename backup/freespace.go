@@ -57,7 +57,8 @@ func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
 
 // localLimits returns this node's limits for tiered storage, or nil if they don't apply.
 func (s *service) localLimits(view *catalog.State) *LocalLimits {
-	c, b := &s.Config.Bucket, view.Bucket()
+	c := &s.Config.Bucket
+	b := view.Bucket()
 	if c.URL == "" || c.LocalMaxBytes == 0 && c.LocalMaxAge == 0 || view.Agreed() < catalog.Release04 || b != nil && b.Halt != "" {
 		return nil
 	}

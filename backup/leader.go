@@ -87,7 +87,8 @@ func (l local) restorePoint(r *admin.Request) (any, error) {
 
 func (l local) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
 	batch := &archive.Batch{Description: DescriptionOf(l.stream)}
-	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(point.Time)).UTC(), archive.Extent{First: point.First, Next: point.Next, GapOffsets: point.GapOffsets}
+	batch.Description.Time = time.UnixMilli(int64(point.Time)).UTC()
+	batch.Description.Extent = archive.Extent{First: point.First, Next: point.Next, GapOffsets: point.GapOffsets}
 	batch.Description.Gaps = point.Gaps
 	batch.Offsets, batch.Sequences = ReferencesOf(point, withStarts)
 	return batch
@@ -143,7 +144,8 @@ func (m *mirrorRestorePoints) first(user string, stream chunk.Incarnation) bool 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Since(m.since) >= time.Hour {
-		m.since, m.seen = time.Now(), map[mirrorRestorePoint]bool{}
+		m.since = time.Now()
+		m.seen = map[mirrorRestorePoint]bool{}
 	}
 	seen := m.seen[mirrorRestorePoint{user, stream}]
 	m.seen[mirrorRestorePoint{user, stream}] = true
@@ -241,7 +243,8 @@ func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, 
 		if c.BaseOffset < l.stream.Origin.CopiedNext() {
 			c.LSN = 0 // the bucket has it from a lost log, and the sequences have the LSNs of this one
 		}
-		if size += c.Size(); size > bytesMax && len(batch.Chunks) > 0 {
+		size += c.Size()
+		if size > bytesMax && len(batch.Chunks) > 0 {
 			break
 		}
 		if shared {

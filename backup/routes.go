@@ -342,7 +342,8 @@ func (s *service) forward(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	node, prefix := string(stream.Leader.Node), leaderPrefix
+	node := string(stream.Leader.Node)
+	prefix := leaderPrefix
 	switch named := r.Query("node"); {
 	case named == "" && !stream.Led():
 		return nil, admin.ErrNotLed

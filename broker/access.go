@@ -35,7 +35,8 @@ func (a *access) mayEnter(vhost string) bool {
 
 // may reports whether the user has a permission on all of the streams.
 func (a *access) may(action catalog.Action, streams ...string) bool {
-	view, id := a.directory.View(), a.login.Identity()
+	view := a.directory.View()
+	id := a.login.Identity()
 	return !slices.ContainsFunc(streams, func(name string) bool { return !id.Allowed(view, a.vhost, action, name) })
 }
 

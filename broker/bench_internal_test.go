@@ -66,7 +66,8 @@ func BenchmarkSession_publish(b *testing.B) {
 		if err := s.publish(payload); err != nil {
 			b.Fatal(err)
 		}
-		if sent += messages; sent%window == 0 {
+		sent += messages
+		if sent%window == 0 {
 			s.out.take(w)
 			w.confirms.appendOutcomes(w.outcomes)
 			clear(w.outcomes)
@@ -95,7 +96,8 @@ func storingSession(tb testing.TB) (*session, []byte) {
 	view, leader := instantLeader(tb)
 	s := newSession(newClient(&Broker{config: Config{}.withDefaults(), directory: unchanged{view: view}}, server, nil, nil))
 	s.handshake.state = open
-	s.offsets.view, s.offsets.leader = view, leader
+	s.offsets.view = view
+	s.offsets.leader = leader
 	return s, wire.Append(nil, &wire.StoreOffset{Reference: "a consumer", Stream: "orders", Offset: 7})[wire.SizeSize:]
 }
 

@@ -88,7 +88,8 @@ func BenchmarkDeliver_fromTheLog(b *testing.B) {
 				b.Fatal("something else than a chunk came")
 			}
 			n := int(takeRecords(d))
-			got, records = got+n, records+n
+			got += n
+			records += n
 		}
 		p.skip[wire.KeyDeliver] = true
 		p.ask(&wire.Unsubscribe{Correlation: 1})

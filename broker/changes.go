@@ -28,7 +28,8 @@ func (q *changeQueue) put(changes []catalog.Change) {
 func (q *changeQueue) take() (changes []catalog.Change) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	changes, q.waiting = q.waiting, nil
+	changes = q.waiting
+	q.waiting = nil
 	return changes
 }
 
@@ -130,7 +131,8 @@ func (m *multimap[K, V]) add(key K, value V) {
 }
 
 func (m *multimap[K, V]) remove(key K, value V) {
-	if delete((*m)[key], value); len((*m)[key]) == 0 {
+	delete((*m)[key], value)
+	if len((*m)[key]) == 0 {
 		delete(*m, key)
 	}
 }

@@ -74,7 +74,8 @@ func newClient(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission
 	}
 	c.setName()
 	c.frames = socket.NewReader(c.conn.Stream, b.config.InitialFrameMax)
-	c.frames.Counter, c.frames.Until = &b.stats.receivedBytes, c.since.Add(b.config.HandshakeTimeout)
+	c.frames.Counter = &b.stats.receivedBytes
+	c.frames.Until = c.since.Add(b.config.HandshakeTimeout)
 	c.streams = locator{access: &c.access, router: b.router, waiter: &c.waiter, config: c.config, context: b.context, obstacles: b.Obstacles}
 	c.flow = flow{node: &b.flow, config: c.config, waiter: &c.waiter, capacity: make(chan struct{}, 1)}
 	return c

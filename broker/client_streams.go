@@ -80,8 +80,10 @@ func (c *Client) Messages(stream string) (uint64, error) {
 	if err != nil || bounds.First < 0 {
 		return 0, err
 	}
-	from, to := chunk.Offset(bounds.First), chunk.Offset(bounds.Next)
-	here, count := from, uint64(0)
+	from := chunk.Offset(bounds.First)
+	to := chunk.Offset(bounds.Next)
+	here := from
+	count := uint64(0)
 	if replica, err := c.broker.router.Local(c.access.vhost, stream); err == nil {
 		_, here = replica.Committed()
 		here = min(max(here, from), to)

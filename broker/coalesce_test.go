@@ -215,7 +215,8 @@ func TestMemory_aThousandConsumersReplayOrFilter(t *testing.T) {
 			for _, p := range peers {
 				p.Close()
 			}
-			if synctest.Wait(); memory.Held() > 0 {
+			synctest.Wait()
+			if memory.Held() > 0 {
 				t.Errorf("%d bytes are still held", memory.Held())
 			}
 		})

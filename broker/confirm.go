@@ -26,7 +26,8 @@ const idsKept = 16 << 10
 // idle releases large scratch buffers.
 func (c *confirmer) idle() {
 	if cap(c.ids) > idsKept {
-		c.ids, c.duplicates = nil, nil
+		c.ids = nil
+		c.duplicates = nil
 	}
 }
 
@@ -42,9 +43,11 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 	if len(outcomes) == 0 {
 		return
 	}
-	now, times := uptime(), &c.stats.confirmTimes
+	now := uptime()
+	times := &c.stats.confirmTimes
 	for i := range outcomes {
-		p, b := outcomes[i].publisher, outcomes[i].batch
+		p := outcomes[i].publisher
+		b := outcomes[i].batch
 		if b == nil {
 			continue // merged into an earlier confirm
 		}
@@ -83,7 +86,8 @@ func (c *confirmer) confirmed(p *publisher, ids []uint64) {
 	}
 	// Clients fail on a frame that names an id twice. So the rising ids are confirmed first, and
 	// the duplicates follow in frames of their own. Each of those ends where its ids stop rising.
-	rising, duplicates := ids[:1], c.duplicates[:0]
+	rising := ids[:1]
+	duplicates := c.duplicates[:0]
 	for _, id := range ids[1:] {
 		if id > rising[len(rising)-1] {
 			rising = append(rising, id)

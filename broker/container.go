@@ -22,7 +22,8 @@ func (n *ContainerNetwork) advertised(conn *socket.Conn, host string, port int) 
 	if n == nil || conn.Proxied {
 		return host, port
 	}
-	peer, local := conn.Peer.Addr().WithZone(""), conn.Local.Addr().WithZone("")
+	peer := conn.Peer.Addr().WithZone("")
+	local := conn.Local.Addr().WithZone("")
 	// A rootless engine's proxy connects from the container's own address.
 	if peer.IsLoopback() || peer == local || slices.Contains(n.Gateways, peer) {
 		return "localhost", port

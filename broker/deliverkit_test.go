@@ -180,10 +180,12 @@ func (p *peer) readAll(from wire.OffsetSpec, window int, properties ...string) (
 	}
 	for credit, quiet := window, 0; quiet < 30; quiet++ {
 		frames := p.framesUntilSilence(1500 * time.Microsecond)
-		if credit -= len(frames); credit < 0 {
+		credit -= len(frames)
+		if credit < 0 {
 			p.t.Fatalf("%d frames came beyond the credit", -credit)
 		}
-		if all = append(all, frames...); credit < window {
+		all = append(all, frames...)
+		if credit < window {
 			more := 1 + len(all)%(window-credit)
 			p.send(&wire.Credit{Credit: uint16(more)})
 			credit += more

@@ -40,7 +40,8 @@ func TestDisk_oneFailureIsOneStreams(t *testing.T) {
 
 				release := make(chan struct{})
 				rule.Path = fmt.Sprintf("data/streams/%s-*/*.seg", segfile.Hash("bad"))
-				rule.Hang, rule.Times = release, 1
+				rule.Hang = release
+				rule.Times = 1
 				struck := faulty.Add(rule)
 				bad.publish(1, 2, "lost")
 				wantSettled(t, "the disk is asked", func() bool { return faulty.Hits(struck) == 1 })

@@ -144,7 +144,8 @@ func (s *session) serve() error {
 
 func (s *session) handle(payload []byte) error {
 	if key, _ := wire.Header(payload); key != s.lastKey {
-		s.lastKey, s.lastEntry = key, dispatch[key]
+		s.lastKey = key
+		s.lastEntry = dispatch[key]
 	}
 	to := s.lastEntry
 	switch {

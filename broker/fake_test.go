@@ -329,7 +329,8 @@ func (n *fakeNode) takeAway(t testing.TB, name, node string) {
 	removed := catalog.Removed{Stream: s.Incarnation, Node: c.Node}
 	for _, r := range s.Replicas {
 		if r.Node == c.Node {
-			c.Registration, removed.Registration = r.Registration, r.Registration
+			c.Registration = r.Registration
+			removed.Registration = r.Registration
 		}
 	}
 	n.do(t, &catalog.ChangeVoters{Changes: []catalog.VoterChange{c}})

@@ -111,7 +111,9 @@ func (l *fakeLink) answered() bool {
 func (l *fakeLink) cut() {
 	l.mu.Lock()
 	lost := l.waiting
-	l.open, l.holding, l.waiting = false, false, map[int]func(broker.Status, []byte, error){}
+	l.open = false
+	l.holding = false
+	l.waiting = map[int]func(broker.Status, []byte, error){}
 	l.mu.Unlock()
 	for _, done := range lost {
 		done(0, nil, errLinkCut)

@@ -82,7 +82,8 @@ func (r *fakeReplica) appendLocked(c *segstore.Chunk) {
 	if err := r.log.Append(c); err != nil {
 		panic(err)
 	}
-	r.appended, r.gap = c.Header, 0
+	r.appended = c.Header
+	r.gap = 0
 	r.digest = c.Header.DigestAfter()
 	c.Release()
 }
@@ -115,7 +116,8 @@ func (r *fakeReplica) Publish(b *replication.Batch) {
 	}
 	if failure != nil {
 		if r.refuseOnce {
-			r.refuseWith, r.refuseOnce = nil, false
+			r.refuseWith = nil
+			r.refuseOnce = false
 		}
 		r.mu.Unlock()
 		b.Unstored = true
@@ -191,7 +193,8 @@ func (r *fakeReplica) hold() {
 func (r *fakeReplica) commit() {
 	r.mu.Lock()
 	r.held = false
-	r.commits, r.next = r.appended.LSN, r.appended.Next()
+	r.commits = r.appended.LSN
+	r.next = r.appended.Next()
 	r.log.SetCommit(r.commits)
 	confirmed := r.waiting
 	r.waiting = nil
@@ -232,7 +235,8 @@ func (r *fakeReplica) fail(err error) {
 func (r *fakeReplica) failOnce(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refuseWith, r.refuseOnce = err, true
+	r.refuseWith = err
+	r.refuseOnce = true
 }
 
 func (r *fakeReplica) Sequence(reference string, answer func(uint64, bool, error)) {
@@ -273,7 +277,8 @@ func (r *fakeReplica) positionLocked() uint64 {
 
 func (r *fakeReplica) storeOffsetLocked(node, reference string, offset chunk.Offset) (at uint64) {
 	reference = strings.Clone(reference) // the caller's bytes are used again
-	r.offsets[reference], r.origins[reference] = offset, fakeStore{node, r.positionLocked()}
+	r.offsets[reference] = offset
+	r.origins[reference] = fakeStore{node, r.positionLocked()}
 	return r.origins[reference].at
 }
 

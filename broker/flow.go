@@ -139,7 +139,9 @@ const sparePart = 8
 
 // belowLimits reports whether the connection may add about this many unconfirmed bytes.
 func (f *flow) belowLimits(bytes int) bool {
-	own, all, most := f.unconfirmed.Load(), f.node.unconfirmed.Load(), f.config.UnconfirmedBytesNode
+	own := f.unconfirmed.Load()
+	all := f.node.unconfirmed.Load()
+	most := f.config.UnconfirmedBytesNode
 	return own < f.config.UnconfirmedBytes && all < most || own == 0 && all+int64(bytes) <= most+most/sparePart
 }
 

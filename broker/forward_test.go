@@ -88,7 +88,8 @@ func TestForward_publishesAndAsks(t *testing.T) {
 	records := uint32(0)
 	for records < 8 {
 		d := reader.wantDeliver()
-		got, records = append(got, d.messages...), records+d.records
+		got = append(got, d.messages...)
+		records += d.records
 	}
 	if text := strings.Join(got, ""); text != "abcdef" {
 		t.Errorf("stored %q", text)

@@ -33,7 +33,11 @@ func TestFrames_limit(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				log, memory := new(logged), admission.NewBudget(row.memory)
-				h := serve(t, func(c *broker.Config) { c.FrameMax, c.Memory, c.Log = row.setting, memory, log })
+				h := serve(t, func(c *broker.Config) {
+					c.FrameMax = row.setting
+					c.Memory = memory
+					c.Log = log
+				})
 				p := h.openAs(t, "guest", "guest", &wire.Tune{FrameMax: row.asked})
 				p.create("s")
 				p.declare(1, "", "s")
@@ -42,7 +46,8 @@ func TestFrames_limit(t *testing.T) {
 				size := binary.BigEndian.AppendUint32(nil, uint32(row.limit+1))
 				synctest.Wait()
 				p.write(size[:1]) // the broker takes a buffer for it
-				if synctest.Wait(); memory.Disconnects() > 0 || memory.Held() > 4<<20 {
+				synctest.Wait()
+				if memory.Disconnects() > 0 || memory.Held() > 4<<20 {
 					t.Errorf("%d connections were disconnected, and %d bytes are still held", memory.Disconnects(), memory.Held())
 				}
 				p.write(size[1:])

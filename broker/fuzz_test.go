@@ -73,7 +73,8 @@ func FuzzSession(f *testing.F) {
 // serveForFuzzing starts a broker that lives as long as the fuzzing.
 func serveForFuzzing(f *testing.F) *server {
 	return serveReal(f, vfstest.NewMem(), "data", func(c *broker.Config) {
-		c.FailedLoginDelay, c.CloseTimeout = time.Millisecond, 10*time.Millisecond
+		c.FailedLoginDelay = time.Millisecond
+		c.CloseTimeout = 10 * time.Millisecond
 	})
 }
 

@@ -32,7 +32,8 @@ type handshake struct {
 }
 
 func (s *session) peerProperties(q *wire.PeerProperties) error {
-	s.handshake.state, s.handshake.properties = identified, q.Properties.Map()
+	s.handshake.state = identified
+	s.handshake.properties = q.Properties.Map()
 	// The JavaScript client reads only the first sub-batch of a chunk, and crashes on one after a plain message.
 	s.handshake.unshared.Store(s.handshake.properties["platform"] == "javascript")
 	// Nodes of release 0.3 would take wire.StoredAtStart for an offset.
@@ -82,7 +83,8 @@ func (s *session) saslHandshake(q *wire.SaslHandshake) error {
 
 // saslAuthenticate logs the client in. On an open connection it renews the login.
 func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
-	h, arrived := &s.handshake, time.Now()
+	h := &s.handshake
+	arrived := time.Now()
 	renewal := h.state == open
 	if renewal && q.Mechanism != h.mechanism {
 		return s.refuseLater(q, wire.CodeSaslCannotChangeMechanism, logins.ErrMechanism, arrived)
@@ -101,7 +103,8 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	s.access.login.Begin(id, s.tokenExpired)
-	h.state, h.mechanism = tuning, q.Mechanism
+	h.state = tuning
+	h.mechanism = q.Mechanism
 	h.frameMax = s.config.proposedFrameMax() // applies if the client sends Open without answering Tune
 	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
 	return nil
@@ -131,7 +134,8 @@ func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause erro
 // tune takes the client's choice. Heartbeats start at once.
 func (s *session) tune(q *wire.Tune) error {
 	h := &s.handshake
-	h.state, h.heartbeatSeconds = tuned, q.Heartbeat
+	h.state = tuned
+	h.heartbeatSeconds = q.Heartbeat
 	h.frameMax = s.config.agreedFrameMax(q.FrameMax)
 	s.conn.Acknowledge() // Tune has no answer
 	s.out.setHeartbeat(h.heartbeatInterval() / 2)
@@ -142,7 +146,8 @@ func (s *session) tune(q *wire.Tune) error {
 func (s *session) frameTooLarge(err error) error {
 	limit, from := s.config.frameLimit()
 	if s.handshake.state != open {
-		limit, from = s.config.InitialFrameMax, "stream.initial_frame_max"
+		limit = s.config.InitialFrameMax
+		from = "stream.initial_frame_max"
 	}
 	return fmt.Errorf("%w: it has %d bytes, and the limit is %d (%s)", err, s.frames.NextSize(), limit, from)
 }
@@ -153,7 +158,9 @@ func (h *handshake) heartbeatInterval() time.Duration {
 }
 
 func (s *session) open(q *wire.Open) error {
-	h, b, arrived := &s.handshake, s.broker, time.Now()
+	h := &s.handshake
+	b := s.broker
+	arrived := time.Now()
 	switch err := s.Enter(q.VirtualHost); {
 	case errors.Is(err, ErrVHostAccess):
 		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, err, arrived)

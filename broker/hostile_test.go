@@ -320,7 +320,8 @@ func TestHostile_deleteUnderLoad(t *testing.T) {
 					for waiting := true; waiting; {
 						switch c := p.read().(type) {
 						case *wire.MetadataUpdate:
-							told, waiting = true, false
+							told = true
+							waiting = false
 						case *wire.PublishConfirm, *wire.PublishError:
 							waiting = false
 						case *wire.Deliver:

@@ -454,7 +454,8 @@ func takeApart(t testing.TB, d *wire.Deliver) delivered {
 // wantSettled wants a condition to hold once all background work has ended. No time passes.
 func wantSettled(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	if synctest.Wait(); !holds() {
+	synctest.Wait()
+	if !holds() {
 		t.Fatalf("not true: %s", what)
 	}
 }

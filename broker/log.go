@@ -30,7 +30,8 @@ func (l *connectionLog) named(pairs []any) []any {
 
 // logEnd logs why a connection ended, unless it ended normally.
 func (c *Client) logEnd(err error) {
-	b, broken := c.broker, violation{}
+	b := c.broker
+	broken := violation{}
 	switch {
 	case c.account.Dropped():
 		b.warn(c.conn.Peer, errMemory, "connection", c.name)

@@ -70,7 +70,8 @@ func (c *Client) DelayRefusal(arrived time.Time) bool {
 
 // Enter counts the connection in a virtual host. The error is ErrVHostAccess or admission.ErrQuota.
 func (c *Client) Enter(vhost string) (err error) {
-	b, user := c.broker, c.access.user()
+	b := c.broker
+	user := c.access.user()
 	if !c.access.mayEnter(vhost) {
 		return fmt.Errorf("%w: user %q, virtual host %q", ErrVHostAccess, user, vhost)
 	}

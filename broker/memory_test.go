@@ -46,7 +46,8 @@ func liveHeap() int64 {
 
 func wantWithin(t *testing.T, memory *admission.Budget) {
 	t.Helper()
-	if synctest.Wait(); memory.Disconnects() > 0 || memory.Held() > memory.Max() {
+	synctest.Wait()
+	if memory.Disconnects() > 0 || memory.Held() > memory.Max() {
 		t.Fatalf("%d connections were closed, and the others hold %d bytes of %d", memory.Disconnects(), memory.Held(), memory.Max())
 	}
 }
@@ -108,7 +109,8 @@ func TestMemory_AMQPConsumersOfALargeMessage(t *testing.T) {
 			}
 			reading.Wait()
 			time.Sleep(3 * time.Second) // until the cursors rest
-			if check(); memory.Held() > 0 {
+			check()
+			if memory.Held() > 0 {
 				t.Errorf("%d bytes are still held", memory.Held())
 			}
 		})
@@ -141,7 +143,8 @@ func TestMemory_streamConsumersOfLargeChunks(t *testing.T) {
 				consumers[i].subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetAt, Offset: i % chunks}, 1)
 				time.Sleep(20 * time.Millisecond) // until its first turn
 			}
-			if wantWithin(t, memory); chunks == 1 && memory.Held() > 2*int64(len(body)) {
+			wantWithin(t, memory)
+			if chunks == 1 && memory.Held() > 2*int64(len(body)) {
 				t.Errorf("one chunk counts as %d bytes", memory.Held())
 			}
 			for i, c := range consumers {
@@ -273,7 +276,8 @@ func TestMemory_declarationsCount(t *testing.T) {
 			h := serve(t, func(c *broker.Config) { c.Memory = memory })
 			h.fanOut(t, count)
 			declare(t, h)
-			if synctest.Wait(); memory.Held() < count*200 {
+			synctest.Wait()
+			if memory.Held() < count*200 {
 				t.Errorf("%d of them count as %d bytes", count, memory.Held())
 			}
 			if err := h.broker.Close(t.Context()); err != nil || memory.Held() != 0 {

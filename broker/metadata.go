@@ -73,7 +73,8 @@ func (c *Client) awaitElections(names iter.Seq[string]) {
 	timeout := time.After(c.config.MetadataWait)
 	for {
 		changed := c.broker.catalogChanged.Next()
-		view, electing := c.broker.directory.View(), map[string]bool{}
+		view := c.broker.directory.View()
+		electing := map[string]bool{}
 		for name := range names {
 			if stream, ok := view.Stream(c.access.vhost, name); ok && c.broker.expectsLeader(stream) {
 				electing[stream.Name] = true
@@ -159,7 +160,8 @@ func (l *brokerList) pointElsewhere(m *wire.StreamMetadata, view *catalog.State,
 		}
 	}
 	if len(others) == 0 {
-		others, here = here, nil
+		others = here
+		here = nil
 	}
 	if len(others) == 0 {
 		return

@@ -11,7 +11,10 @@ import (
 )
 
 func TestMetadata_answersEachName(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.AdvertisedHost, c.AdvertisedPort = "broker.example", 1234 })
+	h := serve(t, func(c *broker.Config) {
+		c.AdvertisedHost = "broker.example"
+		c.AdvertisedPort = 1234
+	})
 	h.addUser(t, "some", "pw")
 	h.permit(t, "some", "/", "", "^w", "^r")
 	p := h.open(t)

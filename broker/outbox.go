@@ -88,7 +88,8 @@ func (o *outbox) holdNotices() (release func()) {
 	return func() {
 		o.mu.Lock()
 		o.answers = append(o.answers, o.held...)
-		o.holding, o.held = false, nil
+		o.holding = false
+		o.held = nil
 		o.mu.Unlock()
 		wait.Signal(o.wake)
 	}
@@ -137,7 +138,8 @@ func (o *outbox) discard() {
 	o.mu.Lock()
 	o.dead = true
 	lost := o.outcomes
-	o.outcomes, o.answers = nil, nil
+	o.outcomes = nil
+	o.answers = nil
 	o.account.Hold(admission.Queued, 0)
 	o.mu.Unlock()
 	for _, outcome := range lost {
@@ -150,7 +152,8 @@ func (o *outbox) discard() {
 func (o *outbox) awaitSpace(most int, w *wait.Waiter) error {
 	for {
 		o.mu.Lock()
-		held, dead := len(o.answers), o.dead
+		held := len(o.answers)
+		dead := o.dead
 		o.mu.Unlock()
 		switch {
 		case dead:

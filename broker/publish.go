@@ -37,7 +37,8 @@ func (s *session) publish(payload []byte) error {
 	if frame.Accepted > 0 {
 		payload = s.frames.JoinPublishes(payload, &frame, joinedBytesMax)
 		b := route.NewBatch(&frame)
-		b.Sink, b.Received = p, received
+		b.Sink = p
+		b.Received = received
 		s.flow.add(b)
 		p.published.Add(uint64(frame.Accepted))
 		s.broker.stats.published.Add(uint64(frame.Records))

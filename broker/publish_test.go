@@ -304,7 +304,10 @@ func TestPublish_unconfirmedBytesStopTheReading(t *testing.T) {
 // those confirms too.
 func TestPublish_nodeLimitStopsTheReadingOfAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes, c.UnconfirmedBytesNode = 64<<10, 64<<10 })
+		h := serve(t, func(c *broker.Config) {
+			c.UnconfirmedBytes = 64 << 10
+			c.UnconfirmedBytesNode = 64 << 10
+		})
 		one, two := h.open(t), h.open(t)
 		one.create("s")
 		one.declare(0, "", "s")

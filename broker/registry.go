@@ -119,8 +119,11 @@ func (c *Client) describe(s Session) Connection {
 // Describe implements Session.
 func (s *session) Describe(c *Connection) {
 	h := &s.handshake
-	c.Protocol, c.Mechanism, c.Properties = ProtocolStream, h.mechanism, maps.Clone(h.properties)
-	c.FrameMax, c.Heartbeat = h.frameMax, time.Duration(h.heartbeatSeconds)*time.Second
+	c.Protocol = ProtocolStream
+	c.Mechanism = h.mechanism
+	c.Properties = maps.Clone(h.properties)
+	c.FrameMax = h.frameMax
+	c.Heartbeat = time.Duration(h.heartbeatSeconds) * time.Second
 	c.Publishers, c.Consumers = s.uses.describe(!h.extended) // Millrace's client sends the name if it has one
 }
 

@@ -192,7 +192,8 @@ func (c *sealing) take(t *testing.T) {
 	if c.aead, err = cipher.NewGCM(block); err != nil {
 		t.Fatal(err)
 	}
-	c.iv, c.sequence = c.derive(t, "iv", 12), 0
+	c.iv = c.derive(t, "iv", 12)
+	c.sequence = 0
 }
 
 // derive is TLS 1.3's HKDF-Expand-Label without a context.

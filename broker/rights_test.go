@@ -92,7 +92,8 @@ func TestRights_everyCommand(t *testing.T) {
 			} {
 				want, gone := row.ok, row.gone
 				if !r.has(row.needs...) {
-					want, gone = wire.CodeAccessRefused, wire.CodeAccessRefused
+					want = wire.CodeAccessRefused
+					gone = wire.CodeAccessRefused
 				}
 				if got := codeIn(p.ask(row.request)); got != want {
 					t.Errorf("%s with %q: code %d, want %d", row.command, r, got, want)

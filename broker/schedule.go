@@ -80,7 +80,8 @@ func (o *outbox) releaseSoon(subs []*subscription) {
 }
 
 func (o *outbox) attachLocked(sub *subscription) {
-	sub.attached, sub.caughtUp = true, false
+	sub.attached = true
+	sub.caughtUp = false
 	sub.creditEnded = time.Now()
 	sub.progress.reset(sub.reader.Offset(), !sub.start.Ahead)
 	sub.use.readers = append(sub.use.readers, sub)
@@ -186,7 +187,8 @@ func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd, caughtU
 		o.answers = wire.Append(o.answers, sub.stopNotice)
 		wait.Signal(o.wake)
 	}
-	sub.stopNotice, sub.reader = nil, nil
+	sub.stopNotice = nil
+	sub.reader = nil
 	return true
 }
 
@@ -207,7 +209,9 @@ func (o *outbox) activate(sub *subscription, reader *segstore.Reader, start rout
 		o.mu.Unlock()
 		return false
 	}
-	sub.reader, sub.start, sub.jumps = reader, start, 0
+	sub.reader = reader
+	sub.start = start
+	sub.jumps = 0
 	o.attachLocked(sub)
 	o.mu.Unlock()
 	wait.Signal(o.wake)

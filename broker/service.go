@@ -70,7 +70,8 @@ func (o *Obstacles) behind(node string, s *catalog.Stream) bool {
 
 // isMajority reports whether more than half of a stream's voters are on nodes that count.
 func isMajority(s *catalog.Stream, counts func(node string) bool) bool {
-	counted, voters := 0, 0
+	counted := 0
+	voters := 0
 	for _, replica := range s.Replicas {
 		if !replica.Voter {
 			continue

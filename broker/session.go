@@ -40,8 +40,10 @@ type session struct {
 
 // newSession returns the session of a client of the stream port.
 func newSession(c *Client) *session {
-	s, b := &session{Client: c, writerDone: make(chan struct{})}, c.broker
-	s.handshake.state, c.killed = connected, s.out.discard
+	s := &session{Client: c, writerDone: make(chan struct{})}
+	b := c.broker
+	s.handshake.state = connected
+	c.killed = s.out.discard
 	s.uses = streamUses{
 		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats, disconnectIfFenced: s.disconnectIfFenced,
 		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},

@@ -61,7 +61,8 @@ func (s *session) instanceOf(q *wire.Subscribe) (catalog.Instance, error) {
 	if err != nil {
 		return catalog.Instance{}, fmt.Errorf("%w: %s is not a number", catalog.ErrBadArgument, wire.PropertyMemberJoins)
 	}
-	user, name := s.access.login.Identity(), s.handshake.properties["connection_name"]
+	user := s.access.login.Identity()
+	name := s.handshake.properties["connection_name"]
 	instance := catalog.Instance{
 		ID: strings.Clone(id), User: user.Name, ByToken: user.ByToken(), Joins: joins,
 		ConnectionName: strings.ToValidUTF8(name[:min(len(name), memberNameBytesMax)], ""),

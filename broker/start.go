@@ -17,7 +17,8 @@ import (
 
 // openReader opens a subscription's reader. name is its property of that name, or empty.
 func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpec) (*segstore.Reader, route.Start, error) {
-	stream, spec := sub.use.stream.Name, specOf(from)
+	stream := sub.use.stream.Name
+	spec := specOf(from)
 	reference := s.uses.takeReference(sub.use, name)
 	if spec.Kind == segstore.Next && reference != "" {
 		atStart, err := awaitLeader(&s.streams, func() (bool, error) { return s.streams.isAtStart(stream, reference) })

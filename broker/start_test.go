@@ -20,7 +20,8 @@ func TestSubscribe_holdsItsFirstFrame(t *testing.T) {
 		takes := func(what string, want time.Duration, do func()) {
 			t.Helper()
 			begin := time.Now()
-			if do(); time.Since(begin) != want {
+			do()
+			if time.Since(begin) != want {
 				t.Errorf("%s took %s, want %s", what, time.Since(begin), want)
 			}
 		}

@@ -64,7 +64,8 @@ func (s *session) checkSuperStream(q *wire.CreateSuperStream) (CreateSuperStream
 	if request.Name, err = catalog.StreamName(q.Name); err != nil {
 		return request, err
 	}
-	streams, keys := q.Partitions.Slice(), q.BindingKeys.Slice()
+	streams := q.Partitions.Slice()
+	keys := q.BindingKeys.Slice()
 	for i, stream := range streams { // permissions apply to the names as they are stored
 		if streams[i], err = catalog.StreamName(stream); err != nil {
 			return request, err

@@ -65,7 +65,10 @@ func TestTLS_olderVersions(t *testing.T) {
 // TestTLS_metadataNamesEndpointsOfTheSameKind: who came by TLS is sent on by TLS,
 // who did not is not.
 func TestTLS_metadataNamesEndpointsOfTheSameKind(t *testing.T) {
-	h := serveTLS(t, func(c *broker.Config) { c.AdvertisedHost, c.AdvertisedTLSHost = "plain.example", "secure.example" }, tls.NoClientCert)
+	h := serveTLS(t, func(c *broker.Config) {
+		c.AdvertisedHost = "plain.example"
+		c.AdvertisedTLSHost = "secure.example"
+	}, tls.NoClientCert)
 	plain := h.open(t)
 	plain.create("s")
 	for node, at := range map[string]catalog.Endpoints{
@@ -95,7 +98,8 @@ func TestTLS_metadataNamesEndpointsOfTheSameKind(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s:%d", b.Host, b.Port))
 		}
 		slices.Sort(got)
-		if slices.Sort(r.want); !slices.Equal(got, r.want) {
+		slices.Sort(r.want)
+		if !slices.Equal(got, r.want) {
 			t.Errorf("metadata names %v, want %v", got, r.want)
 		}
 	}

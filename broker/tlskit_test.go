@@ -30,7 +30,8 @@ func newAuthority(t testing.TB) *authority {
 	t.Helper()
 	a := &authority{t: t}
 	own := a.issue(&x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
-	a.cert, a.key = own.Leaf, own.PrivateKey.(*ecdsa.PrivateKey)
+	a.cert = own.Leaf
+	a.key = own.PrivateKey.(*ecdsa.PrivateKey)
 	return a
 }
 
@@ -48,10 +49,12 @@ func (a *authority) issue(template *x509.Certificate) tls.Certificate {
 		a.t.Fatal(err)
 	}
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	template.NotBefore = time.Now().Add(-time.Hour)
+	template.NotAfter = time.Now().Add(time.Hour)
 	parent, by := a.cert, a.key
 	if parent == nil {
-		parent, by = template, key
+		parent = template
+		by = key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, by)
 	if err != nil {
@@ -97,7 +100,8 @@ func serveTLS(t testing.TB, change func(*broker.Config), auth tls.ClientAuthType
 		}
 	})
 	listener, connect := listen(t)
-	h.addrTLS, h.connectTLS = listener.Addr().String(), connect
+	h.addrTLS = listener.Addr().String()
+	h.connectTLS = connect
 	settings := &tls.Config{
 		Certificates: []tls.Certificate{h.authority.server()}, ClientAuth: auth, ClientCAs: h.authority.pool(),
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,

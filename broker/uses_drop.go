@@ -55,7 +55,8 @@ func (us *streamUses) dropAll() {
 	us.names = accessedNames{}
 	for _, use := range us.byStream {
 		morePubs, moreSubs, _ := us.takeLocked(use, everything)
-		pubs, subs = append(pubs, morePubs...), append(subs, moreSubs...)
+		pubs = append(pubs, morePubs...)
+		subs = append(subs, moreSubs...)
 	}
 	us.mu.Unlock()
 	us.close(pubs, subs)
@@ -165,7 +166,8 @@ func (us *streamUses) fail(sub *subscription, cause error) {
 // dropForbidden drops the publishers and subscriptions that the user may no longer have.
 func (us *streamUses) dropForbidden(a *access) {
 	for _, use := range us.all() {
-		mayWrite, mayRead := a.may(catalog.Write, use.stream.Name), a.may(catalog.Read, use.stream.Name)
+		mayWrite := a.may(catalog.Write, use.stream.Name)
+		mayRead := a.may(catalog.Read, use.stream.Name)
 		if !mayWrite || !mayRead {
 			us.drop(use.stream.Incarnation, selection{
 				publisher:    func(*publisher) bool { return !mayWrite },

@@ -137,7 +137,9 @@ func (h *heartbeatTimer) set(interval time.Duration) {
 		return
 	}
 	h.stop()
-	h.interval, h.first, h.timer = interval, true, nil
+	h.interval = interval
+	h.first = true
+	h.timer = nil
 	if interval > 0 {
 		h.timer = time.NewTimer(interval)
 	}
@@ -153,7 +155,8 @@ func (h *heartbeatTimer) tick() <-chan time.Time {
 // due handles a tick, and reports whether to send a heartbeat.
 func (h *heartbeatTimer) due() bool {
 	due := h.quiet || h.first
-	h.quiet, h.first = true, false
+	h.quiet = true
+	h.first = false
 	h.timer.Reset(h.interval)
 	return due
 }

@@ -79,7 +79,8 @@ func (e *expirer) survey(ctx context.Context) (raises []raise) {
 			continue
 		}
 		r := raise{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
-		past, logFirst := replica.Past(), replica.LogFirst()
+		past := replica.Past()
+		logFirst := replica.LogFirst()
 		older := history.Empty(s, view.Bucket()) && logFirst > s.Stored.First
 		if past == nil && !older {
 			continue

@@ -44,7 +44,8 @@ type lifecycleSurvey struct {
 
 func (w *lifecycleWatch) run(ctx context.Context) {
 	for due := (time.Time{}); w.store != nil && wait.Sleep(ctx, min(w.interval/4, time.Second)); {
-		view, now := w.view(), time.Now()
+		view := w.view()
+		now := time.Now()
 		if !view.Bucket().Started() || now.Before(due) {
 			continue
 		}
@@ -75,7 +76,8 @@ func (w *lifecycleWatch) survey(ctx context.Context, view *catalog.State) (found
 			return found, err
 		}
 	}
-	known, folder := w.expiry(), view.Bucket().Cluster+"/"
+	known := w.expiry()
+	folder := view.Bucket().Cluster + "/"
 	streams := slices.DeleteFunc(slices.Collect(view.Streams()), func(s *catalog.Stream) bool { return s.Stored.First == s.Stored.Next })
 	if endangered := slices.DeleteFunc(slices.Clone(streams), func(s *catalog.Stream) bool { return !outlives(s, known) }); len(endangered) > 0 {
 		streams = endangered

@@ -99,7 +99,8 @@ func (l replicaLog) totalsAt(stored *catalog.Stored, at chunk.Offset) (_ catalog
 	segments, _ := l.replica.Segments()
 	var before, after catalog.Totals
 	var last *segstore.DetailedSegmentStats // of those from at on that hold parts
-	hasStart, hasAt := false, false
+	hasStart := false
+	hasAt := false
 	for i := range segments {
 		s := &segments[i]
 		own := catalog.Totals{Bytes: uint64(s.UserBytes), Messages: s.Records}

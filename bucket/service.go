@@ -72,7 +72,8 @@ func NewHistory(ctx context.Context, c history.Config, store *objects.Client, me
 
 // New adds the calls to a server that is not serving yet. store comes from Open.
 func New(server *admin.Server, parts admin.Parts, store *objects.Client, past *history.Service, memoryBytes int64) *Service {
-	settings, replicas := &parts.Config.Bucket, parts.Replicas.Running
+	settings := &parts.Config.Bucket
+	replicas := parts.Replicas.Running
 	parts.Log = parts.Log.ResetNamed("bucket")
 	c := saving.Config{
 		Streams: settings.Streams, Interval: settings.Interval, KeepDeleted: settings.KeepDeleted, UploadsPerSecond: float64(settings.UploadsPerSecond),
@@ -171,7 +172,8 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cl
 			}
 		})
 	}
-	if group.Wait(); early.Load() {
+	group.Wait()
+	if early.Load() {
 		return fmt.Errorf("%w: the bucket lacks the last changes, because uploads have not begun since the start; try again in "+
 			"two minutes, or delete without --now", catalog.ErrUnsafe)
 	}

@@ -81,7 +81,8 @@ type unsaved struct {
 }
 
 func (s *Service) unsaved() []unsaved {
-	node, report := s.parts.Config.NodeName, s.saving.Report()
+	node := s.parts.Config.NodeName
+	report := s.saving.Report()
 	list := []unsaved{{Node: node}}
 	for _, u := range report.Unsaved {
 		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.UnsavedMax, admin.ErrorText(u.Err), nil})
@@ -122,7 +123,9 @@ func (s *Service) status(r *admin.Request) (any, error) {
 			status.Configured = append(status.Configured, string(n.ID))
 		}
 	}
-	answered, waiting, history := map[string]bool{}, map[chunk.Incarnation]unsaved{}, map[chunk.Incarnation]uint64{}
+	answered := map[string]bool{}
+	waiting := map[chunk.Incarnation]unsaved{}
+	history := map[chunk.Incarnation]uint64{}
 	for _, u := range all.Items {
 		answered[u.Node] = true
 		if u.History != nil {
@@ -149,7 +152,8 @@ func (s *Service) status(r *admin.Request) (any, error) {
 }
 
 func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) StreamStatus {
-	stored, held := &s.Stored, s.Stored.Held()
+	stored := &s.Stored
+	held := s.Stored.Held()
 	out := StreamStatus{
 		VHost: s.VHost, Stream: s.Name, State: Saved, Reason: u.Reason, UnsavedMS: u.MS,
 		First: uint64(stored.First), Next: uint64(max(stored.Next, stored.RestorePoint.Next)), Messages: held.Messages, Bytes: held.Bytes,

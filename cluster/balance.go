@@ -27,7 +27,8 @@ type Balance struct {
 // Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
 // It does not wait for them, and the streams stay available. Nothing moves to an unhealthy disk.
 func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
-	view, states := c.View(), c.Disks()
+	view := c.View()
+	states := c.Disks()
 	var b Balance
 	var bodies []catalog.Body
 	if all {

@@ -202,7 +202,8 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 	defer cancel()
 	results, err := c.raft.ProposeCommands(ctx, commands...)
 	for i, x := range proposed {
-		if x.err = err; err == nil {
+		x.err = err
+		if err == nil {
 			x.err = results[i].Err()
 		}
 	}
@@ -265,7 +266,8 @@ func (r CreateStream) old() catalog.OldStream {
 // Clients may have published to a stream that has had a leader, since another attempt may have
 // succeeded long ago.
 func (c *creator) undoable(requests ...CreateStream) bool {
-	view, exists := c.raft.View(), false
+	view := c.raft.View()
+	exists := false
 	for _, q := range requests {
 		s, ok := view.Incarnation(q.Incarnation)
 		if ok && !s.NeverLed() {

@@ -68,7 +68,8 @@ func (c *Cluster) Withdraws(own disks.State) bool {
 
 // voters describes the voters of the metadata. Raft knows them from memory.
 func (c *Cluster) voters() (ids []protocol.NodeID, voters []disks.Voter) {
-	states, view := c.Disks(), c.View()
+	states := c.Disks()
+	view := c.View()
 	for _, s := range c.raft.Instance().GetConfiguration().Configuration().Servers {
 		if id := protocol.NodeID(s.ID); s.Suffrage == raft.Voter {
 			node, member := view.Node(id)

@@ -76,7 +76,9 @@ func stranger(t *testing.T, s *site, change func(*memberlist.Config)) (*memberli
 		keys = [][]byte{s.View().GossipKey()}
 	}
 	m := memberlist.DefaultLANConfig()
-	m.Name, m.Label, m.SecretKey = "stranger", s.ID(), keys[0]
+	m.Name = "stranger"
+	m.Label = s.ID()
+	m.SecretKey = keys[0]
 	m.EnableCompression = false
 	if m.Transport, err = s.gossipConfig.Network.Listen("127.0.0.1", 0); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,8 @@ import (
 // Holdings says what depends on this node. It asks gossip who is there, because a node whose disk
 // hangs may have cut its links. It waits for neither the disk nor raft.
 func (c *Cluster) Holdings() disks.Holdings {
-	view, states := c.View(), c.Disks()
+	view := c.View()
+	states := c.Disks()
 	works := func(n protocol.NodeID) bool {
 		return n != c.node && !states[n].Is(disks.Stalled|disks.Withdrawn|disks.Unknown)
 	}

@@ -55,7 +55,8 @@ func (c *Cluster) MoveLeader(ctx context.Context, stream chunk.Incarnation, to p
 		case s.Leader.Node == to:
 			return nil
 		case s.Target == "" && s.Led() && !repeated && c.Up(to): // an automatic move may have been under way
-			repeated, err = true, c.raft.Do(ctx, transfer)
+			repeated = true
+			err = c.raft.Do(ctx, transfer)
 			continue
 		case s.Target != to && s.Led():
 			return fmt.Errorf("%w: stream %q is led from %s now, by an election in between", ErrUnavailable, s.Name, s.Leader.Node)

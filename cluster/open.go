@@ -166,7 +166,8 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = election.New(c.raft, c.presence, config.Fencer, c.log)
-	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
+	c.coordinator.BalanceDelay = config.BalanceDelay
+	c.coordinator.LowDisks = c.Low
 	c.coordinator.Disks = c.Disks
 	c.surveyor = newSurveyor(c.life, config, c.raft.View, c.log)
 	c.coordinator.Lookup = c.surveyor.lookup

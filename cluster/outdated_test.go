@@ -67,7 +67,9 @@ func nonVotingOf(t *testing.T, asked *site) (nodes string) {
 // back a snapshot of n3 from before.
 func outdate(t *testing.T) (n1, n2, n3 *site) {
 	sites := withStream(t, "n1", "n2", "n3")
-	n1, n2, n3 = sites[0], sites[1], sites[2]
+	n1 = sites[0]
+	n2 = sites[1]
+	n3 = sites[2]
 	old := n3.snapshot()
 	create(t, n1.Cluster, "more")
 	time.Sleep(6 * time.Second) // a generation

@@ -84,7 +84,8 @@ func (c *Cluster) yieldForReach(ctx context.Context) {
 	checks := 0
 	for tick := time.Tick(reachCheckEvery); nextTick(ctx, tick); {
 		successor := c.betterLinkedVoter(ctx)
-		if checks++; successor == "" {
+		checks++
+		if successor == "" {
 			checks = 0
 		}
 		if checks < yieldChecks {

@@ -118,7 +118,8 @@ func TestDefinitions_reachASlowNode(t *testing.T) {
 		setLink(c.leader, c.far, delay)
 		for range 10 {
 			for _, through := range []*site{c.leader, c.near} {
-				if c.addUsers(c.Context(), through, 1); !c.farIsCurrent() {
+				c.addUsers(c.Context(), through, 1)
+				if !c.farIsCurrent() {
 					c.Fatalf("%s has answered before all nodes know the user", through.name)
 				}
 			}
@@ -148,7 +149,8 @@ func TestDefinitions_waitOnceForADeadNode(t *testing.T) {
 			c.Errorf("a command that is no definition: %v after %v", err, time.Since(begin))
 		}
 		time.Sleep(2 * time.Second)
-		if c.addUsers(c.Context(), c.far, 20); (time.Since(begin) - metaraft.SilenceTimeout).Abs() > time.Second/2 {
+		c.addUsers(c.Context(), c.far, 20)
+		if (time.Since(begin) - metaraft.SilenceTimeout).Abs() > time.Second/2 {
 			c.Errorf("the changes ended %v after the node", time.Since(begin))
 		}
 		c.near.start(Joins{})
@@ -164,7 +166,8 @@ func TestDefinitions_waitOnceForADeadNode(t *testing.T) {
 func TestBrokenLink_movesTheLeadership(t *testing.T) {
 	inTrio(t, func(c *trio) {
 		setLink(c.leader, c.far, broken)
-		if c.addUsers(c.Context(), c.leader, 1); !c.farIsCurrent() {
+		c.addUsers(c.Context(), c.leader, 1)
+		if !c.farIsCurrent() {
 			c.Error("the change was answered before all nodes knew it")
 		}
 		term := c.near.RaftStatus().Term
@@ -181,13 +184,15 @@ func TestBrokenLink_makesANodeStale(t *testing.T) {
 		c.must(c.leader.Members().Drain(c.Context(), c.near.name, true))
 		cut := func() {
 			setLink(c.leader, c.far, broken)
-			if c.addUsers(c.Context(), c.leader, 1); !c.stale.Load() {
+			c.addUsers(c.Context(), c.leader, 1)
+			if !c.stale.Load() {
 				c.Fatal("the change was answered while a node served without it")
 			}
 		}
 		cut()
 		setLink(c.leader, c.far, 0)
-		if until(c.T, "the node serves again", func() bool { return !c.stale.Load() }); !c.farIsCurrent() {
+		until(c.T, "the node serves again", func() bool { return !c.stale.Load() })
+		if !c.farIsCurrent() {
 			c.Error("the node serves before it has caught up")
 		}
 		cut()
@@ -230,13 +235,15 @@ func TestSlowDisk_makesANodeStale(t *testing.T) {
 	inTrio(t, func(c *trio) {
 		heal := c.slowDown(c.far)
 		for i := range 12 {
-			if c.addUsers(c.Context(), c.near, 1); !c.farIsCurrent() && !c.stale.Load() {
+			c.addUsers(c.Context(), c.near, 1)
+			if !c.farIsCurrent() && !c.stale.Load() {
 				c.Errorf("change %d was answered while a node served without it", i)
 			}
 			time.Sleep(time.Duration(i) * 700 * time.Millisecond)
 		}
 		heal()
-		if until(c.T, "the node serves again", func() bool { return !c.stale.Load() }); !c.farIsCurrent() {
+		until(c.T, "the node serves again", func() bool { return !c.stale.Load() })
+		if !c.farIsCurrent() {
 			c.Error("the node serves before it has caught up")
 		}
 	})
@@ -247,7 +254,8 @@ func TestSlowDisk_everywhereMakesNoNodeStale(t *testing.T) {
 		go c.near.WatchStale(c.Context(), func(bool) { c.wasStale.Store(true) })
 		defer c.slowDown(c.leader, c.near, c.far)()
 		for i := range 8 {
-			if c.addUsers(c.Context(), c.leader, 1); !c.farIsCurrent() || c.wasStale.Load() {
+			c.addUsers(c.Context(), c.leader, 1)
+			if !c.farIsCurrent() || c.wasStale.Load() {
 				c.Fatalf("change %d: current %t, was stale %t", i, c.farIsCurrent(), c.wasStale.Load())
 			}
 			time.Sleep(time.Duration(i) * 700 * time.Millisecond)
@@ -260,7 +268,8 @@ func TestSlowDisk_everywhereAllowsUnevenFollowers(t *testing.T) {
 	inTrio(t, func(c *trio) {
 		defer c.slowDown(c.leader, c.near, c.far)()
 		c.far.syncTime.Store(int64(8 * time.Second))
-		if c.addUsers(c.Context(), c.leader, 1); !c.farIsCurrent() || c.wasStale.Load() {
+		c.addUsers(c.Context(), c.leader, 1)
+		if !c.farIsCurrent() || c.wasStale.Load() {
 			c.Errorf("current %t, was stale %t", c.farIsCurrent(), c.wasStale.Load())
 		}
 		c.far.syncTime.Store(0)

@@ -57,7 +57,8 @@ func TestSnapshots_killed(t *testing.T) {
 			said = append(said, lines.Text())
 			var n int
 			if _, err := fmt.Sscanf(lines.Text(), "has %d", &n); err == nil {
-				if started = true; n < answered {
+				started = true
+				if n < answered {
 					t.Errorf("after %d kills change %d is there, %d was answered", round, n, answered)
 				}
 				time.AfterFunc(rand.N(snapshotKillWithin), func() { _ = child.Process.Kill() })

@@ -315,7 +315,8 @@ func (w *testbed) gather(names ...protocol.NodeID) []*site {
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
-		if synctest.Wait(); ok() {
+		synctest.Wait()
+		if ok() {
 			return
 		}
 		if time.Now().After(deadline) {

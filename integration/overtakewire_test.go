@@ -153,7 +153,8 @@ func (w *wireTest) fill() {
 		w.groups = append(w.groups, g)
 	}
 	w.sample()
-	w.filled, w.rolled = w.rolled, map[string]bool{}
+	w.filled = w.rolled
+	w.rolled = map[string]bool{}
 }
 
 // rolls counts the segments that began since the stream was filled: as nobody
@@ -266,7 +267,8 @@ func (w *wireTest) sample() {
 	}
 	var user, tracking, snapshot uint64
 	for _, s := range w.segments() {
-		user, tracking = user+s.Bytes.User, tracking+s.Bytes.Tracking()
+		user += s.Bytes.User
+		tracking += s.Bytes.Tracking()
 		if s.Bytes.Snapshot > 0 {
 			snapshot = s.Bytes.Snapshot
 		}
@@ -321,7 +323,8 @@ func (w *wireTest) settle(when string) {
 	if err != nil {
 		w.t.Fatalf("%s: %v", when, err)
 	}
-	if w.readable = reading.Count(); w.readable != wireMessages {
+	w.readable = reading.Count()
+	if w.readable != wireMessages {
 		w.t.Errorf("%s: %d of %d messages are left", when, w.readable, wireMessages)
 	}
 	w.sample()

@@ -116,7 +116,8 @@ func TestClient_slowHandlerAndKilledLeader(t *testing.T) {
 		if running := calls.Add(1); running != 1 || m.ID != strconv.Itoa(next) {
 			return fmt.Errorf("got message %s in place of %d, with %d calls running", m.ID, next, running)
 		}
-		switch next++; next {
+		next++
+		switch next {
 		case slowAt:
 			send(total/3, 2*total/3)
 			leader.Kill()

@@ -36,11 +36,15 @@ func StartCluster(t testing.TB, options ...Option) *Cluster {
 			t.Fatal(err)
 		}
 		n.closeAfter(t)
-		c.Nodes, addrs, join = append(c.Nodes, n), append(addrs, n.Addr), append(join, n.settings.NodeAddr)
+		c.Nodes = append(c.Nodes, n)
+		addrs = append(addrs, n.Addr)
+		join = append(join, n.settings.NodeAddr)
 	}
 	c.URL = urlOf(addrs...)
 	for _, n := range c.Nodes {
-		n.settings.SecretFile, n.settings.Join, n.settings.BootstrapExpect = secret, join, clusterSize
+		n.settings.SecretFile = secret
+		n.settings.Join = join
+		n.settings.BootstrapExpect = clusterSize
 		if err := n.configure(options); err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,8 @@ func awaitBody(t *testing.T, c *client.Client, body string) {
 	defer cancel()
 	found := false
 	must(t, c.Consume(ctx, "orders", "", func(_ context.Context, m client.Message) error {
-		if found = string(m.Body) == body; found {
+		found = string(m.Body) == body
+		if found {
 			cancel()
 		}
 		return nil
@@ -64,7 +65,8 @@ func TestStart(t *testing.T) {
 		answer, err := http.Get(strings.Replace(page, "//", "//guest:guest@", 1))
 		must(t, err)
 		body, _ := io.ReadAll(answer.Body)
-		if answer.Body.Close(); !strings.Contains(string(body), `"orders"`) {
+		answer.Body.Close()
+		if !strings.Contains(string(body), `"orders"`) {
 			t.Errorf("%s: %s", page, body)
 		}
 	}

@@ -87,12 +87,18 @@ func prepare(name string) (n *Node, err error) {
 	if n.dir, err = os.MkdirTemp("", "millracetest"); err != nil {
 		return nil, fmt.Errorf("millracetest: %w", err)
 	}
-	s.NodeName, s.DataDir, s.AdvertisedHost, s.LogLevel = name, n.dir+"/data", host, "info"
-	s.StreamTLSAddr, s.AMQPIfFree = host+":0", false
+	s.NodeName = name
+	s.DataDir = n.dir + "/data"
+	s.AdvertisedHost = host
+	s.LogLevel = "info"
+	s.StreamTLSAddr = host + ":0"
+	s.AMQPIfFree = false
 	s.DiskStallAfter = 0 // a busy build machine or a breakpoint is no sick disk
-	n.Addr, n.URL = s.StreamAddr, urlOf(s.StreamAddr)
+	n.Addr = s.StreamAddr
+	n.URL = urlOf(s.StreamAddr)
 	n.AMQPURL = "amqp://guest:guest@" + s.AMQPAddr + "/"
-	n.HTTPURL, n.ManagementURL = "http://"+s.HTTPAddr, "http://"+s.ManagementAddr
+	n.HTTPURL = "http://" + s.HTTPAddr
+	n.ManagementURL = "http://" + s.ManagementAddr
 	return n, nil
 }
 
@@ -159,7 +165,8 @@ func (n *Node) stop() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	running := n.running
-	if n.running = nil; running == nil {
+	n.running = nil
+	if running == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)

@@ -36,7 +36,8 @@ type audit struct {
 }
 
 func (a *audit) run() findingList {
-	offers, byVHost := map[qualifiedName]*offered{}, map[string][]*catalog.Stream{}
+	offers := map[qualifiedName]*offered{}
+	byVHost := map[string][]*catalog.Stream{}
 	for i := range a.there.streams {
 		offers[qualifiedNameOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
 	}

@@ -22,7 +22,8 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 		return
 	}
 	uncopied := loginOnlyReads(a.feed, file)
-	users, granted := map[string]bool{}, map[[2]string]bool{}
+	users := map[string]bool{}
+	granted := map[[2]string]bool{}
 	for _, p := range file.Permissions {
 		if vhost, audited := vhosts[p.VHost]; audited {
 			users[p.User] = true
@@ -34,7 +35,8 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			}
 		}
 	}
-	whole, known := a.feed.All && a.ends(), map[string]bool{a.caller: true}
+	whole := a.feed.All && a.ends()
+	known := map[string]bool{a.caller: true}
 	for _, u := range file.Users {
 		known[u.Name] = true
 		if (users[u.Name] || whole) && u.Name != a.feed.Source.User {
@@ -156,7 +158,8 @@ func lost(pattern string, names []string, allowed func(string) bool) []string {
 // topics compares a user's limits on routing keys. Nobody knows which keys are in use, so any
 // limit that differs from the source's may lock the user out.
 func (a *audit) topics(sourceVHost string, p *catalog.Permission) {
-	at, there := qualifiedName{vhost: p.VHost}, map[string]catalog.KeyPatterns{}
+	at := qualifiedName{vhost: p.VHost}
+	there := map[string]catalog.KeyPatterns{}
 	for _, t := range a.there.all.Definitions.TopicPermissions {
 		if t.VHost != sourceVHost || t.User != p.User || t.Exchange == nil {
 			continue

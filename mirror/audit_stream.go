@@ -137,7 +137,8 @@ func (o storedOffsets) text(reference string) string {
 // whether max-age is lifted to keep them. A mirror can exceed its limits because it keeps all that its source has,
 // and RabbitMQ never deletes its newest segment.
 func (a *streamAudit) retention() (lifts bool) {
-	at, g := qualifiedNameOf(a.stream), a.going
+	at := qualifiedNameOf(a.stream)
+	g := a.going
 	liftable := a.goingLifted.messages < g.messages
 	lifts = liftable && a.liftMaxAge
 	if lifts {

@@ -57,7 +57,8 @@ func TestStreamAudit(t *testing.T) {
 		a := &streamAudit{stream: &catalog.Stream{}, asked: true, here: logState{10, 20, storedOffsets{"c": 14}}, there: logState{10, 20, storedOffsets{"c": 14}}}
 		c.change(a)
 		got, lifts := a.run()
-		if wantFindings(t, name, got, c.want...); lifts != a.liftMaxAge {
+		wantFindings(t, name, got, c.want...)
+		if lifts != a.liftMaxAge {
 			t.Errorf("%s: lifts is %v", name, lifts)
 		}
 	}
@@ -76,7 +77,8 @@ func auditedCluster(t *testing.T, more ...catalog.Body) *catalog.State {
 	state := catalog.New()
 	do := func(body catalog.Body) {
 		next, result, _ := state.Do(catalog.Command{At: chunk.Timestamp(time.Now().UnixMilli()), Body: body})
-		if state = next; result.Err() != nil {
+		state = next
+		if result.Err() != nil {
 			t.Fatalf("%T: %v", body, result.Err())
 		}
 	}

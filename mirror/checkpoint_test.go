@@ -29,7 +29,8 @@ func (l *checkpointLog) restart(second int) {
 
 func (l *checkpointLog) write() {
 	for _, c := range l.takeChanges(l.limit) {
-		if l.end.Checkpoint[c.Reference] = c.Offset; c.Forget {
+		l.end.Checkpoint[c.Reference] = c.Offset
+		if c.Forget {
 			delete(l.end.Checkpoint, c.Reference)
 		}
 	}

@@ -12,7 +12,8 @@ import (
 func unanswered(m *memory, sizes ...int) (q commits, finish []func(error)) {
 	for _, bytes := range sizes {
 		c, f := m.beginCommit(bytes)
-		q, finish = append(q, c), append(finish, f)
+		q = append(q, c)
+		finish = append(finish, f)
 	}
 	return q, finish
 }

@@ -55,7 +55,8 @@ type changes struct {
 
 // planChanges compares the definitions of a source with those here.
 func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *changes {
-	here, c := setOf(view.Items()), &changes{file: *all.Definitions}
+	here := setOf(view.Items())
+	c := &changes{file: *all.Definitions}
 	live := liveOf(view, f)
 	foreign := func(i catalog.Item) bool { return here[i] && (!view.Copied(i) || live.needs(i)) }
 	foreignUser := func(name string) bool { return foreign(catalog.Item{Kind: catalog.UserItem, Name: name}) }

@@ -156,7 +156,8 @@ func (p *promotion) inspect(sourceAnswers bool) {
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
-		m, at := &p.mirrorStates[i], qualifiedNameOf(stream)
+		m := &p.mirrorStates[i]
+		at := qualifiedNameOf(stream)
 		switch {
 		case m.failed() && !unsettled[at]:
 			p.add(Refuses, KindMessages, at, "%s", m.Error)

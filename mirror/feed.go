@@ -26,14 +26,17 @@ const stepsAtOnce = 64
 // limitsFor returns the change after which a mirror keeps what its source keeps. A limit is set on
 // the mirror only if it is set on the source, or if the policies here would give another one.
 func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) {
-	want, set := source.Retention(), source.Setting()
+	want := source.Retention()
+	set := source.Setting()
 	change.Unset = catalog.LimitSet{MaxLengthBytes: true, MaxAge: true}
 	plain := mirror.With(change).Retention()
 	if set.MaxLengthBytes != nil || plain.MaxLengthBytes != want.MaxLengthBytes {
-		change.MaxLengthBytes, change.Unset.MaxLengthBytes = &want.MaxLengthBytes, false
+		change.MaxLengthBytes = &want.MaxLengthBytes
+		change.Unset.MaxLengthBytes = false
 	}
 	if set.MaxAge != nil || plain.MaxAge != want.MaxAge {
-		change.MaxAge, change.Unset.MaxAge = &want.MaxAge, false
+		change.MaxAge = &want.MaxAge
+		change.Unset.MaxAge = false
 	}
 	return change
 }
@@ -53,7 +56,8 @@ func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o
 		err := w.run(ctx)
 		return w.findings, err
 	}
-	notes, view := adopt(ctx), s.parts.Cluster.View()
+	notes := adopt(ctx)
+	view := s.parts.Cluster.View()
 	plan := definitions.NewPlan(routingOf(view, f, o, notes), view, definitions.Options{VHost: f.VHost})
 	return findings{notes: notes}, plan.Apply(ctx, s.parts.Cluster, func(definitions.Entry) {})
 }
@@ -61,7 +65,8 @@ func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o
 // routingOf returns what a feed of one virtual host imports: the complete super streams, and the
 // source's bindings from exchanges that exist here to mirrors.
 func routingOf(view *catalog.State, f *catalog.Feed, o *offer, notes []Mirror) *definitions.File {
-	lacking, incomplete := map[string]bool{}, map[string]bool{}
+	lacking := map[string]bool{}
+	incomplete := map[string]bool{}
 	for _, row := range notes {
 		lacking[row.Stream] = row.State != ""
 	}
@@ -371,7 +376,8 @@ func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
 			}
 		}
 		if err != nil {
-			row.State, row.Reason = stateWithout(err), err.Error()
+			row.State = stateWithout(err)
+			row.Reason = err.Error()
 		}
 		rows = append(rows, row)
 	}

@@ -124,7 +124,8 @@ func (f *fetcher) run(call *fetch) {
 		f.open = nil
 	}
 	f.mu.Unlock()
-	if call.results, call.err = f.send(call.requests); errors.Is(call.err, errNotFound) {
+	call.results, call.err = f.send(call.requests)
+	if errors.Is(call.err, errNotFound) {
 		f.mu.Lock()
 		f.retryAt = time.Now().Add(oldSourceFor)
 		f.mu.Unlock()
@@ -179,7 +180,8 @@ func (s *source) fetchResult(ctx context.Context, r *remoteStream, q backup.Fetc
 		return result, errMissing
 	}
 	q.Known = r.digest
-	if q.Incarnation = r.incarnation; q.Incarnation == 0 {
+	q.Incarnation = r.incarnation
+	if q.Incarnation == 0 {
 		q.VHost = s.VHost
 		q.Name = r.name
 	}

@@ -34,7 +34,8 @@ const reusesOffsets = "; new messages reuse the offsets of those that were not c
 // planGap decides where a promoted stream continues. If the promotion leaves no new hole, the stream still keeps the
 // holes of its source that it has reached.
 func planGap(view *catalog.State, s *catalog.Stream, q gapRequest) (plan gapPlan) {
-	gaps, ok := s.Gaps.Reached(q.Next), true
+	gaps := s.Gaps.Reached(q.Next)
+	ok := true
 	switch {
 	case q.NoGap:
 		gaps = s.Gaps.Before(q.Next)

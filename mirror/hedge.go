@@ -49,7 +49,8 @@ func (r race[T]) run(ctx context.Context) (none T, failure error) {
 	}
 	silence := time.NewTimer(r.timeout)
 	defer silence.Stop()
-	started, running := 0, 0
+	started := 0
+	running := 0
 	start := func(most int) {
 		if started < most && !taken.Load() {
 			silence.Reset(r.timeout)

@@ -24,7 +24,8 @@ func TestLacks_afterASwitch(t *testing.T) {
 		w := newWorker(parts, &catalog.Stream{Mirror: row.mirror}, row.from)
 		w.progress.end = 7
 		var a streamAudit
-		if w.lacks(&a); len(a.findingList) != 1 || !strings.Contains(a.findingList[0].Text, row.want) {
+		w.lacks(&a)
+		if len(a.findingList) != 1 || !strings.Contains(a.findingList[0].Text, row.want) {
 			t.Errorf("got %+v, want %q", a.findingList, row.want)
 		}
 	}

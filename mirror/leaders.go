@@ -63,7 +63,8 @@ func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.
 		return conn, nil
 	}
 	if leader.unlisted {
-		if conn = p.byNode(ctx, stream, wish{lane: lane}); conn != nil {
+		conn = p.byNode(ctx, stream, wish{lane: lane})
+		if conn != nil {
 			p.misnamed.Store(conn.Server.AdvertisedAddr != leader.addr)
 			return conn, nil
 		}
@@ -169,7 +170,8 @@ func (p *pool) learnNodes(ctx context.Context) (unnamed int, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.conns {
-		if c.node = cmp.Or(c.node, nodes[c.name]); c.node == "" {
+		c.node = cmp.Or(c.node, nodes[c.name])
+		if c.node == "" {
 			unnamed++
 		}
 	}

@@ -64,7 +64,8 @@ func (f *fromMillrace) follow(ctx context.Context) error {
 }
 
 func (f *fromMillrace) round(ctx context.Context) error {
-	began, t := time.Now(), f.tail
+	began := time.Now()
+	t := f.tail
 	q := backup.FetchRequest{Epoch: f.checkedIn, Anchor: t.anchor(), Next: t.next}
 	fetched, err := f.source.refresh(ctx, &f.remote, q)
 	if err != nil {
@@ -94,7 +95,8 @@ func (f *fromMillrace) round(ctx context.Context) error {
 		}
 		f.checkedIn = f.remote.epoch
 	}
-	f.checked, t.batch.Sequences = true, f.correctSequences(point)
+	f.checked = true
+	t.batch.Sequences = f.correctSequences(point)
 	offsets := offsetsOf(point, func(chunk.Offset) bool { return true })
 	f.copied.forgetOthers(offsets)
 	if err := f.write(ctx, t, offsets, 0); err != nil {
@@ -130,7 +132,8 @@ func (f *fromMillrace) followReplicas(ctx context.Context, source *archive.Descr
 // copyChunks copies from an offset up to the restore point. The first chunks may have come with that.
 func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetched []archive.Chunk) error {
 	point := f.remote.point
-	t, final := f.tail, map[chunk.LSN][]archive.Sequence{}
+	t := f.tail
+	final := map[chunk.LSN][]archive.Sequence{}
 	for _, s := range point.Sequences {
 		final[s.LSN] = append(final[s.LSN], s)
 	}
@@ -168,7 +171,8 @@ func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetche
 // passLostEnd returns the failure of a transfer, unless the source has accepted its last messages as lost. No chunk
 // shows that gap until the source gets another message.
 func (f *fromMillrace) passLostEnd(ctx context.Context, failure error) error {
-	next, end := f.tail.next, f.remote.point.Description.Next
+	next := f.tail.next
+	end := f.remote.point.Description.Next
 	stream, err := f.source.lookUp(ctx, f.stream.Name)
 	if err != nil || stream.Incarnation != f.remote.incarnation || !backup.IsLost(min(next, end-1), end, stream.Lost) {
 		return failure

@@ -77,7 +77,8 @@ func (s *source) narrowOffer(ctx context.Context, f *catalog.Feed) (*offer, erro
 }
 
 func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millracePath string) (_ *offer, err error) {
-	began, all := time.Now(), &backup.Catalog{}
+	began := time.Now()
+	all := &backup.Catalog{}
 	var inForce map[qualifiedName]definitions.Values
 	if s.rabbit == nil {
 		if err = s.getList(ctx, millracePath, all); errors.Is(err, errNotFound) {
@@ -149,14 +150,17 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 	if err != nil {
 		return nil, err
 	}
-	file, o := all.Definitions, &offer{all: all}
+	file := all.Definitions
+	o := &offer{all: all}
 	at := func(vhost, name string) qualifiedName { return qualifiedName{cmp.Or(vhost, f.Source.VHost), name} } // the export of one virtual host names none
 	outside := func(vhost string) bool { return !f.All && at(vhost, "").vhost != f.Source.VHost }
 	bindings := slices.DeleteFunc(slices.Clone(file.Bindings), func(b definitions.Binding) bool {
 		return f.All || outside(b.VHost) || b.DestinationType == definitions.ToExchange
 	})
 	supers := slices.DeleteFunc(slices.Clone(file.Exchanges), func(x definitions.Exchange) bool { return outside(x.VHost) || x.Type != catalog.Direct })
-	matched, wanted, known := map[string]bool{}, map[string]bool{}, map[qualifiedName]backup.Stream{}
+	matched := map[string]bool{}
+	wanted := map[string]bool{}
+	known := map[qualifiedName]backup.Stream{}
 	for _, x := range supers {
 		matched[x.Name] = matcher.MatchString(x.Name)
 	}
@@ -172,7 +176,8 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		if outside(q.VHost) || kindOf(&q) != "stream" {
 			continue
 		}
-		if taken[q.Name] = wanted[q.Name] || matcher.MatchString(q.Name); !taken[q.Name] {
+		taken[q.Name] = wanted[q.Name] || matcher.MatchString(q.Name)
+		if !taken[q.Name] {
 			continue
 		}
 		there := at(q.VHost, q.Name)
@@ -203,7 +208,8 @@ func kindOf(q *definitions.Queue) string { return q.Declaration().Kind("classic"
 // addRouting adds the super streams whose partitions are all taken. With fewer partitions, clients
 // would route keys to other ones.
 func (o *offer) addRouting(supers []definitions.Exchange, bindings []definitions.Binding, taken map[string]bool) {
-	partitions, partial := map[string][]definitions.Binding{}, map[string]bool{}
+	partitions := map[string][]definitions.Binding{}
+	partial := map[string]bool{}
 	for _, b := range bindings {
 		if is, stream := taken[b.Destination]; stream {
 			partitions[b.Source] = append(partitions[b.Source], b)

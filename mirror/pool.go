@@ -107,7 +107,8 @@ func newPool(f *catalog.Feed, vhost string, settings *tls.Config, memory *memory
 		if err != nil {
 			return nil, err
 		}
-		port, secure := "5552", u.Scheme == RabbitTLSScheme
+		port := "5552"
+		secure := u.Scheme == RabbitTLSScheme
 		switch {
 		case i > 0 && secure != (p.config.TLS != nil):
 			return nil, fmt.Errorf("%w: the addresses of the stream port must all use TLS, or none", catalog.ErrBadArgument)
@@ -280,7 +281,8 @@ func (p *pool) watch(conn *client.Conn) {
 	var silent time.Duration
 	for received, tick := conn.Received(), time.Tick(time.Second); ; {
 		<-tick
-		if silent += time.Second; conn.Received() != received {
+		silent += time.Second
+		if conn.Received() != received {
 			received = conn.Received()
 			silent = 0
 		}

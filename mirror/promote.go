@@ -80,13 +80,15 @@ func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 
 // carryOut promotes the examined streams, unless the request is a dry run.
 func (p *promotion) carryOut() ([]Outcome, error) {
-	r, q := p.r, p.q
+	r := p.r
+	q := p.q
 	if !q.DryRun {
 		p.askLeaders(promotePath)
 	}
 	outcomes := outcomesOf(p.streams)
 	for i, m := range p.mirrorStates {
-		o, stream := &outcomes[i], p.streams[i]
+		o := &outcomes[i]
+		stream := p.streams[i]
 		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
 			m.Warning = planGap(r.View, stream, gapRequest{Force: q.Force, NoGap: q.NoGap, Undo: q.Undo}).Warning
 		}
@@ -118,7 +120,8 @@ func (p *promotion) endFeed() (late []Outcome, _ error) {
 	if !ok || idOf(f) != idOf(p.feed) {
 		return nil, nil
 	}
-	left, examined := view.MirrorsOf(f), map[chunk.Incarnation]bool{}
+	left := view.MirrorsOf(f)
+	examined := map[chunk.Incarnation]bool{}
 	if len(left) == 0 {
 		return nil, propose(p.r.Context(), &p.parts, &catalog.DeleteFeed{Name: f.Name, Promoted: true})
 	}
@@ -222,7 +225,10 @@ func (w *worker) settle(ctx context.Context, m mirrorState) (mirrorState, error)
 		return m, err
 	}
 	p := w.seen()
-	m.Epoch, m.Began, m.Next, m.Changes = w.stream.Epoch, p.started.UnixNano(), end.Next, p.changes
+	m.Epoch = w.stream.Epoch
+	m.Began = p.started.UnixNano()
+	m.Next = end.Next
+	m.Changes = p.changes
 	return m, nil
 }
 

@@ -79,7 +79,8 @@ func (f *fromRabbit) follow(ctx context.Context) error {
 // this stream may be the cause. It then gets a connection of its own until it has caught up, so that it can't
 // interrupt other streams.
 func (f *fromRabbit) followOnce(ctx context.Context) (err error) {
-	pool, began := f.source.rabbit, time.Now()
+	pool := f.source.rabbit
+	began := time.Now()
 	if f.conn, err = pool.leaderIn(ctx, f.stream.Name, f.lane); err != nil {
 		return err
 	}
@@ -121,7 +122,8 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 	defer s.close(ctx, f.conn)
 	f.heardAt = time.Now()
 	for {
-		compares, hurried := true, false
+		compares := true
+		hurried := false
 		select {
 		case <-s.arrived:
 			compares = false
@@ -176,7 +178,8 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	}
 	caughtUp := f.readTo >= max(f.tail.position, f.tail.next)
 	lastChance := ended != nil && caughtUp
-	arrived, urgent := len(chunks) > 0, !met.at.IsZero() || lastChance
+	arrived := len(chunks) > 0
+	urgent := !met.at.IsZero() || lastChance
 	if err := f.store(ctx, arrived, urgent); err != nil {
 		return err
 	}
@@ -197,7 +200,8 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 func (f *fromRabbit) store(ctx context.Context, arrived, urgent bool) error {
 	t := f.tail
 	fresh := len(t.batch.Chunks) > 0
-	quiet, rereading := !fresh && len(t.committing) == 0, f.readTo < t.position
+	quiet := !fresh && len(t.committing) == 0
+	rereading := f.readTo < t.position
 	switch {
 	case urgent:
 	case fresh && !f.writeDue():
@@ -237,7 +241,8 @@ func (f *fromRabbit) add(ctx context.Context, c received) error {
 	if err != nil {
 		return sourceFailed(err)
 	}
-	f.started, f.readTo = true, c.Next()
+	f.started = true
+	f.readTo = c.Next()
 	for i, part := range step.Parts {
 		next := c.staged[i]
 		next.Content = part

@@ -166,7 +166,8 @@ func (s *Service) report(r *admin.Request, feed string) (*Report, error) {
 // create tries the source first, so that a wrong address or password creates nothing. It answers
 // when the mirrors exist.
 func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
-	ctx, vhost := r.Context(), body.VHost
+	ctx := r.Context()
+	vhost := body.VHost
 	if !body.All {
 		vhost = cmp.Or(vhost, "/")
 	}
@@ -219,7 +220,9 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	report, err := s.report(r, f.Name)
 	for i := range report.Mirrors {
 		if m := &report.Mirrors[i]; m.State == Unknown { // its worker is starting
-			m.State, m.Reason, m.Next = Copying, "", m.First
+			m.State = Copying
+			m.Reason = ""
+			m.Next = m.First
 		}
 	}
 	noteKept(report.Mirrors, o, before, r.View)
@@ -365,7 +368,8 @@ func (s *Service) awaitHalts(r *admin.Request, q Request) (streams []*catalog.St
 			return nil, nil, err
 		}
 		report, err := s.report(r, q.Feed)
-		if unsettled = unrecorded(streams, report); err != nil || len(unsettled) == 0 || time.Now().After(until) {
+		unsettled = unrecorded(streams, report)
+		if err != nil || len(unsettled) == 0 || time.Now().After(until) {
 			return streams, unsettled, err
 		}
 		time.Sleep(retryMin)

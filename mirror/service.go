@@ -175,7 +175,8 @@ func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 
 func (s *Service) start(ctx context.Context, stream *catalog.Stream, from *source) *worker {
 	w := newWorker(&s.parts, stream, from)
-	if ctx, w.cancel = context.WithCancel(ctx); w.copies() {
+	ctx, w.cancel = context.WithCancel(ctx)
+	if w.copies() {
 		s.tasks.Go(func() { w.run(ctx) })
 	}
 	return w
@@ -321,7 +322,8 @@ const namedMax = 5
 
 // Health sums up what this node knows. It never waits for a disk or another node.
 func (s *Service) Health() (list []admin.FeedHealth) {
-	p, feeds := s.own(), map[string]*admin.FeedHealth{}
+	p := s.own()
+	feeds := map[string]*admin.FeedHealth{}
 	of := func(name string) *admin.FeedHealth {
 		if feeds[name] == nil {
 			feeds[name] = &admin.FeedHealth{Feed: name, States: map[string]int{}}
@@ -336,12 +338,15 @@ func (s *Service) Health() (list []admin.FeedHealth) {
 	for _, m := range rows {
 		h := of(m.Feed)
 		h.States[string(m.State)]++
-		h.Behind, h.LagSeconds = h.Behind+m.Behind, max(h.LagSeconds, m.LagSeconds)
+		h.Behind += m.Behind
+		h.LagSeconds = max(h.LagSeconds, m.LagSeconds)
 		switch name := fmt.Sprintf("%s (%s)", m.Stream, m.State); {
 		case m.State.stopped():
-			h.StoppedMirrors, h.Stopped = h.StoppedMirrors+1, append(h.Stopped, name)[:min(h.StoppedMirrors+1, namedMax)]
+			h.Stopped = append(h.Stopped, name)[:min(h.StoppedMirrors+1, namedMax)]
+			h.StoppedMirrors++
 		case m.Stuck:
-			h.StuckMirrors, h.Stuck = h.StuckMirrors+1, append(h.Stuck, name)[:min(h.StuckMirrors+1, namedMax)]
+			h.Stuck = append(h.Stuck, name)[:min(h.StuckMirrors+1, namedMax)]
+			h.StuckMirrors++
 		}
 	}
 	for _, f := range p.Failures {

@@ -64,7 +64,8 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 		return 0, err
 	}
 	for _, lost := range stream.Lost {
-		from, to := max(lost.From, e.First), min(lost.To, e.Next)
+		from := max(lost.From, e.First)
+		to := min(lost.To, e.Next)
 		missing += overlap(from, to, e.First, e.Next) - stream.Gaps.Between(from, to)
 		err := s.chunks(ctx, stream.Incarnation, from, to, func(chunks []archive.Chunk) error {
 			for i := range chunks {
@@ -81,6 +82,7 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 
 // overlap counts the offsets that two half-open ranges share.
 func overlap(first, next, from, to chunk.Offset) uint64 {
-	begin, end := max(first, from), min(next, to)
+	begin := max(first, from)
+	end := min(next, to)
 	return uint64(end - min(begin, end))
 }

@@ -149,7 +149,8 @@ func parseURL(address, plain, secure string) (*url.URL, error) {
 func tlsOf(s *catalog.FeedSource) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.CA != "" {
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM([]byte(s.CA)) {
+		c.RootCAs = x509.NewCertPool()
+		if !c.RootCAs.AppendCertsFromPEM([]byte(s.CA)) {
 			return nil, errors.New("the source's authorities hold no certificate in PEM")
 		}
 	}

@@ -77,11 +77,15 @@ func byName(a, b Mirror) int {
 func describe(s *catalog.Stream, hasFeed bool) Mirror {
 	m := Mirror{VHost: s.VHost, Stream: s.Name, State: Unknown, Leader: string(s.Leader.Node), First: uint64(s.Origin.FirstOffset)}
 	if !hasFeed {
-		m.State, m.Reason = Detached, "it has no feed"
+		m.State = Detached
+		m.Reason = "it has no feed"
 		return m
 	}
-	if m.Feed = s.Mirror.Feed; s.Mirror.Halted() {
-		m.State, m.Reason, m.Next = haltedState(s.Mirror.Halt), s.Mirror.Halt.Reason, uint64(s.Mirror.Halt.Next)
+	m.Feed = s.Mirror.Feed
+	if s.Mirror.Halted() {
+		m.State = haltedState(s.Mirror.Halt)
+		m.Reason = s.Mirror.Halt.Reason
+		m.Next = uint64(s.Mirror.Halt.Next)
 		m.Skipped = s.Gaps.Between(s.Origin.FirstOffset, s.Mirror.Halt.Next)
 	}
 	return m
@@ -153,7 +157,9 @@ func (p *part) unmirrored(view *catalog.State) (rows []Mirror) {
 func reportOf(view *catalog.State, parts []part, name string) *Report {
 	type key struct{ vhost, stream string }
 	report := &Report{Feeds: []Feed{}, Mirrors: []Mirror{}}
-	led, notes, failures := map[key][]Mirror{}, map[key]Mirror{}, map[string]string{}
+	led := map[key][]Mirror{}
+	notes := map[key]Mirror{}
+	failures := map[string]string{}
 	found := map[string]lists{}
 	for _, p := range parts {
 		for _, l := range p.Lists {
@@ -174,7 +180,8 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 		if !s.Mirrored() {
 			continue
 		}
-		m, k := describe(s, view.FeedOf(s) != nil), key{s.VHost, s.Name}
+		m := describe(s, view.FeedOf(s) != nil)
+		k := key{s.VHost, s.Name}
 		// A node whose catalog lags may report a mirror that it no longer leads, or an old state.
 		at := slices.IndexFunc(led[k], func(l Mirror) bool {
 			return l.Leader == m.Leader && l.Feed == m.Feed && (m.State == Unknown || l.State == m.State)

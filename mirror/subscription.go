@@ -106,7 +106,9 @@ func (s *subscription) count(bytes int64) {
 // they arrive while these are written. The caller must call done when it no longer holds them.
 func (s *subscription) take() (chunks []received, done func(), ended error) {
 	s.mu.Lock()
-	chunks, ended, s.queue = s.queue, s.ended, nil
+	chunks = s.queue
+	ended = s.ended
+	s.queue = nil
 	s.mu.Unlock()
 	size := 0
 	for _, c := range chunks {
@@ -117,7 +119,8 @@ func (s *subscription) take() (chunks []received, done func(), ended error) {
 			s.window *= 2
 		}
 		s.window = min(s.window, windowMax(size/len(chunks), int(s.memory.holders.Load())))
-		if s.credit -= len(chunks); s.credit < s.window {
+		s.credit -= len(chunks)
+		if s.credit < s.window {
 			s.consumer.Credit(uint16(s.window - s.credit))
 			s.credit = s.window
 		}

@@ -157,7 +157,8 @@ func (w *switcher) begin() error {
 
 // finish demotes and audits until nothing changes any more. If the audit refuses, it undoes the switch.
 func (w *switcher) finish() (*Promotion, error) {
-	promoted, sent := []Outcome{}, map[chunk.Incarnation]bool{}
+	promoted := []Outcome{}
+	sent := map[chunk.Incarnation]bool{}
 	for until := time.Now().Add(switchTimeout); ; time.Sleep(retryMin) {
 		if err := w.demote(sent); err != nil {
 			return nil, err
@@ -166,7 +167,8 @@ func (w *switcher) finish() (*Promotion, error) {
 		if err != nil {
 			return nil, err
 		}
-		report, late := p.report(), time.Now().After(until)
+		report := p.report()
+		late := time.Now().After(until)
 		switch refusal := report.Refusal(); {
 		case refusal != nil && !late && !slices.ContainsFunc(report.Findings, lasts):
 			continue

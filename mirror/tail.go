@@ -118,12 +118,15 @@ func (t *tail) add(c replication.MirrorChunk) error {
 	if c.Start() < t.next && t.hadMessages() { // the offset gap before it covers the mirror's last message
 		return t.differs(t.next - 1)
 	}
-	if c.Hole = c.BaseOffset - t.next; c.Timestamp < t.newest {
+	c.Hole = c.BaseOffset - t.next
+	if c.Timestamp < t.newest {
 		c.Timestamp = t.newest
 		t.raised++
 	}
 	t.batch.Chunks = append(t.batch.Chunks, c)
-	t.next, t.newest, t.batchBytes = c.Next(), c.Timestamp, t.batchBytes+c.Memory()
+	t.next = c.Next()
+	t.newest = c.Timestamp
+	t.batchBytes += c.Memory()
 	return nil
 }
 
@@ -133,7 +136,8 @@ func (t *tail) take() *replication.MirrorBatch {
 	if n := len(batch.Chunks); n > 0 {
 		t.last = fingerprintOf(&batch.Chunks[n-1].Content)
 	}
-	t.batch, t.batchBytes = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}, 0
+	t.batch = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}
+	t.batchBytes = 0
 	return batch
 }
 
@@ -182,7 +186,8 @@ func readEnd(ctx context.Context, replica *replication.Replica) (*replication.Mi
 	var end *replication.MirrorEnd
 	c := &commit{done: make(chan struct{})}
 	replica.BeginMirrorEnd(func(e *replication.MirrorEnd, err error) {
-		end, c.err = e, err
+		end = e
+		c.err = err
 		close(c.done)
 	})
 	if err := c.await(ctx); err != nil {

@@ -35,8 +35,11 @@ func candidates(policies catalog.Policies, stream string, operator bool) (rules 
 // assumeLongest is for a stream of which RabbitMQ has not told the policy. If policies of equal priority give it
 // different limits, it gets the longest, because any other could delete messages that the source keeps.
 func (o *offered) assumeLongest(policies catalog.Policies) {
-	rules, operatorRules := candidates(policies, o.Name, false), candidates(policies, o.Name, true)
-	longest, differ, probe := o.Retention(), false, o.Stream
+	rules := candidates(policies, o.Name, false)
+	operatorRules := candidates(policies, o.Name, true)
+	longest := o.Retention()
+	differ := false
+	probe := o.Stream
 	for _, probe.Policy = range rules {
 		for _, probe.OperatorPolicy = range operatorRules {
 			r := probe.Retention()

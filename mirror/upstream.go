@@ -38,7 +38,8 @@ func (s *source) upstreamFailure(name string) error {
 }
 
 func (s *source) askUpstream() {
-	began, u := time.Now(), &s.upstream
+	began := time.Now()
+	u := &s.upstream
 	var report Report
 	err := s.getList(s.lasts, Path, &report)
 	u.mu.Lock()

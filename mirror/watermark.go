@@ -39,7 +39,8 @@ type mirrorLags map[chunk.Incarnation]mirrorLag
 func watermarks(mirrors []*catalog.Stream, lags mirrorLags, requested time.Time) func(chunk.Incarnation) watermark {
 	var slowest chunk.Incarnation
 	var partial bool
-	lowest, second := requested, requested
+	lowest := requested
+	second := requested
 	for _, s := range mirrors {
 		var at time.Time
 		switch lag := lags[s.Incarnation]; {
@@ -108,7 +109,8 @@ func (s *Service) runCheckpoints(ctx context.Context) {
 
 // advanceCheckpoints gives each mirror that this node leads its watermark, if it needs one.
 func (s *Service) advanceCheckpoints(ctx context.Context) {
-	view, now := s.parts.Cluster.View(), time.Now()
+	view := s.parts.Cluster.View()
+	now := time.Now()
 	mirrors, departed := s.departures.observe(view, now)
 	workers := slices.DeleteFunc(s.allWorkers(), func(w *worker) bool {
 		p := w.seen()
@@ -117,7 +119,8 @@ func (s *Service) advanceCheckpoints(ctx context.Context) {
 	if len(workers) == 0 || view.Agreed() < catalog.Release05 {
 		return
 	}
-	lags, byFeed := s.gatherLags(ctx, mirrors), map[*catalog.Feed]func(chunk.Incarnation) watermark{}
+	lags := s.gatherLags(ctx, mirrors)
+	byFeed := map[*catalog.Feed]func(chunk.Incarnation) watermark{}
 	for _, w := range workers {
 		if f := w.source.feed; byFeed[f] == nil {
 			byFeed[f] = watermarks(without(mirrors, func(m *catalog.Stream) bool { return !sameSource(f, view.FeedOf(m)) }), lags, now)
@@ -141,7 +144,8 @@ func (s *Service) gatherLags(ctx context.Context, mirrors []*catalog.Stream) mir
 			nodes = append(nodes, string(node))
 		}
 	}
-	all, parts := s.ownLags(), make([]mirrorLags, len(nodes))
+	all := s.ownLags()
+	parts := make([]mirrorLags, len(nodes))
 	each(len(nodes), func(i int) {
 		parts[i], _ = admin.Ask[mirrorLags](ctx, s.peers, nodes[i], &admin.PeerRequest{Method: "GET", Target: lagsPath, User: "mirrors"})
 	})

@@ -126,7 +126,8 @@ func (w *wholeReading) changed(message string, d Definition) {
 func (w *wholeReading) due(deletions []catalog.Item, suspicion string) []catalog.Item {
 	accepted := setOf(w.accepted)
 	others := without(deletions, func(i catalog.Item) bool { return accepted[i] })
-	if w.whyWait = whyWait(others, suspicion); w.whyWait == "" {
+	w.whyWait = whyWait(others, suspicion)
+	if w.whyWait == "" {
 		return deletions
 	}
 	w.waiting = others

@@ -116,11 +116,16 @@ func (w *worker) run(ctx context.Context) {
 		}
 		before := w.seen().failure
 		if before == nil {
-			pause, suspected = retryMin, false
+			pause = retryMin
+			suspected = false
 		}
-		w.note(func(p *progress) { p.failure, p.failedAt = err, time.Now() })
+		w.note(func(p *progress) {
+			p.failure = err
+			p.failedAt = time.Now()
+		})
 		halt, halts := errors.AsType[*haltError](err)
-		if halts = halts && !halt.doubtful; halts && suspected {
+		halts = halts && !halt.doubtful
+		if halts && suspected {
 			err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorHalt, Halt: halt.Halt})
 			log.Error("a mirror stops", "why", halt.Reason, "recorded", err == nil)
 		} else if state := stateAfter(err); state != Copying && (before == nil || stateAfter(before) != state) {
@@ -128,7 +133,8 @@ func (w *worker) run(ctx context.Context) {
 		} else if state == Copying && isNews(err, before) {
 			log.Warn("a mirror can't write", "error", err)
 		}
-		if suspected = halts; suspected { // a request for a comparison must not hasten the second attempt
+		suspected = halts
+		if suspected { // a request for a comparison must not hasten the second attempt
 			time.Sleep(retryMin)
 		}
 		if !w.wait(ctx, pause) {
@@ -154,7 +160,8 @@ func (w *worker) wait(ctx context.Context, d time.Duration) bool {
 }
 
 func (w *worker) change(ctx context.Context, c catalog.ChangeMirror) error {
-	c.Stream, c.Epoch = w.stream.Incarnation, w.stream.Epoch
+	c.Stream = w.stream.Incarnation
+	c.Epoch = w.stream.Epoch
 	return propose(ctx, w.parts, &c)
 }
 
@@ -175,7 +182,11 @@ func (w *worker) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
+	w.note(func(p *progress) {
+		p.next = t.next
+		p.readTo = max(t.next, t.position)
+		p.newest = w.newest(t)
+	})
 	w.copied.recognize(end)
 	if w.source.rabbit != nil {
 		if err := w.adoptGaps(ctx, w.gaps().Before(t.next), t.next); err != nil { // a stream that was made a mirror may end just before a gap
@@ -259,12 +270,18 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 	w.note(func(p *progress) {
 		changes := t.chunks + len(stores.Offsets)
 		if changes > 0 || position > p.readTo {
-			p.movedAt, p.failure = time.Now(), nil
+			p.movedAt = time.Now()
+			p.failure = nil
 		}
-		p.next, p.readTo, p.newest = t.next, max(p.readTo, t.next, position), w.newest(t)
-		p.changes, p.raised = p.changes+uint64(changes), p.raised+t.raised
+		p.next = t.next
+		p.readTo = max(p.readTo, t.next, position)
+		p.newest = w.newest(t)
+		p.changes += uint64(changes)
+		p.raised += t.raised
 	})
-	t.chunks, t.raised, t.writtenAt = 0, 0, time.Now()
+	t.chunks = 0
+	t.raised = 0
+	t.writtenAt = time.Now()
 	return nil
 }
 
@@ -286,7 +303,8 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 		clear(w.offsets)
 	}
 	for _, c := range changes {
-		if w.offsets[c.Reference] = c.Offset; c.Forget {
+		w.offsets[c.Reference] = c.Offset
+		if c.Forget {
 			delete(w.offsets, c.Reference)
 			delete(w.copied.names, c.Reference)
 		}
@@ -348,8 +366,11 @@ func (p *progress) behind() uint64 {
 
 // status describes the mirror.
 func (w *worker) status() Mirror {
-	m, p := describe(w.stream, w.source != nil), w.seen()
-	m.LevelAt, m.Behind, m.RaisedTimestamps = p.levelAt.UTC(), p.behind(), p.raised
+	m := describe(w.stream, w.source != nil)
+	p := w.seen()
+	m.LevelAt = p.levelAt.UTC()
+	m.Behind = p.behind()
+	m.RaisedTimestamps = p.raised
 	if replica, err := w.replica(); err == nil {
 		_, next := replica.Committed()
 		m.Next = uint64(max(next, p.next))
@@ -362,7 +383,8 @@ func (w *worker) status() Mirror {
 	case !w.copies():
 		return m
 	case p.failure != nil:
-		m.State, m.Reason = stateAfter(p.failure), p.failure.Error()
+		m.State = stateAfter(p.failure)
+		m.Reason = p.failure.Error()
 	case time.Since(p.levelAt) < levelFor:
 		m.State = Level
 		m.Reason = admin.ErrorText(p.doubt)

@@ -58,9 +58,13 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := config.Server()
-			c.NodeName, c.DataDir = "n1", filepath.Join(t.TempDir(), "n1")
-			c.StreamAddr, c.HTTPAddr, c.NodeAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-			c.AdvertisedHost, c.AdvertisedPort = row.host, row.port
+			c.NodeName = "n1"
+			c.DataDir = filepath.Join(t.TempDir(), "n1")
+			c.StreamAddr = "127.0.0.1:0"
+			c.HTTPAddr = "127.0.0.1:0"
+			c.NodeAddr = "127.0.0.1:0"
+			c.AdvertisedHost = row.host
+			c.AdvertisedPort = row.port
 			log := &logged{}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

@@ -160,7 +160,8 @@ func (k *clocks) now() map[protocol.NodeID]retention.OtherClock {
 	if c == nil {
 		return nil
 	}
-	pinged, known := c.Clocks(), map[protocol.NodeID]retention.OtherClock{}
+	pinged := c.Clocks()
+	known := map[protocol.NodeID]retention.OtherClock{}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, node := range k.others() {
@@ -256,7 +257,8 @@ func (k *clocks) Ahead() time.Duration { return time.Duration(k.ahead.Load()) }
 
 // problem describes a deviation of the clock, or returns "".
 func (k *clocks) problem() string {
-	ahead, of := k.Ahead().Round(time.Second), "most nodes' clocks"
+	ahead := k.Ahead().Round(time.Second)
+	of := "most nodes' clocks"
 	if k.pair.Load() {
 		of = "the other node's clock, which may be the wrong one"
 	}

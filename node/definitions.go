@@ -59,7 +59,8 @@ func (n *Node) loadDefinitions(context.Context) (err error) {
 // node serves the streams that exist, and keeps trying.
 func (n *Node) importDefinitions(ctx context.Context) error {
 	file := n.definitions
-	if n.definitions = nil; file == nil {
+	n.definitions = nil
+	if file == nil {
 		return nil
 	}
 	n.startup.wait("it imports definitions.file")
@@ -107,7 +108,8 @@ func (n *Node) awaitFounders(ctx context.Context) {
 // importAtStart logs each change at a level, and warns of each entry that is left out.
 func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.File, log hclog.Logger, level hclog.Level) error {
 	options := definitions.Options{Proves: password.NewProver().Proves}
-	view, changes := c.View(), 0
+	view := c.View()
+	changes := 0
 	err := definitions.NewPlan(keepingAccess(file, view), view, options).Apply(ctx, c, func(e definitions.Entry) {
 		changes++
 		log.Log(level, "definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)

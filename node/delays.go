@@ -255,7 +255,8 @@ func (d *delays) take(report behindReport) {
 	report.at = time.Now()
 	d.reports[report.From] = report
 	maps.DeleteFunc(d.reports, func(_ protocol.NodeID, r behindReport) bool { return time.Since(r.at) > reportAgeMax })
-	view, all := d.view(), d.linksLocked()
+	view := d.view()
+	all := d.linksLocked()
 	all.Behind = replication.Behind{}
 	all.Held = map[string][]chunk.Incarnation{}
 	for from, r := range d.reports {
@@ -265,7 +266,8 @@ func (d *delays) take(report behindReport) {
 		all.Slow = union(all.Slow, ledBy(view, from, r.Slow))
 		all.Stuck = union(all.Stuck, ledBy(view, from, r.Stuck))
 		for node, streams := range r.Behind {
-			if streams = ledBy(view, from, streams); node != from && len(streams) > 0 {
+			streams = ledBy(view, from, streams)
+			if node != from && len(streams) > 0 {
 				all.Behind[node] = union(all.Behind[node], streams)
 			}
 		}

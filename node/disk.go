@@ -35,7 +35,8 @@ const failureReason = "failed disk"
 func (a *diskAlarm) set(on bool) (was bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	was, a.on = a.on, on
+	was = a.on
+	a.on = on
 	if a.broker != nil {
 		a.broker.SetDiskAlarm(on)
 	}

@@ -75,7 +75,8 @@ func (n *Node) withdraw(on bool) {
 }
 
 func (w *stallWatch) run(ctx context.Context, probe chan<- struct{}) {
-	judge, began := disks.Judge{StallAfterMS: w.stallAfter.Milliseconds()}, time.Now()
+	judge := disks.Judge{StallAfterMS: w.stallAfter.Milliseconds()}
+	began := time.Now()
 	for before := disks.Sound; wait.Sleep(ctx, disks.ReadEveryMS*time.Millisecond); {
 		waiting, synced, fastest := w.times.Read()
 		now := judge.Observe(time.Since(began).Milliseconds(), disks.Reading{WaitingMS: waiting.Milliseconds(), Synced: synced, FastestMS: fastest.Milliseconds()})
@@ -109,7 +110,8 @@ func (w *stallWatch) change(before, now disks.State) {
 }
 
 func (w *stallWatch) logChange(before, now disks.State) {
-	came, went := now&^before, before&^now
+	came := now &^ before
+	went := before &^ now
 	switch {
 	case came.Is(disks.Stalled):
 		w.log.Error("the disk has stalled: a write or sync does not end", "waited", w.stallAfter.String(), "setting", "disk.stall_after",

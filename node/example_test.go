@@ -23,7 +23,9 @@ func Example() {
 
 	settings := config.Dev()
 	settings.DataDir = dir
-	settings.StreamAddr, settings.HTTPAddr, settings.ManagementAddr = "127.0.0.1:0", "127.0.0.1:0", "" // 0 is any free port
+	settings.StreamAddr = "127.0.0.1:0" // 0 is any free port
+	settings.HTTPAddr = "127.0.0.1:0"
+	settings.ManagementAddr = ""
 	n, err := node.Start(ctx, settings, "example", hclog.NewNullLogger())
 	check(err)
 	defer func() { check(n.Stop(ctx)) }()

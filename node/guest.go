@@ -93,14 +93,17 @@ func (g *guestWatch) hasFirstPassword(view *catalog.State) bool {
 // run checks each new hash, and logs the advice until ctx ends. It is a warning if other
 // machines can reach the node.
 func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, log hclog.Logger) {
-	prover, checked, level := password.NewProver(), password.GuestHash, hclog.Info
+	prover := password.NewProver()
+	checked := password.GuestHash
+	level := hclog.Info
 	if exposed {
 		level = hclog.Warn
 	}
 	var logged time.Time
 	for running := true; running; running = wait.Sleep(ctx, guestCheckEvery) {
 		if user, exists := c.View().User(guest); exists && user.Hash != checked { // checking a password is expensive
-			if checked = user.Hash; prover.Proves(checked, []byte(guest)) {
+			checked = user.Hash
+			if prover.Proves(checked, []byte(guest)) {
 				g.proven.Store(checked)
 			}
 		}

@@ -47,10 +47,12 @@ func (n *Node) Health() admin.Health {
 	h.MissingFolders, h.Missing = n.storage.stopped.MissingFolders()
 	if n.tokens != nil {
 		kept, err := n.tokens.Keys()
-		h.OAuthKeys, h.OAuthFailure = kept, admin.ErrorText(err)
+		h.OAuthKeys = kept
+		h.OAuthFailure = admin.ErrorText(err)
 	}
 	if c := n.startup.cluster.Load(); c != nil {
-		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
+		h.Removed = c.Members().Removed()
+		h.NoMajority = c.Members().NoMajority()
 		if self, member := c.View().Node(c.Node()); member {
 			h.Drained = self.Draining
 		}
@@ -77,7 +79,8 @@ func (n *Node) Health() admin.Health {
 
 // Status describes the process. Package admin adds health and counts.
 func (n *Node) Status() admin.Status {
-	scrub, store := n.storage.scrubber.Stats(), n.storage.store.Stats()
+	scrub := n.storage.scrubber.Stats()
+	store := n.storage.store.Stats()
 	compared, differing := n.storage.comparer.Counts()
 	return admin.Status{
 		Node: n.config.NodeName, Version: n.version, Started: n.started.UTC(), DataDir: n.config.DataDir, Addresses: n.Addresses(),

@@ -14,7 +14,10 @@ import (
 // answered.
 func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	c := config.Dev()
-	c.DataDir, c.StreamAddr, c.HTTPAddr, c.ManagementAddr = t.TempDir(), "localhost:0", "localhost:0", ""
+	c.DataDir = t.TempDir()
+	c.StreamAddr = "localhost:0"
+	c.HTTPAddr = "localhost:0"
+	c.ManagementAddr = ""
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	n, err := Start(ctx, c, "1.2.3", hclog.NewNullLogger())

@@ -19,8 +19,12 @@ import (
 // machine is nobody, though it knows guest's password.
 func TestServeOperators_refusesOtherNames(t *testing.T) {
 	c := config.Dev()
-	c.DataDir, c.HTTPHosts = filepath.Join(t.TempDir(), "dev"), []string{"proxy.example"}
-	c.StreamAddr, c.HTTPAddr, c.ManagementAddr, c.NodeAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	c.DataDir = filepath.Join(t.TempDir(), "dev")
+	c.HTTPHosts = []string{"proxy.example"}
+	c.StreamAddr = "127.0.0.1:0"
+	c.HTTPAddr = "127.0.0.1:0"
+	c.ManagementAddr = "127.0.0.1:0"
+	c.NodeAddr = "127.0.0.1:0"
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	n, err := Start(ctx, c, "test", hclog.NewNullLogger())

@@ -25,8 +25,10 @@ type httpServers struct {
 // serveHealth opens the HTTP ports before any step of the start that can take long.
 func (n *Node) serveHealth(context.Context) error {
 	n.startup.wait("it opens its data directory")
-	h, guard := &n.http, n.limits.http
-	h.main, h.management = admin.NewFront(n.Health), admin.NewFront(n.Health)
+	h := &n.http
+	guard := n.limits.http
+	h.main = admin.NewFront(n.Health)
+	h.management = admin.NewFront(n.Health)
 	h.main.Console = true
 	guard.SkipHeader = n.config.Broker.HTTPProxyHeader()
 	h.serve(guard, h.main, guard.Listen(n.ports.HTTP))

@@ -48,13 +48,16 @@ type idleWatch struct {
 // Due takes the next sample, and reports whether to call Release now.
 func (w *idleWatch) Due(s idleSample) bool {
 	traffic := s.ClientBytes - w.last.ClientBytes + s.AppendedBytes
-	w.connectionsMax, w.streamsMax = max(w.connectionsMax, w.last.Connections), max(w.streamsMax, w.last.Streams)
+	w.connectionsMax = max(w.connectionsMax, w.last.Connections)
+	w.streamsMax = max(w.streamsMax, w.last.Streams)
 	w.last = s
 	if traffic >= loadBytesMin {
-		w.quiet, w.keptBytes = 0, 0
+		w.quiet = 0
+		w.keptBytes = 0
 		return false
 	}
-	if w.quiet++; w.quiet < quietSamples || s.HeldBytes < heldBytesMin {
+	w.quiet++
+	if w.quiet < quietSamples || s.HeldBytes < heldBytesMin {
 		return false
 	}
 	// Go lets the heap double between its own collections, so less growth is normal.

@@ -74,10 +74,12 @@ func (t *certificates) refresh() error {
 	if err == nil {
 		next, err = t.parse(texts)
 	}
-	if t.fault = err; err != nil {
+	t.fault = err
+	if err != nil {
 		return err
 	}
-	t.digest, t.now = sum, next
+	t.digest = sum
+	t.now = next
 	return nil
 }
 
@@ -165,7 +167,8 @@ func (t *certificates) Watch(ctx context.Context) {
 		t.log.Warn("can't watch the certificate files; polling them instead", "every", pollEvery.String(), "error", err)
 	} else {
 		defer watcher.Close()
-		events, failures = watcher.Events, watcher.Errors
+		events = watcher.Events
+		failures = watcher.Errors
 		for _, folder := range t.folders() {
 			if err := watcher.Add(folder); err != nil {
 				t.log.Warn("can't watch a certificate's folder; polling it instead", "folder", folder, "every", pollEvery.String(), "error", err)
@@ -208,7 +211,8 @@ func (t *certificates) folders() []string {
 
 // reload loads changed files and logs each outcome once.
 func (t *certificates) reload() {
-	before, was := t.current(), t.status().Error
+	before := t.current()
+	was := t.status().Error
 	err := t.refresh()
 	switch now := t.current(); {
 	case err != nil && err.Error() != was:

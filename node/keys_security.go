@@ -147,7 +147,9 @@ func (s *peerSecurity) load() error {
 			return fmt.Errorf("cluster.secret_file: %w", err)
 		}
 	}
-	s.pair, s.roots, s.secrets = pair, roots, secrets
+	s.pair = pair
+	s.roots = roots
+	s.secrets = secrets
 	s.trusted = trusted
 	s.chain = chain
 	return nil

@@ -57,13 +57,16 @@ const (
 // connections stay as they are at the start, because a smaller one would close connections.
 func (n *Node) setLimits(context.Context) error {
 	root := os.DirFS("/")
-	found, limit := machineMemory(root), int64(0)
+	found := machineMemory(root)
+	limit := int64(0)
 	switch {
 	case n.config.MemoryLimit > 0:
-		found.From, limit = "memory.limit", n.config.MemoryLimit
+		found.From = "memory.limit"
+		limit = n.config.MemoryLimit
 	case os.Getenv("GOMEMLIMIT") != "":
 		if set := debug.SetMemoryLimit(-1); set < math.MaxInt64 { // else it is off
-			found.From, limit = "GOMEMLIMIT", set
+			found.From = "GOMEMLIMIT"
+			limit = set
 		}
 	default:
 		limit = found.share()
@@ -101,7 +104,8 @@ func (n *Node) shareFiles(all int64) {
 		return
 	}
 	own := min(all*filesOwnEighths/8, filesOwnMax)
-	n.limits.segments, n.limits.deleted = int(own/4), int(own/8)
+	n.limits.segments = int(own / 4)
+	n.limits.deleted = int(own / 8)
 	clients := int(all - own)
 	operators = min(operators, clients/httpPart)
 	clients -= operators

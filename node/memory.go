@@ -60,7 +60,8 @@ func (m *memoryAlarm) follow(ctx context.Context, root fs.FS, log hclog.Logger) 
 // update records a measurement and reports whether the alarm has begun or ended.
 func (m *memoryAlarm) update(used int64) (changed bool) {
 	m.used.Store(used)
-	on, limit := m.on.Load(), m.limit.Load()
+	on := m.on.Load()
+	limit := m.limit.Load()
 	switch percent := used * 100 / max(limit, 1); {
 	case limit == 0:
 	case !on && percent >= memoryAlarmPercent:

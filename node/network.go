@@ -52,7 +52,8 @@ func newNetwork(c *config.Config, tasks *tasks, log hclog.Logger) *network {
 
 // listen opens the port, if the node is configured for a cluster.
 func (n *network) listen(context.Context) error {
-	if n.keys = newPeerSecurity(*n.config, n.log); n.keys == nil {
+	n.keys = newPeerSecurity(*n.config, n.log)
+	if n.keys == nil {
 		return nil
 	}
 	l, err := net.Listen("tcp", n.config.NodeAddr)
@@ -91,7 +92,9 @@ func (n *network) configure(c *cluster.Config) (err error) {
 	if n.mux == nil {
 		return nil
 	}
-	c.Network, c.Endpoints.Node, c.Gossip.Renew = n, n.address, n.keys.Secrets
+	c.Network = n
+	c.Endpoints.Node = n.address
+	c.Gossip.Renew = n.keys.Secrets
 	if c.Gossip.Secrets, err = n.keys.Secrets(); err != nil {
 		return err
 	}

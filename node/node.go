@@ -126,7 +126,8 @@ func (n *Node) takePorts(context.Context) (err error) {
 
 // Addresses returns the addresses of the node's services.
 func (n *Node) Addresses() admin.Addresses {
-	c, p := &n.config, &n.ports
+	c := &n.config
+	p := &n.ports
 	a := admin.Addresses{
 		Stream: portAddress(c.StreamAddr, p.Stream), StreamTLS: portAddress(c.StreamTLSAddr, p.StreamTLS),
 		AMQP: portAddress(c.AMQPAddr, p.AMQP), AMQPTLS: portAddress(c.AMQPTLSAddr, p.AMQPTLS),
@@ -146,7 +147,8 @@ func (n *Node) openStorage(context.Context) error {
 	if err := n.storage.open(n.tasks.ctx, &n.limits, &n.network.transport, n.clocks); err != nil {
 		return err
 	}
-	n.network.replicas, n.network.view = n.storage.replicas, n.storage.hosting.StreamView
+	n.network.replicas = n.storage.replicas
+	n.network.view = n.storage.hosting.StreamView
 	n.clocks.replicas = n.storage.replicas
 	n.startup.replicas.Store(n.storage.replicas)
 	return nil
@@ -159,7 +161,8 @@ func (n *Node) openCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, addresses := n.storage, n.Addresses()
+	s := n.storage
+	addresses := n.Addresses()
 	if strings.HasPrefix(n.config.HTTPAddr, ":") { // it listens on all interfaces, so the list of members supplies the host
 		addresses.HTTP = strings.TrimPrefix(addresses.HTTP, "localhost")
 	}
@@ -201,10 +204,15 @@ func (n *Node) openCluster(ctx context.Context) error {
 
 func (n *Node) openBroker(context.Context) (err error) {
 	settings := n.config.Broker
-	settings.AdvertisedHost, settings.AdvertisedPort = n.config.AdvertisedHost, n.config.AdvertisedPort
-	settings.AdvertisedTLSHost, settings.AdvertisedTLSPort = n.config.AdvertisedTLSHost, n.config.AdvertisedTLSPort
-	settings.NodeName, settings.ClusterName, settings.ReleaseVersion = n.config.NodeName, n.cluster.ID(), n.version
-	settings.Log, settings.Memory = n.log.Named("broker"), n.limits.clients
+	settings.AdvertisedHost = n.config.AdvertisedHost
+	settings.AdvertisedPort = n.config.AdvertisedPort
+	settings.AdvertisedTLSHost = n.config.AdvertisedTLSHost
+	settings.AdvertisedTLSPort = n.config.AdvertisedTLSPort
+	settings.NodeName = n.config.NodeName
+	settings.ClusterName = n.cluster.ID()
+	settings.ReleaseVersion = n.version
+	settings.Log = n.log.Named("broker")
+	settings.Memory = n.limits.clients
 	n.logins = n.loginGuard(settings)
 	peers := forwarder{&n.network.transport}
 	if n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.storage.replicas), peers, n.logins); err != nil {

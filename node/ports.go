@@ -143,7 +143,8 @@ func specificHost(addr string) string {
 
 // Advertise fills in the advertised hosts and ports that the configuration leaves open.
 func (l *portSet) Advertise(c *config.Config) (err error) {
-	if c.AdvertisedHost = cmp.Or(c.AdvertisedHost, specificHost(c.StreamAddr)); c.AdvertisedHost == "" {
+	c.AdvertisedHost = cmp.Or(c.AdvertisedHost, specificHost(c.StreamAddr))
+	if c.AdvertisedHost == "" {
 		if c.AdvertisedHost, err = os.Hostname(); err != nil {
 			return fmt.Errorf("advertise this host: %w; set advertised.host", err)
 		}

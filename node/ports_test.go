@@ -15,7 +15,9 @@ import (
 func listenOn(t *testing.T, stream string) portSet {
 	t.Helper()
 	c := config.Dev()
-	c.StreamAddr, c.HTTPAddr, c.ManagementAddr = stream, "localhost:0", ""
+	c.StreamAddr = stream
+	c.HTTPAddr = "localhost:0"
+	c.ManagementAddr = ""
 	l, err := takePorts(c)
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +79,9 @@ func TestListen_takenPortEndsAll(t *testing.T) {
 	taken := func(when string) {
 		t.Helper()
 		c := config.Dev()
-		c.HTTPAddr, c.ManagementAddr, c.StreamAddr = "localhost:0", "", addr
+		c.HTTPAddr = "localhost:0"
+		c.ManagementAddr = ""
+		c.StreamAddr = addr
 		l, err := takePorts(c)
 		if err == nil {
 			l.Close()

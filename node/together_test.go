@@ -61,11 +61,18 @@ func (w *whole) config(name string) config.Config {
 		w.t.Fatal(err)
 	}
 	c := config.Server()
-	c.NodeName, c.DataDir = name, filepath.Join(w.dir, name)
-	c.StreamAddr, c.HTTPAddr, c.NodeAddr = "127.0.0.1:0", "127.0.0.1:0", nettest.FreeAddress(w.t)
+	c.NodeName = name
+	c.DataDir = filepath.Join(w.dir, name)
+	c.StreamAddr = "127.0.0.1:0"
+	c.HTTPAddr = "127.0.0.1:0"
+	c.NodeAddr = nettest.FreeAddress(w.t)
 	c.GossipAddr = "127.0.0.1:0"
-	c.Disk, c.DiskStallAfter = config.Dev().Disk, 0 // the machine's disk may be busy or nearly full
-	c.NodeCert, c.NodeKey, c.NodeCA = w.file(name+".crt", pair.CertPEM), w.file(name+".key", pair.KeyPEM), filepath.Join(w.dir, "ca.crt")
+	// The machine's disk may be busy or nearly full.
+	c.Disk = config.Dev().Disk
+	c.DiskStallAfter = 0
+	c.NodeCert = w.file(name+".crt", pair.CertPEM)
+	c.NodeKey = w.file(name+".key", pair.KeyPEM)
+	c.NodeCA = filepath.Join(w.dir, "ca.crt")
 	return c
 }
 
@@ -137,7 +144,8 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 		configs = append(configs, c)
 	}
 	for i := range configs {
-		configs[i].Join, configs[i].BootstrapExpect = w.joins, 3
+		configs[i].Join = w.joins
+		configs[i].BootstrapExpect = 3
 	}
 	w.start(configs...)
 	for name, n := range w.nodes {

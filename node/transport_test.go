@@ -74,7 +74,8 @@ func newLinkedNodes(t *testing.T) *linkedNodes {
 		if err != nil {
 			t.Fatal(err)
 		}
-		listeners[id], where[id] = l, l.Addr().String()
+		listeners[id] = l
+		where[id] = l.Addr().String()
 		c.stream.Replicas = append(c.stream.Replicas, catalog.Replica{Node: id, Voter: true})
 	}
 	for id, l := range listeners {
@@ -85,7 +86,8 @@ func newLinkedNodes(t *testing.T) *linkedNodes {
 
 func (c *linkedNodes) start(id protocol.NodeID, l net.Listener, address func(protocol.NodeID) (string, error)) *bench {
 	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
-	n.config.DataDir, n.config.NodeName = filepath.Join(c.t.TempDir(), "data"), string(id)
+	n.config.DataDir = filepath.Join(c.t.TempDir(), "data")
+	n.config.NodeName = string(id)
 	b := &bench{Node: n}
 	c.must(n.openBucket(c.context()))
 	c.must(n.openStorage(c.context()))
@@ -126,7 +128,9 @@ func (c *linkedNodes) context() context.Context {
 func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protocol.NodeID) *replication.Replica {
 	c.t.Helper()
 	s := c.stream
-	s.Epoch, s.Leader, s.Preferred = epoch, catalog.Leader{}, prefer
+	s.Epoch = epoch
+	s.Leader = catalog.Leader{}
+	s.Preferred = prefer
 	asked := s // catalogs never change a value that they gave out
 	var reports []protocol.Report
 	for _, id := range of {
@@ -303,7 +307,10 @@ func TestResidents_lostFiles(t *testing.T) {
 	c.agree(l)
 	n3 := c.nodes["n3"]
 	c.must(n3.storage.replicas.Remove(c.context(), c.stream.Incarnation))
-	c.must(n3.storage.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) { s.Promise, s.Mark = 1, 5 }))
+	c.must(n3.storage.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) {
+		s.Promise = 1
+		s.Mark = 5
+	}))
 	s := c.stream
 	s.Epoch = 2
 	answers, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
@@ -313,8 +320,10 @@ func TestResidents_lostFiles(t *testing.T) {
 	}
 	// The metadata registers the replica again. It joins as non-voting, and catches up.
 	s.Replicas = append([]catalog.Replica(nil), s.Replicas...)
-	s.Replicas[2].NonVoting, s.Replicas[2].Registration = true, 2
-	s.ConfigVersion, c.stream = 2, s
+	s.Replicas[2].NonVoting = true
+	s.Replicas[2].Registration = 2
+	c.stream = s
+	s.ConfigVersion = 2
 	answers, err = c.nodes["n1"].fencer.Fence(c.context(), "n3", []planner.FenceRequest{{Stream: &s}})
 	c.must(errors.Join(err, answers[0].Err))
 	if p := answers[0].Report; !p.NonVoting || p.Registration != 2 || p.Damaged || p.Tail.LSN != 0 {

@@ -119,7 +119,8 @@ func TestDeb_cluster(t *testing.T) {
 		m.write("/run/admin-password", appPassword, 0o600)
 		m.run("install", "-o", "millrace", "-m", "600", "/run/secret", "/run/admin-password", "/etc/millrace/")
 		m.env = append(m.env, "MILLRACE_USER=admin", "MILLRACE_PASSWORD_FILE=/etc/millrace/admin-password")
-		machines, systemd = append(machines, m), append(systemd, notifications(m.followUnit()))
+		machines = append(machines, m)
+		systemd = append(systemd, notifications(m.followUnit()))
 	}
 	introduce(machines, "")
 
@@ -174,7 +175,8 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 	m.createOrders()
 	m.publish("kept")
 
-	m.uid, m.gid = "0", "0"
+	m.uid = "0"
+	m.gid = "0"
 	m.write(settingsPath, "# edited\n", 0o644)
 	// From here on, the package's scripts find a systemd that records their calls.
 	m.run("mkdir", "-p", "/run/systemd/system")

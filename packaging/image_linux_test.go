@@ -40,7 +40,8 @@ func container(t *testing.T, hostname, tag string) (*machine, v1.Config) {
 	check(t, err)
 	config := file.Config
 	m.uid, m.gid, _ = strings.Cut(config.User, ":")
-	m.env, m.server = slices.Clone(config.Env), slices.Concat(config.Entrypoint, config.Cmd)
+	m.env = slices.Clone(config.Env)
+	m.server = slices.Concat(config.Entrypoint, config.Cmd)
 	return m, config
 }
 
@@ -200,7 +201,8 @@ func TestCompose(t *testing.T) {
 			}
 		}
 		m.gid = service.GroupAdd[0] // a machine's commands have only one group
-		machines, published = append(machines, m), append(published, fmt.Sprintf(`"localhost:%s"`, service.Ports[0].Published))
+		machines = append(machines, m)
+		published = append(published, fmt.Sprintf(`"localhost:%s"`, service.Ports[0].Published))
 	}
 	introduce(machines, "")
 	for _, m := range machines {

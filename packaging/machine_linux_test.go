@@ -139,7 +139,8 @@ func (m *machine) start() {
 	check(m.t, err)
 	defer log.Close()
 	node := m.command(m.server...)
-	node.Stdout, node.Stderr = log, log
+	node.Stdout = log
+	node.Stderr = log
 	check(m.t, node.Start())
 	m.node = node
 }

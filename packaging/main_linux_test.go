@@ -41,11 +41,13 @@ func runIsolated() error {
 	command, isolated := os.Args, "no"
 	unshare := []string{"unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child"}
 	if exec.Command(unshare[0], append(unshare[1:], "true")...).Run() == nil {
-		command, isolated = append(unshare, os.Args...), "yes"
+		command = append(unshare, os.Args...)
+		isolated = "yes"
 	}
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), "DIST="+dist, "TMPDIR="+scratch, isolatedVariable+"="+isolated)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }
 

@@ -101,8 +101,10 @@ func (s *statefulSet) create(pods ...*machine) {
 	c := s.spec.Containers[0]
 	for _, m := range pods {
 		m.newAddress()
-		m.uid, m.gid = fmt.Sprint(s.spec.SecurityContext.RunAsUser), fmt.Sprint(s.spec.SecurityContext.RunAsGroup)
-		m.env, m.server = slices.Clone(s.image.Env), slices.Concat(s.image.Entrypoint, c.Args)
+		m.uid = fmt.Sprint(s.spec.SecurityContext.RunAsUser)
+		m.gid = fmt.Sprint(s.spec.SecurityContext.RunAsGroup)
+		m.env = slices.Clone(s.image.Env)
+		m.server = slices.Concat(s.image.Entrypoint, c.Args)
 		for name, value := range s.shared.Data {
 			m.env = append(m.env, name+"="+value)
 		}
@@ -110,7 +112,8 @@ func (s *statefulSet) create(pods ...*machine) {
 		var earlier []string
 		for _, v := range c.Env {
 			value := strings.NewReplacer(earlier...).Replace(v.Value) + fields[v.ValueFrom.FieldRef.FieldPath]
-			m.env, earlier = append(m.env, v.Name+"="+value), append(earlier, "$("+v.Name+")", value)
+			m.env = append(m.env, v.Name+"="+value)
+			earlier = append(earlier, "$("+v.Name+")", value)
 		}
 		m.start()
 		eventually(m.t, m.name+" to be alive", func() bool { return c.LivenessProbe.passes(m) })

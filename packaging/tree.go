@@ -26,7 +26,8 @@ type file struct {
 func plain(data []byte) file { return file{data: data, mode: 0o644} }
 
 func readTree(dir string) (tree, error) {
-	t, disk := tree{}, os.DirFS(dir)
+	t := tree{}
+	disk := os.DirFS(dir)
 	return t, fs.WalkDir(disk, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -75,7 +76,8 @@ func (t tree) tarGz(modified time.Time) ([]byte, error) {
 		f := all[name]
 		header := tar.Header{Name: name, Mode: int64(f.mode.Perm()), Size: int64(len(f.data)), Uid: f.owner, Gid: f.owner, ModTime: modified}
 		if f.mode.IsDir() {
-			header.Name, header.Typeflag = name+"/", tar.TypeDir
+			header.Name = name + "/"
+			header.Typeflag = tar.TypeDir
 		}
 		if err := w.WriteHeader(&header); err != nil {
 			return nil, err

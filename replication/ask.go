@@ -76,7 +76,8 @@ func (n *Node) Fence(ctx context.Context, requests []FenceRequest) []FenceResult
 	for range requests {
 		select {
 		case a := <-answers:
-			results[a.request], open[a.request] = a.result, false
+			results[a.request] = a.result
+			open[a.request] = false
 		case <-ctx.Done():
 			for i := range results {
 				if open[i] {
@@ -166,13 +167,16 @@ func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Rep
 	}
 	err := n.config.Store.Remember(s.Incarnation, func(state *journal.StreamState) {
 		if made == nil {
-			state.Mark, state.Commit = 0, 0 // these described the lost files
+			// These described the lost files.
+			state.Mark = 0
+			state.Commit = 0
 		}
 		if uint64(as) <= state.Registration && state.Registration != uint64(protocol.Unregistered) {
 			return // it has joined before
 		}
 		state.Promise = max(state.Promise, epoch)
-		state.Registration, state.NonVoting = uint64(as), journal.NonVotingLearner
+		state.Registration = uint64(as)
+		state.NonVoting = journal.NonVotingLearner
 	})
 	if err != nil {
 		return nil, err

@@ -220,7 +220,8 @@ func (r restorer) restore(batch *RestoreBatch) error {
 }
 
 func (r restorer) appendChunk(content *chunk.Content) error {
-	c, log := r.core, r.core.run.log
+	c := r.core
+	log := r.core.run.log
 	if content.Next() <= log.Next() {
 		return nil
 	}
@@ -235,8 +236,11 @@ func (r restorer) appendChunk(content *chunk.Content) error {
 	if !r.pacing.roll(plan.AppendingUser) {
 		return ErrUnavailable
 	}
-	built, meta := segstore.NewChunk(len(content.Data)), c.meta(0)
-	meta.Filter, meta.BaseOffset, meta.Hole = content.Filter, content.BaseOffset, content.Hole
+	built := segstore.NewChunk(len(content.Data))
+	meta := c.meta(0)
+	meta.Filter = content.Filter
+	meta.BaseOffset = content.BaseOffset
+	meta.Hole = content.Hole
 	var builder chunk.Builder
 	builder.Reset(built.Head, built.Data)
 	builder.AppendContent(content)

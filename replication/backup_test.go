@@ -21,7 +21,9 @@ func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
 	}
 	shared := func(base chunk.Offset) chunk.Content {
 		c := one(base, 0)
-		c.Entries, c.Records, c.Data = 2, 3, chunk.AppendSubBatch(c.Data, chunk.CompressionGzip, 2, 9, []byte("zip"))
+		c.Entries = 2
+		c.Records = 3
+		c.Data = chunk.AppendSubBatch(c.Data, chunk.CompressionGzip, 2, 9, []byte("zip"))
 		return c
 	}
 	f := newFixture(t, vfstest.NewMem(), "data", func(f *fixture) { f.stream.Settings.Restoring = true })

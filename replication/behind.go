@@ -104,7 +104,8 @@ type progressSample struct {
 
 // Look records the result of Node.Progress, and returns the followers and streams that are delayed.
 func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) Delays {
-	known, found := w.streams, Delays{Behind: Behind{}}
+	known := w.streams
+	found := Delays{Behind: Behind{}}
 	w.streams = make(map[chunk.Incarnation]*progressHistory, len(leaders))
 	for i := range leaders {
 		l := &leaders[i]

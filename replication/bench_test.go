@@ -300,7 +300,8 @@ func BenchmarkManyStreams(b *testing.B) {
 		}, nil))
 		p, err := r.Declare("")
 		f.must(err)
-		replicas, publishers = append(replicas, r), append(publishers, p)
+		replicas = append(replicas, r)
+		publishers = append(publishers, p)
 	}
 	b.ReportAllocs()
 	b.ResetTimer()

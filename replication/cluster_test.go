@@ -67,7 +67,8 @@ func newClusterOn(t testing.TB, disks map[protocol.NodeID]*vfstest.Mem, change .
 	for _, id := range []protocol.NodeID{"n1", "n2", "n3"} {
 		c.config.Members = append(c.config.Members, protocol.Member{Node: id})
 		c.nodes[id] = newFixture(t, disks[id], "data", append(change, func(f *fixture) {
-			f.config.ID, f.config.Transport = id, wire{c, id}
+			f.config.ID = id
+			f.config.Transport = wire{c, id}
 			f.config.Propose = func(_ chunk.Incarnation, p protocol.Proposal) { c.proposals <- p }
 		})...)
 	}
@@ -468,7 +469,9 @@ func TestCluster_readingEndsTheEpoch(t *testing.T) {
 		return acks == 2
 	})
 	c.mu.Lock()
-	c.cut["n2"], c.cut["n3"] = true, true // what is sent from here on is never acked
+	// What is sent from here on is never acked.
+	c.cut["n2"] = true
+	c.cut["n3"] = true
 	c.mu.Unlock()
 	sink := newCollector()
 	for i := range uint64(3) { // LSN 2 is on its way, 3 and 4 wait for the window

@@ -86,7 +86,9 @@ func (c *compaction) begin() bool {
 	if c.closed || c.running {
 		return false
 	}
-	c.running, c.again, c.stop = true, false, nil
+	c.running = true
+	c.again = false
+	c.stop = nil
 	return true
 }
 

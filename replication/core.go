@@ -202,7 +202,9 @@ func (c *core) write(p payload) bool {
 // its appends, so that one sync covers all of them.
 func (c *core) startSync() {
 	if u := c.run; c.healthy() && u.syncWanted {
-		u.syncWanted, u.syncing, u.syncID = false, true, u.wantedID
+		u.syncWanted = false
+		u.syncing = true
+		u.syncID = u.wantedID
 		u.syncBegan = c.uptime
 		c.spacer.SyncBegan(c.uptime)
 		u.log.Sync(u.synced)
@@ -281,7 +283,9 @@ func (c *core) reset(start protocol.LogStart) {
 // persist writes the protocol's promise (the lowest epoch that it accepts) and registration
 // (the number of its entry in the metadata) to the journal (A2).
 func (c *core) persist(out *protocol.Output) {
-	run, id, keep := c.run, out.ID, out.Journal
+	run := c.run
+	id := out.ID
+	keep := out.Journal
 	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *journal.StreamState) {
 		s.Promise = max(s.Promise, keep.Promise)
 		s.Registration = uint64(keep.Registration)

@@ -55,7 +55,8 @@ func (f *correctionsFile) schedule(after time.Duration) {
 
 func (f *correctionsFile) write() {
 	f.mu.Lock()
-	list, closed := f.wanted, f.closed
+	list := f.wanted
+	closed := f.closed
 	f.mu.Unlock()
 	if closed {
 		return

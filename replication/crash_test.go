@@ -163,7 +163,8 @@ func (s *crashState) checkOffset(t *testing.T, f *fixture) {
 	required := false
 	for _, v := range s.stored {
 		if s.at.Sub(v.at) > window {
-			oldest, required = v.offset, true
+			oldest = v.offset
+			required = true
 		}
 	}
 	newest := chunk.Offset(0)

@@ -69,7 +69,8 @@ func (d *damage) endsUnit() bool {
 	if !leads || slices.ContainsFunc(leader.Peers(), func(p protocol.Progress) bool { return !p.Member.Learner }) {
 		return false
 	}
-	damaged, used := false, false
+	damaged := false
+	used := false
 	for _, s := range slices.Backward(u.log.Segments()) {
 		damaged = damaged || s.Damage != nil
 		used = used || s.Records > 0

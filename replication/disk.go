@@ -147,7 +147,9 @@ func (d *diskWatch) check() {
 	d.status.Err = err
 	begin := false
 	if err == nil {
-		d.status.Free, d.status.Total, d.status.Limits = free, total, d.rule.Limits(total)
+		d.status.Free = free
+		d.status.Total = total
+		d.status.Limits = d.rule.Limits(total)
 		begin = d.updateLevel(now)
 	}
 	status := d.status
@@ -174,7 +176,8 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	retained := !d.round.began.IsZero() && (d.round.waiting == 0 || now.Sub(d.round.began) >= d.every)
 	level := s.Limits.Next(s.Level, s.Free, retained)
 	if level != s.Level {
-		s.Level, s.Since = level, now
+		s.Level = level
+		s.Since = now
 	}
 	if level == disks.LevelOK {
 		d.round.began = time.Time{}
@@ -264,7 +267,9 @@ func (n *Node) DisksChanged() { n.EachReplica(func(r *Replica) { r.inbox.wake() 
 // majority. Unreachable voters alone do not count as lack of space: the limit on uncommitted
 // bytes bounds what the leader accepts then (rule B7 in replication/PROTOCOL.md).
 func majorityLacksSpace(members []protocol.Member, self protocol.NodeID, is func(protocol.NodeID) Neighbour) bool {
-	voters, well, low := 0, 0, 0
+	voters := 0
+	well := 0
+	low := 0
 	for i := range members {
 		if members[i].Learner {
 			continue

@@ -82,7 +82,8 @@ func TestDisk_retentionComesBeforeTheAlarm(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := newSmallDisk(t, func(f *fixture) {
-					f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = time.Hour, time.Hour
+					f.stream.Settings.RetainAge = time.Hour
+					f.stream.Settings.Log.MaxAge = time.Hour
 				})
 				defer d.stop()
 				d.publish(d.declare(""), numbered(1, 1500, 1000)...)
@@ -225,7 +226,8 @@ func TestDisk_everyReplicaRetains(t *testing.T) {
 		defer d.stop()
 		for i := range 20 {
 			s := d.stream
-			s.Incarnation, s.Name = streamUnderTest+1+chunk.Incarnation(i), fmt.Sprint("s", i)
+			s.Incarnation = streamUnderTest + 1 + chunk.Incarnation(i)
+			s.Name = fmt.Sprint("s", i)
 			_, err := d.node.Open(s, true)
 			d.must(err)
 		}
@@ -247,7 +249,8 @@ func TestDisk_everyReplicaRetains(t *testing.T) {
 func TestDisk_lowAtTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t, func(f *fixture) {
-			f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = time.Hour, time.Hour
+			f.stream.Settings.RetainAge = time.Hour
+			f.stream.Settings.Log.MaxAge = time.Hour
 		})
 		defer d.stop()
 		d.publish(d.declare(""), numbered(1, 1500, 1000)...)

@@ -130,9 +130,11 @@ func (f *diskFailures) check(now time.Time) {
 		r, runs := f.node.Replica(stream)
 		f.observe(stream, s, runs && r.writable(), now)
 	}
-	why, over := f.reason(), f.ended() != nil
+	why := f.reason()
+	over := f.ended() != nil
 	if failed := why != nil; failed != f.failed || over != f.over {
-		f.failed, f.over = failed, over
+		f.failed = failed
+		f.over = over
 		f.report(why, over)
 	}
 }

@@ -133,7 +133,8 @@ func (d *draft) append(b *Batch, i, j int) {
 	if ref == nil {
 		return
 	}
-	ref.seen, ref.last = true, b.IDs[j-1]
+	ref.seen = true
+	ref.last = b.IDs[j-1]
 	if !ref.building {
 		ref.building = true
 		d.references = append(d.references, ref)
@@ -161,7 +162,8 @@ func (d *draft) sequences(dst []tracking.SequenceUpdate) []tracking.SequenceUpda
 // commit.
 func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
 	for i, ref := range d.references {
-		ref.lsn, ref.building = lsn, false
+		ref.lsn = lsn
+		ref.building = false
 		d.references[i] = nil
 	}
 	for i, b := range d.batches {
@@ -175,7 +177,8 @@ func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
 // messages, so abandon marks them to be reloaded from the log.
 func (d *draft) abandon() {
 	for i, ref := range d.references {
-		ref.building, ref.loaded = false, false
+		ref.building = false
+		ref.loaded = false
 		d.references[i] = nil
 	}
 	clear(d.batches)
@@ -184,6 +187,8 @@ func (d *draft) abandon() {
 
 func (d *draft) reset() {
 	d.builder.Reset(nil, nil)
-	d.open, d.trailerLength = false, 0
-	d.references, d.batches = d.references[:0], d.batches[:0]
+	d.open = false
+	d.trailerLength = 0
+	d.references = d.references[:0]
+	d.batches = d.batches[:0]
 }

@@ -25,7 +25,8 @@ func batchOf(p *Publisher, sink Sink, messages ...message) *Batch {
 		b.IDs = append(b.IDs, m.id)
 		records := uint32(1)
 		if m.batch > 0 {
-			batches, records = true, uint32(m.batch)
+			batches = true
+			records = uint32(m.batch)
 			b.Data = chunk.AppendSubBatch(b.Data, chunk.CompressionGzip, m.batch, 1<<20, []byte(m.body))
 		} else {
 			b.Data = chunk.AppendSimple(b.Data, []byte(m.body))

@@ -337,7 +337,8 @@ func TestChangeTracking_crashes(t *testing.T) {
 				}
 				c, value := set(ref, chunk.Offset(i)), i
 				if random.IntN(2) == 0 {
-					c, value = forget(ref), -1
+					c = forget(ref)
+					value = -1
 				}
 				note(ref, append(now, value)...)
 				if _, err := f.change(c); err != nil {

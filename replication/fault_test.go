@@ -218,7 +218,11 @@ func (f *fixture) answered(reference string) (uint64, error, bool) {
 	var sequence uint64
 	var err error
 	var done atomic.Bool
-	f.replica.Sequence(reference, func(s uint64, _ bool, e error) { sequence, err = s, e; done.Store(true) })
+	f.replica.Sequence(reference, func(s uint64, _ bool, e error) {
+		sequence = s
+		err = e
+		done.Store(true)
+	})
 	_, _, _ = f.replica.QueryOffset("behind it")
 	return sequence, err, done.Load()
 }

@@ -70,7 +70,8 @@ func (f *fixture) stop() {
 		<-f.node.Stopped()
 		_ = f.store.Close()
 	}
-	f.node, f.store = nil, nil
+	f.node = nil
+	f.store = nil
 }
 
 // on returns a node that starts from what another file system holds.

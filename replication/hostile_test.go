@@ -37,7 +37,8 @@ func (g *forger) user(body string) *segstore.Chunk {
 
 // control makes a control chunk with this payload.
 func (g *forger) control(kind chunk.Type, flags chunk.Flags, payload []byte) *segstore.Chunk {
-	g.meta.Flags, g.meta.Trailer = flags, payload
+	g.meta.Flags = flags
+	g.meta.Trailer = payload
 	c := segstore.NewChunk(0)
 	c.Head, c.Header = chunk.BuildControl(kind, &g.meta, c.Head)
 	return c

@@ -170,7 +170,8 @@ func TestLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &move{cluster: newCluster(t), leader: tracking.Leader{Node: "n1", Epoch: 1}, started: time.Now()}
-				m.a.name, m.b.name = "a", "b"
+				m.a.name = "a"
+				m.b.name = "b"
 				m.lead(1, "n1", "n2", "n3")
 				m.stores(&m.a, 5)
 				time.Sleep(time.Second) // until it is written

@@ -34,7 +34,8 @@ type lifecycle struct {
 // startRun opens the log and starts a run with a new ID. The replica is a follower
 // until it is assigned an epoch.
 func (l *lifecycle) startRun() error {
-	c, config := l.core, &l.core.node.config
+	c := l.core
+	config := &l.core.node.config
 	if err := c.node.failures.ended(); err != nil {
 		return err
 	}
@@ -55,12 +56,15 @@ func (l *lifecycle) startRun() error {
 	u.synced = func(tail chunk.Tail, err error) {
 		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})
 	}
-	c.run, c.failed, c.stopped = u, nil, 0
+	c.run = u
+	c.failed = nil
+	c.stopped = 0
 	log.Integrity.OnDamage(func() { c.inbox.post(event{kind: eventDamage, run: u}) })
 	c.epochs.run.Store(uint64(id))
 	c.epochs.update(p)
 	c.stamp = max(c.stamp, log.LastTimestamp())
-	l.startedAt, l.marked = config.Clock.Now(), found.Mark
+	l.startedAt = config.Clock.Now()
+	l.marked = found.Mark
 	l.replica.log.Store(log)
 	l.replica.committed.set(p.Commit())
 	c.counters.begin(found)
@@ -117,7 +121,8 @@ func (l *lifecycle) checkRun() {
 	if c.failed != nil && c.stopped == 0 {
 		c.step(protocol.Input{Kind: protocol.InFailed})
 	}
-	reason, cause := c.stopped, c.failed
+	reason := c.stopped
+	cause := c.failed
 	if reason == 0 {
 		return
 	}
@@ -150,8 +155,10 @@ const (
 // endRun closes the log of a run whose disk failed. It schedules the next run, unless that
 // may start at once.
 func (l *lifecycle) endRun(cause error) (restartNow bool) {
-	c, log := l.core, l.core.run.log
-	c.run, c.failed = nil, nil
+	c := l.core
+	log := l.core.run.log
+	c.run = nil
+	c.failed = nil
 	l.replica.log.Store(nil)
 	poisoned := errors.Is(log.Err(), segstore.ErrPoisoned)
 	if err := log.Close(); err != nil && poisoned {
@@ -205,7 +212,8 @@ func (l *lifecycle) restart() error {
 
 // announce tells the node the result of a restart.
 func (l *lifecycle) announce(err error) {
-	config, stream := &l.core.node.config, l.core.stream.Incarnation
+	config := &l.core.node.config
+	stream := l.core.stream.Incarnation
 	if errors.Is(err, segstore.ErrMissing) && config.Missing != nil {
 		config.Missing(stream)
 	} else if err == nil && config.Begun != nil {
@@ -279,7 +287,8 @@ func (l *lifecycle) majorityGone() bool {
 
 // finishClose closes the inbox and answers everything that is still open.
 func (l *lifecycle) finishClose(err error) {
-	c, r := l.core, l.replica
+	c := l.core
+	r := l.replica
 	c.step(protocol.Input{Kind: protocol.InClosed})
 	r.stepDown()
 	late := c.inbox.close()
@@ -322,7 +331,8 @@ func (l *lifecycle) committed() { l.lastCommit = l.core.now }
 // scheduleNextTurn updates the statistics and sets the timer to the earliest deadline.
 // An idle replica has no timer.
 func (l *lifecycle) scheduleNextTurn() {
-	c, r := l.core, l.replica
+	c := l.core
+	r := l.replica
 	if c.run == nil {
 		if !c.inbox.isClosed() {
 			c.wakeAt(l.retryAt)

@@ -255,7 +255,8 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 }
 
 func (m copier) appendChunk(content *MirrorChunk) error {
-	c, log := m.core, m.core.run.log
+	c := m.core
+	log := m.core.run.log
 	if !c.node.extended() && content.Extended() {
 		return ErrFormat
 	}
@@ -270,7 +271,10 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 	length, _ := sequencesLength(content.Sequences)
 	trailer, offsetBytes := m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
 	meta := c.meta(0)
-	meta.Filter, meta.BaseOffset, meta.Hole, meta.Trailer = content.Filter, content.BaseOffset, content.Hole, trailer
+	meta.Filter = content.Filter
+	meta.BaseOffset = content.BaseOffset
+	meta.Hole = content.Hole
+	meta.Trailer = trailer
 	if !c.append(content.finish(&meta)) {
 		return ErrUnavailable
 	}
@@ -312,7 +316,8 @@ func (p *pacing) promoted() {
 	if !p.accepts() {
 		return
 	}
-	c, state := p.core, p.core.run.log.Tracking()
+	c := p.core
+	state := p.core.run.log.Tracking()
 	// The owners of publisher names date from before the stream became a mirror, and would fence today's publishers.
 	if state.Stats().Owners > 0 && !p.writeSnapshot(plan.RollControl, tracking.SnapshotOptions{WithoutOwners: true}) {
 		return

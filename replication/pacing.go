@@ -146,7 +146,8 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 // change applies an operator's change to a stored offset. It returns false if the
 // change's conditions do not hold, or there is nothing to forget.
 func (p *pacing) change(c *TrackingChange) bool {
-	state, ref := p.core.run.log.Tracking(), []byte(c.Reference)
+	state := p.core.run.log.Tracking()
+	ref := []byte(c.Reference)
 	now, has := p.pending.StoredOffset(state, ref)
 	if has && c.New || c.Before != 0 && (!has || now.Updated >= c.Before) {
 		return false
@@ -258,7 +259,8 @@ func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUp
 
 // writeSnapshot is startSegment with any change of the publishers.
 func (p *pacing) writeSnapshot(kind plan.RollKind, o tracking.SnapshotOptions) bool {
-	c, log := p.core, p.core.run.log
+	c := p.core
+	log := p.core.run.log
 	start := chunk.FlagSegmentStart
 	if kind.StartsUnit() {
 		start |= chunk.FlagUnitStart
@@ -349,7 +351,8 @@ func (p *pacing) updateStats() {
 	}
 	report := c.node.config.Evicted
 	if evictions != p.evictions && report != nil && c.now.Sub(p.evictionsReported) >= evictionsEvery {
-		p.evictions, p.evictionsReported = evictions, c.now
+		p.evictions = evictions
+		p.evictionsReported = c.now
 		report(c.stream.Incarnation, stats)
 	}
 }
@@ -358,6 +361,8 @@ func (p *pacing) updateStats() {
 func (p *pacing) idle() bool { return p.core.epoch == 0 || p.pending.Len() == 0 }
 
 func (p *pacing) releaseBuffers() {
-	p.stored, p.updates, p.trailer = nil, nil, nil
+	p.stored = nil
+	p.updates = nil
+	p.trailer = nil
 	p.stores.release()
 }

@@ -25,7 +25,8 @@ func newShortDisks(t *testing.T) *shortDisks {
 	t.Helper()
 	s := &shortDisks{disks: map[protocol.NodeID]*vfstest.Mem{}, neighbours: map[protocol.NodeID]*atomic.Uint32{}}
 	for _, id := range []protocol.NodeID{"n1", "n2", "n3"} {
-		s.disks[id], s.neighbours[id] = vfstest.NewMem(), &atomic.Uint32{}
+		s.disks[id] = vfstest.NewMem()
+		s.neighbours[id] = &atomic.Uint32{}
 		s.disks[id].Limit(8 << 20)
 	}
 	s.cluster = newClusterOn(t, s.disks, func(f *fixture) {

@@ -33,7 +33,8 @@ func (p *peers) receive(arrivals []arrival) {
 	for len(p.parked) > 0 && !p.core.node.disk.full() {
 		p.receiveFrame(&p.parked[0])
 		p.releaseParked(&p.parked[0])
-		if p.parked = p.parked[1:]; len(p.parked) == 0 {
+		p.parked = p.parked[1:]
+		if len(p.parked) == 0 {
 			p.parked = nil // a full disk is rare, so the memory is not kept
 		}
 	}
@@ -169,7 +170,8 @@ func (p *peers) dropParked(peer protocol.NodeID) {
 		p.releaseParked(&p.parked[i])
 	}
 	clear(p.parked[len(kept):])
-	if p.parked = kept; len(kept) == 0 {
+	p.parked = kept
+	if len(kept) == 0 {
 		p.parked = nil
 	}
 }
@@ -189,10 +191,14 @@ func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
 	case protocol.MsgAck:
 		f.Message.NoReaders = p.watchers.empty()
 	case protocol.MsgChunk:
-		f.Head, f.Data, f.Held = c.Head, c.Data, c
+		f.Head = c.Head
+		f.Data = c.Data
+		f.Held = c
 	}
 	transport.Send(out.Peer, f)
-	f.Head, f.Data, f.Held = nil, nil, nil
+	f.Head = nil
+	f.Data = nil
+	f.Held = nil
 }
 
 // pendingBytesMax bounds one frame of pending offsets: stored offsets that are not in the
@@ -215,7 +221,8 @@ func (p *peers) sendPending(to protocol.NodeID, f *Frame) {
 		p.encoded = tracking.EncodeUpdates(p.encoded[:0], rest[:n], pendingBytesMax)
 		f.Pending = p.encoded
 		p.core.node.config.Transport.Send(to, f)
-		if rest = rest[n:]; len(rest) == 0 {
+		rest = rest[n:]
+		if len(rest) == 0 {
 			return
 		}
 	}
@@ -290,7 +297,8 @@ func (p *peers) takeFeed(want catchUpRead) *segstore.Reader {
 
 // serveRead returns false if the first chunk is still on the disk. The reader then causes a turn when it has it.
 func (p *peers) serveRead(want catchUpRead) (served bool) {
-	c, u := p.core, p.core.run
+	c := p.core
+	u := p.core.run
 	if want.lsn >= u.log.LogStart().LSN { // else retention has come first, and the next session begins at the log start (C4)
 		reader := p.takeFeed(want)
 		last, err := p.sendChunks(want, reader)
@@ -316,7 +324,8 @@ func (p *peers) serveRead(want catchUpRead) (served bool) {
 // sendChunks gives the protocol a turn's share of a read, and returns the LSN of the last chunk.
 func (p *peers) sendChunks(want catchUpRead, reader *segstore.Reader) (last chunk.LSN, err error) {
 	c := p.core
-	last, bytes := want.lsn-1, int64(0)
+	last = want.lsn - 1
+	bytes := int64(0)
 	for range readChunksMax {
 		view, ok, err := reader.Next(want.limit)
 		if !ok || err != nil {

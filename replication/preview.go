@@ -91,7 +91,8 @@ func (r *retainer) endsUnit() bool {
 
 // describe reports on the log as it is before this turn deletes anything.
 func (r *retainer) describe(q RetentionQuery) *RetentionReport {
-	c, s := r.core, r.core.stream.Settings
+	c := r.core
+	s := r.core.stream.Settings
 	// Another limit may cap a mirror, and deletes at its promotion at the latest.
 	if q.Bytes != nil {
 		s.BytesCap = s.BytesCap || *q.Bytes != s.RetainBytes
@@ -115,7 +116,8 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 // forecast reports what the settings delete. It includes the units that only wait for the
 // clocks, or for the end of the time for which max-age spares restored messages.
 func (r *retainer) forecast(s Settings, report *RetentionReport) {
-	c, log := r.core, r.core.run.log
+	c := r.core
+	log := r.core.run.log
 	now, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	units := log.Retention.Units(r.policyNow(&s))
 	hold := retention.HoldUncommitted

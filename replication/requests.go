@@ -97,10 +97,14 @@ func (r *requests) querySequence(name string, answer func(uint64, bool, error)) 
 			answer(0, false, ErrUnavailable)
 			return
 		}
-		q.sequence, q.ok, lsn = ref.last, ref.seen, ref.lsn
+		q.sequence = ref.last
+		q.ok = ref.seen
+		lsn = ref.lsn
 	} else {
 		s, ok := c.run.log.Tracking().Sequence([]byte(name))
-		q.sequence, q.ok, lsn = s.Last, ok, s.LSN
+		q.sequence = s.Last
+		q.ok = ok
+		lsn = s.LSN
 	}
 	if log := c.run.log; !q.ok && log.Tracking().Stats().PublishersEvicted+c.counters.publishersForgotten.Load() > 0 {
 		lsn = log.Tail().LSN // the chunk that evicted the publisher may not be committed yet

@@ -39,11 +39,15 @@ type retainer struct {
 }
 
 // request makes this turn check the limits and the age of the open segment.
-func (r *retainer) request() { r.due, r.rollCheck = true, true }
+func (r *retainer) request() {
+	r.due = true
+	r.rollCheck = true
+}
 
 // takeRollCheck returns and clears rollCheck.
 func (r *retainer) takeRollCheck() (wanted bool) {
-	wanted, r.rollCheck = r.rollCheck, false
+	wanted = r.rollCheck
+	r.rollCheck = false
 	return wanted
 }
 
@@ -62,14 +66,18 @@ func (r *retainer) rolled(startsUnit bool) {
 // segments before it may then be deleted (E3).
 func (r *retainer) committed(lsn chunk.LSN) {
 	if r.snapshot != 0 && r.snapshot <= lsn {
-		r.snapshot, r.due = 0, true
+		r.snapshot = 0
+		r.due = true
 	}
 }
 
 // apply deletes what is due and answers this turn's queries.
 func (r *retainer) apply() {
-	c, queries, due := r.core, r.queries, r.due
-	r.queries, r.due = nil, false
+	c := r.core
+	queries := r.queries
+	due := r.due
+	r.queries = nil
+	r.due = false
 	if c.epoch == 0 {
 		storeIfChanged(&r.expired, 0)
 		storeIfChanged(&r.evicting, 0)
@@ -109,7 +117,8 @@ func (r *retainer) apply() {
 // snapshots allow, and tells the protocol.
 func (r *retainer) moveStart() {
 	c := r.core
-	log, s := c.run.log, &c.stream.Settings
+	log := c.run.log
+	s := &c.stream.Settings
 	before := log.LogStart().LSN
 	var err error
 	if r.leaderStart != 0 {

@@ -60,8 +60,10 @@ func TestRetention_whateverTheClocksSay(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clock := newJumpingClock()
 				f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
-					f.config.Clock, f.config.Clocks = clock, c.others
-					f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = 40*time.Minute, 40*time.Minute
+					f.config.Clock = clock
+					f.config.Clocks = c.others
+					f.stream.Settings.RetainAge = 40 * time.Minute
+					f.stream.Settings.Log.MaxAge = 40 * time.Minute
 				})
 				defer f.stop()
 				f.lead(1)
@@ -102,7 +104,8 @@ func TestTurn_stampsByMostClocks(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clock := newJumpingClock()
 				f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
-					f.config.Clock, f.config.Clocks = clock, clocksOf(c.others...)
+					f.config.Clock = clock
+					f.config.Clocks = clocksOf(c.others...)
 				})
 				defer f.stop()
 				f.lead(1)
@@ -129,7 +132,8 @@ func TestRetention_forgivesAClockThatComesBack(t *testing.T) {
 		clock, mem := newJumpingClock(), vfstest.NewMem()
 		f := newFixture(t, mem, "/data", func(f *fixture) {
 			f.config.Clock = clock
-			f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = 2*time.Hour, 2*time.Hour
+			f.stream.Settings.RetainAge = 2 * time.Hour
+			f.stream.Settings.Log.MaxAge = 2 * time.Hour
 		})
 		f.lead(1)
 		p := f.declare("")
@@ -169,7 +173,8 @@ func TestRetention_forgivesAClockThatComesBack(t *testing.T) {
 func TestRetention_waitsAfterALongStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
-			f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = time.Hour, time.Hour
+			f.stream.Settings.RetainAge = time.Hour
+			f.stream.Settings.Log.MaxAge = time.Hour
 		})
 		f.lead(1)
 		f.publish(f.declare(""), numbered(1, 10, 100)...)

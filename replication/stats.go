@@ -139,7 +139,8 @@ func (c *counters) appended(h *chunk.Header) {
 func (c *counters) setRole(role Role, epoch chunk.Epoch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.role, c.epoch = role, epoch
+	c.role = role
+	c.epoch = epoch
 }
 
 // begin records an opening of the log and any damage that recovery found.
@@ -166,7 +167,8 @@ func (c *counters) fail(err error) {
 func (c *counters) setTracking(stats tracking.Stats, pending *tracking.Pending, pacer *tracking.Pacer, from *stores) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tracking, c.pending = stats, pending.Len()
+	c.tracking = stats
+	c.pending = pending.Len()
 	from.counted()
 	c.outlook = tracking.Outlook{}
 	if pacer != nil {
@@ -194,8 +196,11 @@ func (r *Replica) Stats() Stats {
 	st.Gaps = *r.gaps.Load()
 	st.Starved = r.assembly.starved.Load()
 	c.mu.Lock()
-	st.Role, st.Epoch, st.Err = c.role, c.epoch, c.err
-	st.PendingOffsets, st.Tracking = c.pending+r.stores.waiting(), c.tracking
+	st.Role = c.role
+	st.Epoch = c.epoch
+	st.Err = c.err
+	st.PendingOffsets = c.pending + r.stores.waiting()
+	st.Tracking = c.tracking
 	st.Followers = slices.Clone(c.followers)
 	// The window shrinks even on an idle stream, whose event loop does not run to update it.
 	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Monotonic(r.core.node.config.Clock.Now()).Milliseconds()))
@@ -212,7 +217,8 @@ func (r *Replica) Stats() Stats {
 		st.HistoryMessages = past.Last.Messages - past.First.Messages
 		st.HistoryBytes = past.Last.Bytes - past.First.Bytes
 	}
-	if st.Messages = uint64(st.Next - min(st.Log.First, st.Next)); st.Log.GapOffsets > 0 {
+	st.Messages = uint64(st.Next - min(st.Log.First, st.Next))
+	if st.Log.GapOffsets > 0 {
 		st.Messages = r.Count(st.Log.First, st.Next)
 	}
 	st.Messages += st.HistoryMessages

@@ -114,7 +114,8 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 	}
 	// A store that lowers the offset is urgent, because the consumer would skip messages if it were
 	// lost (F6). Without a cached value to compare with, every store is treated as urgent.
-	urgent, first := e == nil || !e.cached || offset < e.offset, len(s.changed) <= s.held
+	urgent := e == nil || !e.cached || offset < e.offset
+	first := len(s.changed) <= s.held
 	s.set(s.record(e, reference, from.Node, now, 0), offset, false)
 	switch {
 	case urgent:
@@ -130,9 +131,11 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	judge, gate := &s.epochState, s.gate
+	judge := &s.epochState
+	gate := s.gate
 	if epoch != s.epoch {
-		judge, gate = &s.previous, gateEnded
+		judge = &s.previous
+		gate = gateEnded
 	}
 	if epoch != judge.epoch || epoch == 0 {
 		return tracking.Receipt{Verdict: tracking.Unanswered}
@@ -161,7 +164,8 @@ func (s *stores) record(e *latestStore, reference, node string, now uint64, age 
 		s.latest[strings.Clone(reference)] = e
 	}
 	if e.node != node {
-		e.node, e.foreign = node, e.at
+		e.node = node
+		e.foreign = e.at
 	}
 	e.at = max(e.at, s.order-min(uint64(age), s.order))
 	return e
@@ -170,7 +174,9 @@ func (s *stores) record(e *latestStore, reference, node string, now uint64, age 
 // set leaves a reference's new value for the next turn.
 func (s *stores) set(e *latestStore, offset chunk.Offset, late bool) {
 	s.count++
-	e.offset, e.cached, e.late = offset, true, late
+	e.offset = offset
+	e.cached = true
+	e.late = late
 	if !e.changed {
 		e.changed = true
 		s.changed = append(s.changed, e)
@@ -291,8 +297,11 @@ func (s *stores) lead(epoch chunk.Epoch, before predecessors) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before.position = max(before.position, s.order) // this replica may be its own predecessor
-	s.previous, s.epochState = s.epochState, epochState{epoch: epoch, before: before}
-	s.gate, s.changed, s.moving = gateOpen, nil, 0
+	s.previous = s.epochState
+	s.epochState = epochState{epoch: epoch, before: before}
+	s.gate = gateOpen
+	s.changed = nil
+	s.moving = 0
 }
 
 // turnGate pauses, resumes or ends the acceptance of stores. After gateEnded it has no effect until
@@ -318,7 +327,9 @@ func (s *stores) open() bool {
 func (s *stores) stepDown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.gate, s.changed, s.moving = gateEnded, nil, 0
+	s.gate = gateEnded
+	s.changed = nil
+	s.moving = 0
 }
 
 // release frees the per-reference change times of the epochs that have ended. Without them, a late
@@ -327,9 +338,11 @@ func (s *stores) stepDown() {
 func (s *stores) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.previous.latest, s.previous.forgotten = nil, s.before.position
+	s.previous.latest = nil
+	s.previous.forgotten = s.before.position
 	if s.gate == gateEnded && len(s.changed) == 0 {
-		s.latest, s.forgotten = nil, s.order
+		s.latest = nil
+		s.forgotten = s.order
 	}
 }
 

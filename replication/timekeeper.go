@@ -56,7 +56,8 @@ func (k *timeKeeper) Monotonic(now time.Time) time.Duration {
 func (k *timeKeeper) compare(now time.Time) (monotonic int64) {
 	passed := k.Monotonic(now)
 	k.mu.Lock()
-	monotonic, due := (passed + k.slept).Milliseconds(), passed >= k.due
+	monotonic = (passed + k.slept).Milliseconds()
+	due := passed >= k.due
 	if due {
 		k.due = passed + compareEveryFirst
 		if k.keeper.Settled() {

@@ -27,7 +27,8 @@ func (p *commitPoint) set(commit chunk.LSN, next chunk.Offset) (records bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	records = next > p.next
-	p.commit, p.next = commit, max(next, p.next)
+	p.commit = commit
+	p.next = max(next, p.next)
 	return records
 }
 

@@ -83,7 +83,10 @@ func (l *Log) Append(chunks ...*Chunk) error {
 // checkContinues checks that each chunk follows its predecessor (rule B2 in
 // replication/PROTOCOL.md), and may be written here.
 func (w *writer) checkContinues(chunks []*Chunk) error {
-	tail, next, digest, last := w.predecessor(), w.progress.next, w.digest, w.last
+	tail := w.predecessor()
+	next := w.progress.next
+	digest := w.digest
+	last := w.last
 	for _, c := range chunks {
 		h := &c.Header
 		if err := continues(h, tail, next, digest, last); err != nil {
@@ -92,7 +95,10 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 		if err := w.raiseFor(h); err != nil {
 			return w.folder.wrap("raise the directory's format", err)
 		}
-		tail, next, digest, last = h.Tail(), h.Next(), h.DigestAfter(), h.Timestamp
+		tail = h.Tail()
+		next = h.Next()
+		digest = h.DigestAfter()
+		last = h.Timestamp
 	}
 	return nil
 }
@@ -182,7 +188,8 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 	for _, c := range run {
 		h := &c.Header
 		w.passCompacted(h.LSN - 1)
-		c.segment, c.position = s, w.progress.summary.Size
+		c.segment = s
+		c.position = w.progress.summary.Size
 		if err := w.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
 			// The CRCs match but the tracking data is invalid, so its writer has a bug.
 			// Tracking would drift from the log if appends continued.
@@ -193,7 +200,9 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 		}
 		s.written.extend(&s.checked, c.position, c.position+int64(h.Length()))
 		w.unit.count(h)
-		w.last, w.lastAt, w.lastCRC = h.Timestamp, c.position, h.HeadCRC
+		w.last = h.Timestamp
+		w.lastAt = c.position
+		w.lastCRC = h.HeadCRC
 		// The end moves before the tail, so a reader that sees the tail finds the chunk.
 		s.end.Store(c.position + int64(h.Length()))
 		w.advance(h, h.TrailerOf(c.Head))
@@ -250,7 +259,8 @@ func (u *unitCount) count(h *chunk.Header) {
 	}
 	if h.Type == chunk.User {
 		if !u.used {
-			u.first, u.used = h.Timestamp, true
+			u.first = h.Timestamp
+			u.used = true
 		}
 		u.userBytes += h.UserBytes()
 	}
@@ -262,7 +272,8 @@ func (u *unitCount) countSegment(s *manifest.Summary) {
 	}
 	if s.UserChunks > 0 {
 		if !u.used {
-			u.first, u.used = s.FirstTimestamp, true
+			u.first = s.FirstTimestamp
+			u.used = true
 		}
 		u.userBytes += s.UserBytes
 	}

@@ -115,11 +115,14 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	if entered, err := r.seekHistory(spec, lay.start.Offset, next); entered || err != nil {
 		return err
 	}
-	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
+	// Next, and the fallback of the others.
+	r.lsn = tail.LSN + 1
+	r.offset = next
 	var err error
 	switch spec.Kind {
 	case First:
-		r.lsn, r.offset = lay.start.LSN, lay.start.Offset
+		r.lsn = lay.start.LSN
+		r.offset = lay.start.Offset
 	case Last:
 		err = r.toLast(lay, commit)
 	case LastCached:
@@ -130,7 +133,8 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 		r.split.from = min(spec.Offset, next)
 		switch {
 		case spec.Offset < lay.start.Offset:
-			r.lsn, r.offset = lay.start.LSN, lay.start.Offset
+			r.lsn = lay.start.LSN
+			r.offset = lay.start.Offset
 		case spec.Offset < next:
 			err = r.toOffset(lay, spec.Offset)
 		}
@@ -172,7 +176,8 @@ func (p *pendingStart) reachedBy(h *chunk.Header) bool {
 func (r *Reader) rewindAfterTruncation() {
 	if p := r.pending; p != nil && p.truncations != r.segments.truncations.Load() {
 		p.truncations = r.segments.truncations.Load()
-		r.lsn, r.anchored = p.safe+1, false
+		r.lsn = p.safe + 1
+		r.anchored = false
 		r.forgetPlace()
 	}
 }
@@ -181,7 +186,9 @@ func (r *Reader) rewindAfterTruncation() {
 // hold no messages. A leader reads from it for followers that catch up.
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader {
 	r := l.newReader()
-	r.all, r.verifyAll, r.lsn = true, true, lsn
+	r.all = true
+	r.verifyAll = true
+	r.lsn = lsn
 	return r
 }
 
@@ -268,7 +275,8 @@ func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 // log has no such chunk now.
 func (r *Reader) locate() error {
 	if truncations := r.segments.truncations.Load(); r.truncations != truncations {
-		r.truncations, r.anchored = truncations, false
+		r.truncations = truncations
+		r.anchored = false
 	}
 	lay := r.segments.layout.Load()
 	if r.lsn < lay.start.LSN {
@@ -308,13 +316,16 @@ func (r *Reader) locate() error {
 }
 
 func (r *Reader) arrive(s *segment, position int64) {
-	r.segment, r.position, r.verified = s, position, checkedRunFrom(position)
+	r.segment = s
+	r.position = position
+	r.verified = checkedRunFrom(position)
 }
 
 // start places the Reader at a chunk.
 func (r *Reader) start(s *segment, at int64, h *chunk.Header) {
 	r.arrive(s, at)
-	r.lsn, r.offset = h.LSN, h.BaseOffset
+	r.lsn = h.LSN
+	r.offset = h.BaseOffset
 }
 
 // startDamaged places the Reader at the head of a segment that can't be read, so
@@ -324,7 +335,8 @@ func (r *Reader) startDamaged(s *segment) bool {
 		return false
 	}
 	r.arrive(s, 0)
-	r.lsn, r.offset = s.name.FirstLSN, s.base
+	r.lsn = s.name.FirstLSN
+	r.offset = s.base
 	return true
 }
 
@@ -419,7 +431,8 @@ func (r *Reader) toLastCached(lay *layout, commit chunk.LSN) (found bool) {
 		if c == nil {
 			return false
 		}
-		if found = c.Header.Type == chunk.User; found {
+		found = c.Header.Type == chunk.User
+		if found {
 			r.start(c.segment, c.position, &c.Header)
 		}
 		c.Release()
@@ -450,7 +463,9 @@ func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chun
 				return position, h, err
 			}
 			if g.Type == chunk.User && g.LSN <= lsn {
-				h, at, found = g, position, true
+				h = g
+				at = position
+				found = true
 			}
 		}
 		if found {
@@ -508,7 +523,8 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 		h, _, _, at, err = w.Next()
 		switch {
 		case segfile.IsBadChunk(err) && s.summary.Load() == nil && w.Resume(at+1):
-			skippedErr, skippedAt = err, at
+			skippedErr = err
+			skippedAt = at
 		case err != nil:
 			return at, h, err
 		case !s.mayHold(&h):
@@ -531,7 +547,8 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
 	r.arrive(s, position)
 	var known bool
-	if r.lsn, r.offset, known = s.dueAt(position); !known && s.summary.Load() == nil {
+	r.lsn, r.offset, known = s.dueAt(position)
+	if !known && s.summary.Load() == nil {
 		tail, _ := r.progress.end()
 		r.lsn = max(r.lsn, tail.LSN)
 	}
@@ -541,19 +558,23 @@ func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
 // dueAt returns the LSN and offset that follow the chunks before a position. If a bad range
 // reaches up to the position, they are those of that range's start, and known is false.
 func (s *segment) dueAt(position int64) (lsn chunk.LSN, offset chunk.Offset, known bool) {
-	lsn, offset = s.name.FirstLSN, s.base
+	lsn = s.name.FirstLSN
+	offset = s.base
 	w, x, err := s.walk()
 	if err != nil {
 		return lsn, offset, position == 0
 	}
 	defer w.release()
 	if i, at := segfile.Search(x, func(e segfile.IndexEntry) bool { return e.Position <= position }); i >= 0 {
-		lsn, offset, w.Position = x.At(i).LSN, x.At(i).Base, at
+		lsn = x.At(i).LSN
+		offset = x.At(i).Base
+		w.Position = at
 	}
 	for w.Position < position {
 		h, _, _, at, err := w.Next()
 		if err == nil {
-			lsn, offset = h.LSN+1, h.Next()
+			lsn = h.LSN + 1
+			offset = h.Next()
 		} else if !w.Resume(at+1) || w.Position >= position {
 			return lsn, offset, false
 		}
@@ -596,7 +617,8 @@ func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 func (r *Reader) Skip() {
 	if s := r.segment; s != nil {
 		if sum := s.summary.Load(); sum != nil {
-			r.lsn, r.offset = sum.LastLSN+1, sum.NextOffset
+			r.lsn = sum.LastLSN + 1
+			r.offset = sum.NextOffset
 			r.forgetPlace()
 		}
 	}

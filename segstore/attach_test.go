@@ -118,7 +118,8 @@ func TestAttach_inATailThatIsReplaced(t *testing.T) {
 				var got []chunk.Offset
 				for range 12 {
 					f.append(f.user(records, 33))
-					if f.sync(); cold {
+					f.sync()
+					if cold {
 						f.dropCache()
 					}
 					got = append(got, f.read(r)...)

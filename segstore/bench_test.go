@@ -36,7 +36,8 @@ func BenchmarkAppend(b *testing.B) {
 					b.Fatal(err)
 				}
 				c.Release()
-				if unsynced += len(run); unsynced > 64<<20 {
+				unsynced += len(run)
+				if unsynced > 64<<20 {
 					unsynced = 0
 					b.StopTimer()
 					f.sync()

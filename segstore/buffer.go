@@ -86,8 +86,11 @@ func (c *Chunk) Release() {
 	case n < 0:
 		panic("segstore: Release without a count")
 	}
-	c.Header, c.segment, c.position = chunk.Header{}, nil, 0
-	c.Head, c.Data = c.Head[:0], c.Data[:0]
+	c.Header = chunk.Header{}
+	c.segment = nil
+	c.position = 0
+	c.Head = c.Head[:0]
+	c.Data = c.Data[:0]
 	if cap(c.Head) > headPooledMax {
 		c.Head = nil
 	}

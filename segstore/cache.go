@@ -146,6 +146,7 @@ func (c *cache) snapshot() CacheStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
-	s.Bytes, s.BytesMax = c.used, c.max
+	s.Bytes = c.used
+	s.BytesMax = c.max
 	return s
 }

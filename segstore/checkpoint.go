@@ -52,7 +52,8 @@ func (w *writer) takeCheckpoint() {
 	k.waiting = segfile.EncodeCheckpoint(w.folder.inc, &segfile.Checkpoint{
 		Summary: w.progress.summary, Last: w.last, LastAt: w.lastAt, LastCRC: w.lastCRC, Tracking: state,
 	}, x)
-	k.at, k.lsn = w.progress.summary.Size, w.progress.summary.LastLSN
+	k.at = w.progress.summary.Size
+	k.lsn = w.progress.summary.LastLSN
 }
 
 func (w *writer) writeCheckpoint() {

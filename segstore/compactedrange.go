@@ -139,11 +139,13 @@ func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
 	s := manifest.NewSummary(w.folder.inc, name.Generation, h)
 	if w.segments.state.UnitStart == name.FirstLSN {
-		s.UnitStart, w.unit = true, unitCount{}
+		s.UnitStart = true
+		w.unit = unitCount{}
 	}
 	if h.LSN > name.FirstLSN {
 		_, _, _, before := w.segments.state.End()
-		s.FirstLSN, s.LastLSN = name.FirstLSN, name.FirstLSN-1
+		s.FirstLSN = name.FirstLSN
+		s.LastLSN = name.FirstLSN - 1
 		s.FirstEpoch = max(before.Epoch, manifest.LineAt(w.segments.state.Lines, name.FirstLSN).Epoch)
 	}
 	return s

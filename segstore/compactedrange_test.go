@@ -52,7 +52,8 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 	k.compactAll()
 	k.uncached()
 	f := newFixture(t, vfstest.NewMem(), "data")
-	f.wrote, f.now = k.wrote, k.now
+	f.wrote = k.wrote
+	f.now = k.now
 	if gaps := k.copyTo(f, 1); gaps < 3 {
 		t.Fatalf("%d gaps", gaps)
 	}
@@ -185,7 +186,8 @@ func TestSkip_truncateToTheGap(t *testing.T) {
 	k.compactAll()
 	k.uncached()
 	f := newFixture(t, vfstest.NewMem(), "data")
-	f.wrote, f.now = k.wrote, k.now
+	f.wrote = k.wrote
+	f.now = k.now
 	k.copyTo(f, 1)
 	f.sync()
 	var last chunk.LSN

@@ -205,14 +205,18 @@ func (w *world) checkFiles(out *outcome) error {
 	for i := range infos {
 		s := &infos[i]
 		name := s.Name().String()
-		expected[name+".seg"], expected[name+".idx"] = true, true
+		expected[name+".seg"] = true
+		expected[name+".idx"] = true
 		if s.FirstLSN != next || s.BaseOffset != offset || s.DigestBefore != digest || s.Sealed != (i < len(infos)-1) {
 			return fmt.Errorf("I24: segment %s (sealed %v) does not follow at chunk %d, offset %d", name, s.Sealed, next, offset)
 		}
 		if err := w.checkSegment(s, epoch); err != nil {
 			return err
 		}
-		next, offset, digest, epoch = s.LastLSN+1, s.NextOffset, s.DigestAfter, s.LastEpoch
+		next = s.LastLSN + 1
+		offset = s.NextOffset
+		digest = s.DigestAfter
+		epoch = s.LastEpoch
 		out.boundaries += name + " "
 	}
 	found, err := w.disk.List(streamPath)

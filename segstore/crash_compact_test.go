@@ -62,7 +62,8 @@ func (g *ghost) superseded() chunk.LSN {
 func (g *ghost) compacted(installed bool) {
 	last := len(g.replacements) - 1
 	g.replacements = slices.Clone(g.replacements)
-	if g.replacements[last].installed = installed; !installed {
+	g.replacements[last].installed = installed
+	if !installed {
 		g.replacements = g.replacements[:last]
 	}
 }

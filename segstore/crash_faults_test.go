@@ -117,7 +117,9 @@ func (w *world) refused(present *history) *segstore.Chunk {
 		return nil
 	}
 	c := segstore.NewChunk(len(l.data))
-	c.Head, c.Data, c.Header = append(c.Head, l.head...), append(c.Data, l.data...), l.Header
+	c.Head = append(c.Head, l.head...)
+	c.Data = append(c.Data, l.data...)
+	c.Header = l.Header
 	return c
 }
 
@@ -129,7 +131,8 @@ func (w *world) present() (history, error) {
 		if start < h.from.LSN || tail.LSN > h.tail().LSN {
 			continue
 		}
-		if h = h.truncate(tail.LSN); h.tail() == tail && h.digest() == w.log.Digest() {
+		h = h.truncate(tail.LSN)
+		if h.tail() == tail && h.digest() == w.log.Digest() {
 			return h, nil
 		}
 	}
@@ -154,9 +157,11 @@ func faultScripts() (scripts []script) {
 	single, double := 7, 2*97
 	switch {
 	case *crashLong:
-		single, double = 1, 1
+		single = 1
+		double = 1
 	case *segstore.Exhaustive:
-		single, double = 1, 97
+		single = 1
+		double = 97
 	}
 	for n := 0; n < scriptsUpTo(2); n++ {
 		s := scriptAt(n)
@@ -184,7 +189,8 @@ func strikeAll(t *testing.T, scripts []script) (cases int) {
 		for _, fault := range diskFaults {
 			for _, kill := range []bool{false, true} {
 				for after := 0; ; after++ {
-					if n++; !segstore.Sampled(n) {
+					n++
+					if !segstore.Sampled(n) {
 						continue
 					}
 					struck, err := s.faultAt(fault.Fault, after, kill)

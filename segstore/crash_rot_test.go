@@ -28,7 +28,8 @@ func (w *world) rot(out *outcome, seed uint64) (proven []string, err error) {
 	var at, bit int
 	var hit chunk.LSN // 0: the footer
 	err = disk.Edit(file, func(b []byte) []byte {
-		at, bit = random.IntN(len(b)), random.IntN(8)
+		at = random.IntN(len(b))
+		bit = random.IntN(8)
 		if at < int(s.Size) {
 			_ = eachChunk(b[:s.Size], func(h *chunk.Header, _ []byte, start int) error {
 				if start <= at {
@@ -97,7 +98,8 @@ func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err er
 		var ends []int
 		var headers []chunk.Header
 		_ = eachChunk(b, func(h *chunk.Header, _ []byte, at int) error {
-			ends, headers = append(ends, at+h.Length()), append(headers, *h)
+			ends = append(ends, at+h.Length())
+			headers = append(headers, *h)
 			return nil
 		})
 		if len(ends) == 0 {

@@ -98,7 +98,10 @@ func TestCrash_everyState(t *testing.T) {
 	case *crashReplay != "":
 		replay(t, how)
 	case *crashLong:
-		how.statesMax, how.statesMaxDeep, how.deepEach, how.killsEach = 64, 4, 8, 1
+		how.statesMax = 64
+		how.statesMaxDeep = 4
+		how.deepEach = 8
+		how.killsEach = 1
 		walkLong(t, how)
 	default:
 		scripts := shortScripts(t)
@@ -150,7 +153,9 @@ func replay(t *testing.T, k walk) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.only, k.goOnEach, k.rotEach = &p, 1, 1
+	k.only = &p
+	k.goOnEach = 1
+	k.rotEach = 1
 	k.reset()
 	if err := k.script(p.script); err != nil {
 		t.Fatal(err)

@@ -211,7 +211,10 @@ func (w *world) start(before func(n int, what string)) error {
 	if w.faulty != nil {
 		w.process.FS = w.faulty
 	}
-	w.syncer, w.store, w.log, w.job = vfs.NewInlineSyncer(), nil, nil, nil
+	w.syncer = vfs.NewInlineSyncer()
+	w.store = nil
+	w.log = nil
+	w.job = nil
 	var err error
 	w.store, err = segstore.NewStore(segstore.Options{FS: w.process, Dir: crashDir, Syncer: w.syncer, HandlesMax: 2, SharedLogBytes: crashSharedLogBytes})
 	return err
@@ -405,7 +408,8 @@ func (w *world) reset() error {
 		Line: manifest.EpochLine{Epoch: w.epoch, LSN: h.tail().LSN + 5, Offset: h.next() + 5},
 	}
 	w.ghost.rewrite(history{from: start, must: start.LSN - 1})
-	w.ghost.startMax, w.ghost.commitMax = start.LSN, max(w.ghost.commitMax, start.LSN-1)
+	w.ghost.startMax = start.LSN
+	w.ghost.commitMax = max(w.ghost.commitMax, start.LSN-1)
 	if _, err := w.log.Reset(start); err != nil {
 		return err
 	}
@@ -453,11 +457,13 @@ func (w *world) restart() error {
 	if w.log.Err() != nil && mark < w.ghost.now().tail().LSN {
 		// The last sync has failed: what it was for is given up.
 		w.ghost.histories = []history{w.ghost.now().truncate(mark)}
-		w.ghost.markMin, w.ghost.commitMin = min(w.ghost.markMin, mark), min(w.ghost.commitMin, mark)
+		w.ghost.markMin = min(w.ghost.markMin, mark)
+		w.ghost.commitMin = min(w.ghost.commitMin, mark)
 		return w.comeBack()
 	}
 	w.reported(w.ghost.now().tail())
-	w.ghost.markMin, w.ghost.commitMin = max(w.ghost.markMin, mark), max(w.ghost.commitMin, min(mark, commit))
+	w.ghost.markMin = max(w.ghost.markMin, mark)
+	w.ghost.commitMin = max(w.ghost.commitMin, min(mark, commit))
 	return w.comeBack()
 }
 

@@ -106,7 +106,8 @@ func (s *Store) createUnsynced(dir string, inc chunk.Incarnation, promise chunk.
 // highest synced LSN) to those of proven.
 func atLeast(proven journal.StreamState) func(*journal.StreamState) {
 	return func(kept *journal.StreamState) {
-		kept.Promise, kept.Mark = max(kept.Promise, proven.Promise), max(kept.Mark, proven.Mark)
+		kept.Promise = max(kept.Promise, proven.Promise)
+		kept.Mark = max(kept.Mark, proven.Mark)
 	}
 }
 

@@ -191,7 +191,8 @@ func (c *crowd) visit(random *rand.Rand, spec Spec, chunks int) (atEnd bool, err
 				return false, fmt.Errorf("%s: jumped from %d back to %d", spec, next, v.Header.BaseOffset)
 			}
 			c.jumps.Add(1)
-			jumps, next = r.Jumps(), v.Header.BaseOffset
+			jumps = r.Jumps()
+			next = v.Header.BaseOffset
 		}
 		if first {
 			if err := c.begins(&v.Header, spec, committed); err != nil {
@@ -202,10 +203,12 @@ func (c *crowd) visit(random *rand.Rand, spec Spec, chunks int) (atEnd bool, err
 		if err := c.look(&v, spec, next); err != nil {
 			return false, err
 		}
-		next, first = v.Header.Next(), false
+		next = v.Header.Next()
+		first = false
 		v.Release()
 		c.chunks.Add(1)
-		if chunks--; chunks%7 == 0 {
+		chunks--
+		if chunks%7 == 0 {
 			r.Rest()
 		}
 		if random.IntN(50) == 0 {

@@ -40,7 +40,8 @@ func TestDamage_metByAReader(t *testing.T) {
 			v, ok, err := r.Next(f.log.Commit())
 			var d *DamageError
 			if errors.As(err, &d) {
-				if met++; met > 1 || d.Segment != nameOf(5) || d.Offset < 6 || d.Next != 12 || d.First < 5 || d.Last != 8 {
+				met++
+				if met > 1 || d.Segment != nameOf(5) || d.Offset < 6 || d.Next != 12 || d.First < 5 || d.Last != 8 {
 					t.Fatalf("met %v", d)
 				}
 				r.Skip()

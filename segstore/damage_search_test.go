@@ -87,7 +87,8 @@ func TestSearch_takesAnUnknownBadChunkForTheNewest(t *testing.T) {
 	}
 	f.restart()
 	_, err := f.log.DropDamaged()
-	if f.must(err); f.log.Tail().LSN != bad.LSN-1 {
+	f.must(err)
+	if f.log.Tail().LSN != bad.LSN-1 {
 		t.Errorf("the log ends at %v, want before chunk %d", f.log.Tail(), bad.LSN)
 	}
 }

@@ -48,7 +48,10 @@ type walk struct {
 }
 
 // reset begins to count.
-func (k *walk) reset() { k.seen, k.tally = map[uint64]struct{}{}, tally{} }
+func (k *walk) reset() {
+	k.seen = map[uint64]struct{}{}
+	k.tally = tally{}
+}
 
 // add counts what another walk has counted too.
 func (k *walk) add(other *walk) {
@@ -227,7 +230,9 @@ func (s script) run(before func(w *world, n int, what string), kill int) (w *wor
 			}
 			w.process.before = func(n int, what string) {
 				if w.process != process && n == 1 {
-					ended, base, process = changes, 0, w.process
+					ended = changes
+					base = 0
+					process = w.process
 					if kill > changes {
 						w.process.killAt = kill - changes
 					}

@@ -220,7 +220,8 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 	}
 	f.must(f.log.Close())
 	v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
-	if f.must(err); len(v.Problems) > 0 {
+	f.must(err)
+	if len(v.Problems) > 0 {
 		t.Errorf("%v", v.Problems)
 	}
 }

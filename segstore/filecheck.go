@@ -32,7 +32,8 @@ func (g *Integrity) openFileCheck(s *segment) (*fileCheck, error) {
 	_, err := g.folder.fs.Stat(s.path())
 	if errors.Is(err, fs.ErrNotExist) {
 		f := g.newFileCheck(s, nil)
-		f.done, f.err = true, err
+		f.done = true
+		f.err = err
 		return f, nil
 	}
 	if err != nil {
@@ -78,14 +79,17 @@ func (f *fileCheck) step() int64 {
 	h, _, _, _, err := f.walk.Next()
 	switch {
 	case errors.Is(err, io.EOF):
-		f.done, f.err = true, f.checkSummary()
+		f.done = true
+		f.err = f.checkSummary()
 		return 0
 	case err != nil:
-		f.done, f.err = true, err
+		f.done = true
+		f.err = err
 		return 0
 	}
 	f.sum.Add(&h, h.Epoch)
-	f.next, f.offset = h.LSN+1, h.Next()
+	f.next = h.LSN + 1
+	f.offset = h.Next()
 	return int64(h.Length())
 }
 
@@ -115,7 +119,8 @@ func (f *fileCheck) damage() *DamageError {
 	s := f.segment
 	d := &DamageError{File: s.path(), Position: f.walk.Position, Segment: s.name, First: f.next, Offset: f.offset, Cause: f.err}
 	if f.sealed != nil {
-		d.Last, d.Next = f.sealed.LastLSN, f.sealed.NextOffset
+		d.Last = f.sealed.LastLSN
+		d.Next = f.sealed.NextOffset
 		s.reportDamage(&s.damage, d)
 	} else {
 		s.reportDamage(&s.found, d)

@@ -26,7 +26,8 @@ func (f *fixture) afterEachCrash(change func() error, check func(*fixture)) {
 		store, err := NewStore(Options{FS: state, Dir: f.dir})
 		f.must(err)
 		after := *f
-		after.fs, after.store = state, store
+		after.fs = state
+		after.store = store
 		check(&after)
 		f.must(store.Close())
 	}
@@ -68,7 +69,8 @@ func TestDiscard_keepsTheJournalEntry(t *testing.T) {
 func TestRename_survivesCrashes(t *testing.T) {
 	f, intact := closedFixture(t)
 	f.afterEachCrash(func() error { return f.store.Rename("other", testIncarnation) }, intact)
-	if intact(f); f.store.Misnamed("other", testIncarnation) {
+	intact(f)
+	if f.store.Misnamed("other", testIncarnation) {
 		t.Error("the folder has its old name")
 	}
 }

@@ -30,7 +30,8 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	}
 	f.must(f.store.Journal().Raise(journal.Format1))
 	for range 2 { // each start rewrites the journal
-		if f.powerOff(); f.store.Journal().Format() != journal.Newest {
+		f.powerOff()
+		if f.store.Journal().Format() != journal.Newest {
 			t.Error("the format has fallen back")
 		}
 	}
@@ -46,7 +47,8 @@ func TestFormat_extendedChunkRaisesIt(t *testing.T) {
 		f.shared(10)
 		return f.log.syncNow()
 	}, func(after *fixture) {
-		if after.openLog(); after.log.Tail() != tail {
+		after.openLog()
+		if after.log.Tail() != tail {
 			kept++
 			if !after.store.Journal().InForce(journal.Format3) {
 				t.Error("release 0.2 would open a directory with a chunk that it can't read")

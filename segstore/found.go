@@ -50,7 +50,8 @@ func (s *Store) Look(suspicious bool) error {
 	}
 	s.journal.Sync(nil)
 	s.shared.Look()
-	if s.search.looks++; suspicious || s.search.looks%triedEvery == 0 {
+	s.search.looks++
+	if suspicious || s.search.looks%triedEvery == 0 {
 		if err := s.probe(); err != nil {
 			return err
 		}

@@ -51,12 +51,14 @@ func (r *Reader) gapOffsetsBelow(s *segment, o chunk.Offset) (gapOffsets uint64,
 	// The search always tries the entry that it ends with, and that has the most holes.
 	indexed := func(e segfile.IndexEntry) bool {
 		if e.Base <= o {
-			gapOffsets, counted = max(gapOffsets, e.GapOffsets), max(counted, e.Base)
+			gapOffsets = max(gapOffsets, e.GapOffsets)
+			counted = max(counted, e.Base)
 		}
 		return e.Base <= o
 	}
 	if x := s.sparse.Load(); x != nil {
-		if segfile.Search(x, indexed); gapOffsets == sum.GapOffsets {
+		segfile.Search(x, indexed)
+		if gapOffsets == sum.GapOffsets {
 			return gapOffsets, nil
 		}
 	}

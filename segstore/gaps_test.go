@@ -41,14 +41,16 @@ func (f *fixture) wantGaps(when string, wrote map[chunk.Offset][]byte) {
 		i := sort.Search(len(want), func(i int) bool { return want[i] >= o })
 		below, err := f.log.GapOffsets(0, o)
 		above, errAbove := f.log.GapOffsets(o, next+5)
-		if f.must(errors.Join(err, errAbove)); below != uint64(o-first)-uint64(i) || below+above != gapOffsets {
+		f.must(errors.Join(err, errAbove))
+		if below != uint64(o-first)-uint64(i) || below+above != gapOffsets {
 			f.t.Fatalf("%s: %d holes below offset %d and %d from it on, of %d", when, below, o, above, gapOffsets)
 		}
 		r, err := f.log.Attach(Spec{Kind: AtOffset, Offset: o}, f.log.Tail().LSN)
 		f.must(err)
 		v, ok, err := r.Next(f.log.Tail().LSN)
 		at, _, known, errAt := f.log.TimestampAt(o)
-		if f.must(errors.Join(err, errAt)); !ok || !v.Header.Contains(want[i]) || !known || at != v.Header.Timestamp {
+		f.must(errors.Join(err, errAt))
+		if !ok || !v.Header.Contains(want[i]) || !known || at != v.Header.Timestamp {
 			f.t.Fatalf("%s: a reader at offset %d starts at %d, want the chunk with %d", when, o, v.Header.BaseOffset, want[i])
 		}
 		if end, err := f.log.OffsetAfter(v.Header.LSN - 1); err != nil || end != v.Header.Start() {
@@ -103,7 +105,8 @@ func TestHoles_lostManifestBeforeAHole(t *testing.T) {
 	f.publish(2, 10)
 	f.must(f.fs.Remove(f.log.folder.file(segmentOf(1))))
 	f.crashWithoutManifest()
-	if f.wantGaps("without MANIFEST", f.wrote); f.log.First() != 2 || f.wrote[2] != nil {
+	f.wantGaps("without MANIFEST", f.wrote)
+	if f.log.First() != 2 || f.wrote[2] != nil {
 		t.Errorf("the log starts at %d, want the hole at 2", f.log.First())
 	}
 }
@@ -163,7 +166,8 @@ func TestHoles_aTruncationTakesTheHoleWithItsChunk(t *testing.T) {
 	tail, next := f.log.Tail().LSN, f.log.Next()
 	f.publish(1, 10)
 	_, err := f.log.Truncate(tail)
-	if f.must(err); f.log.Next() != next {
+	f.must(err)
+	if f.log.Next() != next {
 		t.Errorf("the log ends at %d, want %d", f.log.Next(), next)
 	}
 	f.wantGaps("truncated", f.wrote)
@@ -173,7 +177,8 @@ func TestHoles_mustHaveTheStatedSize(t *testing.T) {
 	f := memFixture(t)
 	for _, row := range []struct{ base, gap chunk.Offset }{{3, 0}, {3, 2}} {
 		m := f.meta(0)
-		m.BaseOffset, m.Hole = row.base, row.gap
+		m.BaseOffset = row.base
+		m.Hole = row.gap
 		if err := f.log.Append(built(&m, chunk.AppendSimple(nil, nil), 1, 1)); !errors.Is(err, ErrNotContiguous) {
 			t.Errorf("%+v: %v", row, err)
 		}

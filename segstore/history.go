@@ -73,7 +73,8 @@ func (q *Demand) View(block *Chunk, h *chunk.Header, b []byte) (View, error) {
 		return View{}, ErrNotAdmitted
 	}
 	block.Retain()
-	head, all := h.HeadLength(), h.Length()
+	head := h.HeadLength()
+	all := h.Length()
 	return View{Header: *h, Head: b[:head:head], Data: b[head:all:all], owner: block}, nil
 }
 

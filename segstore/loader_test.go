@@ -42,7 +42,8 @@ func TestReader_withWakeNeverWaitsForTheDisk(t *testing.T) {
 		f := coldFixture(t, disk, "data", replayBytes)
 		disk.Empty()
 		r, woken := f.log.AttachLSN(5), make(chan struct{}, 1) // inside a segment, so it needs the index
-		r.all, r.verifyAll = false, false
+		r.all = false
+		r.verifyAll = false
 		r.Wake = func() { woken <- struct{}{} }
 		defer r.Close()
 		var next chunk.Offset

@@ -177,7 +177,8 @@ func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) 
 	s := &l.progress.summary
 	// Prefer the real size of this segment's snapshot. The estimate is an upper bound, and would
 	// let tracking grow beyond plan.TrackingBound.
-	snapshot, next := s.SnapshotBytes, l.writer.tracking.Stats().SnapshotBytesMax
+	snapshot := s.SnapshotBytes
+	next := l.writer.tracking.Stats().SnapshotBytesMax
 	if s.Snapshot.Last.LSN == 0 {
 		snapshot = next
 	}

@@ -74,7 +74,8 @@ func (m *manifestFile) append(r *manifest.Record) error {
 		m.broken = fmt.Errorf("%w: MANIFEST: %w", ErrPoisoned, err)
 		return errors.Join(m.broken, f.Close())
 	}
-	m.size, m.nameInDoubt = m.size+int64(len(b)), false
+	m.size += int64(len(b))
+	m.nameInDoubt = false
 	return f.Close()
 }
 

@@ -97,7 +97,8 @@ func (p *progress) advance(h *chunk.Header, sequenceBytes int64) {
 	defer p.mu.Unlock()
 	p.summary.Add(h, p.tail.Epoch)
 	p.summary.AddSequences(h, sequenceBytes)
-	p.tail, p.next = h.Tail(), h.Next()
+	p.tail = h.Tail()
+	p.next = h.Next()
 }
 
 // passCompacted moves the tail over chunks that the leader has compacted away. The summary takes the
@@ -235,14 +236,19 @@ func (p *progress) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.run++
-	p.poison, p.damage = nil, nil
-	p.tail, p.durable, p.next, p.summary = chunk.Tail{}, chunk.Tail{}, 0, manifest.Summary{}
+	p.poison = nil
+	p.damage = nil
+	p.tail = chunk.Tail{}
+	p.durable = chunk.Tail{}
+	p.next = 0
+	p.summary = manifest.Summary{}
 }
 
 func (p *progress) setTail(tail chunk.Tail, next chunk.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.tail, p.next = tail, next
+	p.tail = tail
+	p.next = next
 }
 
 func (p *progress) setDamage(d *DamageError) {
@@ -255,7 +261,8 @@ func (p *progress) setDamage(d *DamageError) {
 func (p *progress) recovered() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.durable, p.marked = p.tail, p.tail.LSN
+	p.durable = p.tail
+	p.marked = p.tail.LSN
 }
 
 // setDurable says what is known to be durable after a recovery has failed.

@@ -238,8 +238,10 @@ func (r *Reader) admits(shared any, bytes int) bool {
 func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
 	// A cached chunk says nothing about the disk, so the verified range starts over.
-	r.segment, r.position = c.segment, c.position+int64(c.Header.Length())
-	r.truncations, r.verified = r.segments.truncations.Load(), checkedRun{}
+	r.segment = c.segment
+	r.position = c.position + int64(c.Header.Length())
+	r.truncations = r.segments.truncations.Load()
+	r.verified = checkedRun{}
 	r.passed(&c.Header)
 	if !r.wants(&c.Header) {
 		c.Release()
@@ -365,7 +367,8 @@ func (r *Reader) bytes(n int) ([]byte, error) {
 		block.Release()
 		return nil, err
 	}
-	r.block, r.blockAt = block, r.position
+	r.block = block
+	r.blockAt = r.position
 	return block.Data, nil
 }
 
@@ -394,7 +397,8 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 		if err != nil {
 			return View{}, err
 		}
-		v.handles, v.file = r.segment.folder.handles, file
+		v.handles = r.segment.folder.handles
+		v.file = file
 		v.position = at + int64(len(head)-chunk.ClientHeaderLength)
 		// The head points into the block, so the View retains the block.
 		r.block.Retain()
@@ -408,7 +412,8 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	if err != nil {
 		return View{}, err
 	}
-	v.Head, v.Data = b[:len(head):len(head)], b[len(head):h.Length():h.Length()]
+	v.Head = b[:len(head):len(head)]
+	v.Data = b[len(head):h.Length():h.Length()]
 	if err := h.VerifyData(v.Data); err != nil {
 		return View{}, err
 	}
@@ -430,7 +435,8 @@ func (r *Reader) diagnose(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || segfile.IsBadChunk(err) || errors.Is(err, segfile.ErrRead) {
 		d := &DamageError{File: s.path(), Position: r.position, Segment: s.name, First: r.lsn, Last: r.lsn, Offset: r.offset, Cause: err}
 		if sum := s.summary.Load(); sum != nil {
-			d.Last, d.Next = sum.LastLSN, sum.NextOffset
+			d.Last = sum.LastLSN
+			d.Next = sum.NextOffset
 		}
 		s.reportDamage(&s.found, d)
 		return d
@@ -467,7 +473,8 @@ func (v *View) Chunk() *Chunk {
 	}
 	c := NewChunk(len(v.Data))
 	c.Header = v.Header
-	c.Head, c.Data = append(c.Head[:0], v.Head...), append(c.Data[:0], v.Data...)
+	c.Head = append(c.Head[:0], v.Head...)
+	c.Data = append(c.Data[:0], v.Data...)
 	return c
 }
 

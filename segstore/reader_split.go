@@ -25,7 +25,8 @@ func (s *split) open() bool { return s.rest.Entries > 0 }
 
 func (s *split) close() {
 	s.whole.Release()
-	if s.rest = (chunk.Content{}); s.kept != nil {
+	s.rest = (chunk.Content{})
+	if s.kept != nil {
 		s.kept.Add(-s.bytes)
 		s.kept = nil
 	}
@@ -43,7 +44,8 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 		if !ok || !v.Header.Has(chunk.FlagShared) {
 			return v, ok, err
 		}
-		s.whole, s.rest = v, chunk.ContentOf(&v.Header, v.Head, v.Data)
+		s.whole = v
+		s.rest = chunk.ContentOf(&v.Header, v.Head, v.Data)
 	}
 	var part chunk.Content
 	for part, s.rest = s.rest.CutUnshared(); part.Next() <= s.from && s.open(); {
@@ -52,7 +54,8 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 	v := View{Data: part.Data, owner: s.whole.owner}
 	v.Header, v.Head = s.whole.Header.Part(&part)
 	v.owner.Retain()
-	if s.from = part.Next(); !s.open() {
+	s.from = part.Next()
+	if !s.open() {
 		s.close()
 	}
 	return v, true, nil
@@ -79,7 +82,9 @@ func (r *Reader) KeepShared(kept *atomic.Int64, bytesMax int64) {
 // DropShared gives back the chunk that NextUnshared keeps. The next call reads it again.
 func (r *Reader) DropShared() {
 	if s := &r.split; s.open() {
-		r.lsn, r.offset, r.anchored = s.whole.Header.LSN, s.from, false
+		r.lsn = s.whole.Header.LSN
+		r.offset = s.from
+		r.anchored = false
 		r.forgetPlace()
 		s.close()
 	}

@@ -50,7 +50,8 @@ func TestNextUnshared(t *testing.T) {
 			if err != nil || !ok {
 				t.Fatalf("%s: the reader ends after %s: %v", name, got, err)
 			}
-			if r.Rest(); row.forget {
+			r.Rest()
+			if row.forget {
 				r.DropShared()
 			}
 			head, data := v.Delivery()
@@ -61,7 +62,8 @@ func TestNextUnshared(t *testing.T) {
 			got += fmt.Sprintf("%d+%d ", h.BaseOffset, h.Records)
 			v.Release()
 		}
-		if r.Close(); got != row.want {
+		r.Close()
+		if got != row.want {
 			t.Errorf("%s: got %s, want %s", name, got, row.want)
 		}
 	}

@@ -110,7 +110,8 @@ func (r *recovery) run() error {
 		}
 	}
 	kept, _ := r.progress.journal.State(r.folder.inc)
-	r.mark, r.NonVoting = kept.Mark, kept.NonVoting
+	r.mark = kept.Mark
+	r.NonVoting = kept.NonVoting
 	r.progress.raiseCommit(kept.Commit)
 	if err := r.list(); err != nil {
 		return err
@@ -232,7 +233,8 @@ func (r *recovery) footerProvesSync(footer *manifest.Summary) bool {
 func (r *recovery) newest(first chunk.LSN) (name manifest.Name, found bool) {
 	for n := range r.files {
 		if n.FirstLSN == first && (!found || n.Generation > name.Generation) {
-			name, found = n, true
+			name = n
+			found = true
 		}
 	}
 	return name, found

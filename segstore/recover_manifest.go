@@ -78,12 +78,14 @@ func (r *recovery) dropStaleRecords() error {
 // them from the checkpoint, because a truncation may remove that. It estimates those that no file has.
 func (r *recovery) restoreLines() error {
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
-	lines, restored := r.segments.epochs(), false
+	lines := r.segments.epochs()
+	restored := false
 	before := r.segments.state.Start.Line.Epoch
 	for _, s := range append(slices.Clip(r.segments.state.Segments), r.progress.summary) {
 		suspect := recordsLost || manifest.LineAt(lines, s.LastLSN).Epoch < s.LastEpoch
 		if suspect && s.DroppedLSN > 0 && s.LastEpoch > before {
-			lines, restored = r.estimateLines(lines, &s), true
+			lines = r.estimateLines(lines, &s)
+			restored = true
 		}
 		before = s.LastEpoch
 	}
@@ -102,7 +104,8 @@ func (r *recovery) restoreLines() error {
 // estimateLines adds a line for each epoch that a segment's chunks show and the table lacks.
 // It treats an unreadable rest of the file as a gap. Readers and the scrub report that damage.
 func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary) []manifest.EpochLine {
-	last, next := s.FirstLSN-1, s.BaseOffset
+	last := s.FirstLSN - 1
+	next := s.BaseOffset
 	if f, err := r.openFile(s.Name(), false); err == nil {
 		defer func() { _ = f.Close() }()
 		w := segfile.NewWalker(f, r.folder.inc, 0, s.Size, false)
@@ -114,7 +117,8 @@ func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary
 			if !h.Has(chunk.FlagEpochStart) {
 				lines = manifest.EstimateLine(lines, last, chunk.Tail{Epoch: h.Epoch, LSN: h.LSN - 1}, next)
 			}
-			last, next = h.LSN, h.Next()
+			last = h.LSN
+			next = h.Next()
 		}
 	}
 	return manifest.EstimateLine(lines, last, s.Tail(), next)

@@ -79,7 +79,9 @@ func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfi
 	r.writer.tracking = state
 	r.progress.setSummary(c.Summary)
 	r.writer.setTail(c.Summary.Tail(), c.Summary.NextOffset, c.Summary.DigestAfter)
-	r.writer.last, r.writer.lastAt, r.writer.lastCRC = c.Last, c.LastAt, c.LastCRC
+	r.writer.last = c.Last
+	r.writer.lastAt = c.LastAt
+	r.writer.lastCRC = c.LastCRC
 	r.writer.checkpoint.at = c.Summary.Size
 	r.mark = max(r.mark, c.Summary.LastLSN)
 	x.Resume(c)
@@ -134,7 +136,9 @@ func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Na
 	r.writer.passCompacted(h.LSN - 1)
 	x.Note(h, at)
 	r.writer.advance(h, h.TrailerOf(head))
-	r.writer.last, r.writer.lastAt, r.writer.lastCRC = h.Timestamp, at, h.HeadCRC
+	r.writer.last = h.Timestamp
+	r.writer.lastAt = at
+	r.writer.lastCRC = h.HeadCRC
 	r.mark = max(r.mark, h.SyncedLSN)
 	return nil
 }
@@ -175,7 +179,8 @@ func (r *recovery) checkEnd(d *DamageError) error {
 	if r.mark <= r.progress.tail.LSN && !errors.Is(d.Cause, segfile.ErrRead) {
 		return nil
 	}
-	d.First, d.Offset = r.progress.tail.LSN+1, r.progress.next
+	d.First = r.progress.tail.LSN + 1
+	d.Offset = r.progress.next
 	if r.mark > r.progress.tail.LSN {
 		d.Last = r.mark
 	}

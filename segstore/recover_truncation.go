@@ -152,6 +152,7 @@ func (r *recovery) reopen() (bool, error) {
 	if err := r.finishTruncation(); err != nil {
 		return false, err
 	}
-	r.TruncationDone, r.Reopened = was, true
+	r.TruncationDone = was
+	r.Reopened = true
 	return true, nil
 }

@@ -137,9 +137,13 @@ func (c *checkedSet) add(from, to int64) {
 func (c *checkedSet) expire() {
 	switch age := time.Since(c.since); {
 	case age >= 2*checkedPeriod:
-		c.bits, c.older, c.since = nil, nil, time.Now()
+		c.bits = nil
+		c.older = nil
+		c.since = time.Now()
 	case age >= checkedPeriod:
-		c.bits, c.older, c.since = nil, c.bits, c.since.Add(checkedPeriod)
+		c.older = c.bits
+		c.bits = nil
+		c.since = c.since.Add(checkedPeriod)
 	}
 }
 

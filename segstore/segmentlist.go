@@ -111,7 +111,8 @@ func (ls *segmentList) describe() ([]SegmentInfo, []*segment) {
 	segments := ls.all()
 	infos := make([]SegmentInfo, len(segments))
 	for i, s := range segments {
-		infos[i].Damage, infos[i].DroppedBytes = s.knownDamage(), s.dropped.Load()
+		infos[i].Damage = s.knownDamage()
+		infos[i].DroppedBytes = s.dropped.Load()
 		infos[i].Summary, infos[i].Sealed = ls.progress.summaryOf(s)
 	}
 	return infos, segments
@@ -220,7 +221,8 @@ func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summa
 
 // replace shows readers the segment of recordReplaced, and lets the old ones go.
 func (ls *segmentList) replace(old []*segment, s *segment) {
-	before, last := ls.all(), s.summary.Load().LastLSN
+	before := ls.all()
+	last := s.summary.Load().LastLSN
 	segments := make([]*segment, 0, len(before))
 	for _, b := range before {
 		switch {
@@ -250,7 +252,8 @@ func (ls *segmentList) retireAll() {
 func (ls *segmentList) reset() {
 	ls.truncations.Add(1)
 	ls.retireAll()
-	ls.active, ls.removals = nil, nil
+	ls.active = nil
+	ls.removals = nil
 }
 
 // removal is a file that the log no longer holds. A replaced file stays while somebody reads

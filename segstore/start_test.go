@@ -50,7 +50,8 @@ func (b *bigNode) template() {
 	builder.Reset(nil, make([]byte, 0, len(data)))
 	builder.AppendRun(data, 1, 1)
 	head, _, _ := builder.Finish(&chunk.Meta{Incarnation: b.inc, LSN: 1, Timestamp: bigTime, Epoch: 1})
-	b.user, b.first = head, data[:4]
+	b.user = head
+	b.first = data[:4]
 	b.snapshot = tracking.New(tracking.Caps{}, 1).EncodeSnapshot(tracking.SnapshotOptions{Now: bigTime, Epoch: 1}, nil)[0]
 }
 
@@ -96,7 +97,8 @@ func (b *bigNode) segment(i int, sealed bool) manifest.Summary {
 		write(b.first, sum.Size+int64(len(user)))
 		sum.Add(&uh, 1)
 		write(manifest.AppendFooter(nil, &sum), sum.Size)
-		b.digest, b.offset = uh.DigestAfter(), uh.Next()
+		b.digest = uh.DigestAfter()
+		b.offset = uh.Next()
 		b.lsn++
 	}
 	b.lsn++
@@ -105,7 +107,10 @@ func (b *bigNode) segment(i int, sealed bool) manifest.Summary {
 
 // stream writes a stream of so many sealed segments and an unsealed one.
 func (b *bigNode) stream(dataDir string, inc chunk.Incarnation, segments int) {
-	b.inc, b.digest, b.lsn, b.offset = inc, 0, 1, 0
+	b.inc = inc
+	b.digest = 0
+	b.lsn = 1
+	b.offset = 0
 	b.dir = filepath.Join(dataDir, "streams", segfile.Hash(fmt.Sprint("/", inc))+"-"+inc.String())
 	b.template()
 	var records []manifest.Record

@@ -31,7 +31,8 @@ func (l *Log) DetailedSegmentStats() []DetailedSegmentStats {
 	l.segments.betweenTruncations(func() { infos, segments = l.segments.describe() })
 	list := make([]DetailedSegmentStats, len(infos))
 	for i := range infos {
-		list[i].SegmentInfo, list[i].IndexBytes = infos[i], segments[i].indexSize()
+		list[i].SegmentInfo = infos[i]
+		list[i].IndexBytes = segments[i].indexSize()
 	}
 	plan.DroppableBy(l.Compaction.droppableInput(infos), func(i int, bytes int64) { list[i].DroppableBytes = bytes })
 	return list
@@ -74,7 +75,9 @@ type Stats struct {
 
 // Stats returns the current stats.
 func (l *Log) Stats() Stats {
-	commit, first := l.Commit(), l.First() // before the tail, which they must not pass
+	// These are read before the tail, which they must not pass.
+	commit := l.Commit()
+	first := l.First()
 	var infos []SegmentInfo
 	var segments []*segment
 	var now status
@@ -83,7 +86,9 @@ func (l *Log) Stats() Stats {
 		now = l.progress.status()
 	})
 	st := Stats{Tail: now.tail, Durable: now.durable, Next: now.next, Repaired: l.Integrity.repaired.Load(), Err: now.err}
-	st.Commit, st.First, st.Segments = commit, first, len(infos)
+	st.Commit = commit
+	st.First = first
+	st.Segments = len(infos)
 	st.Compaction = l.Compaction.statsOf(infos)
 	summaries := make([]manifest.Summary, len(infos))
 	for i := range infos {

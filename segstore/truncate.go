@@ -33,12 +33,14 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if damage := (*DamageError)(nil); errors.As(err, &damage) {
 		// A chunk before n is damaged. Recovery either finds n anyway, or marks the log as
 		// damaged so that the leader fills it again.
-		to, err = n, nil
+		to = n
+		err = nil
 	}
 	if err != nil {
 		return Recovery{}, l.folder.wrap(fmt.Sprintf("truncate to %d", n), err)
 	}
-	lines, keep := l.Epochs(), min(to, l.Durable().LSN)
+	lines := l.Epochs()
+	keep := min(to, l.Durable().LSN)
 	if err := l.segments.announce("record the truncation", &manifest.Record{Kind: manifest.KindTruncate, LSN: to}); err != nil {
 		return Recovery{}, err
 	}

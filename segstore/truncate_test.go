@@ -156,7 +156,8 @@ func TestReset_dropsTheLogAndBeginsAnew(t *testing.T) {
 	check()
 	f.restart()
 	check()
-	f.epoch, f.now = 7, f.now+1000
+	f.epoch = 7
+	f.now += 1000
 	f.barrier()
 	f.publish(2, 30)
 	f.sync()
@@ -230,7 +231,9 @@ func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 	var gone retention.Unit
 	for _, u := range f.log.Retention.Units(retention.Policy{BytesMax: 1}, f.now) {
 		if u.Goes() {
-			gone.To, gone.UserBytes, gone.Records = u.To, gone.UserBytes+u.UserBytes, gone.Records+u.Records
+			gone.To = u.To
+			gone.UserBytes += u.UserBytes
+			gone.Records += u.Records
 		}
 	}
 	if gone.To != 2 || gone.UserBytes != 6*chunkBytes || gone.Records != 12 {

@@ -91,7 +91,8 @@ func checkAllocation(t *testing.T, input int, f func()) {
 		runtime.ReadMemStats(&before)
 		f()
 		runtime.ReadMemStats(&after)
-		if got = after.TotalAlloc - before.TotalAlloc; got <= most {
+		got = after.TotalAlloc - before.TotalAlloc
+		if got <= most {
 			return
 		}
 	}

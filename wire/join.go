@@ -35,6 +35,7 @@ func (s *Splitter) JoinPublishes(payload []byte, p *Publish, bytesMax int) []byt
 		p.Records += next.Records
 	}
 	binary.BigEndian.PutUint32(count, uint32(p.Count))
-	p.Accepted, p.entries = p.Count, joined[entriesAt:]
+	p.Accepted = p.Count
+	p.entries = joined[entriesAt:]
 	return joined[:len(joined):len(joined)]
 }

@@ -44,7 +44,8 @@ func (l List[T, P]) Slice() []T { return slices.AppendSeq(make([]T, 0, l.n), l.A
 func listOf[T any, P element[T]](values []T) List[T, P] { return listFrom[T, P](slices.Values(values)) }
 
 func listFrom[T any, P element[T]](values iter.Seq[T]) List[T, P] {
-	c, n := codec{mode: writing}, 0
+	c := codec{mode: writing}
+	n := 0
 	for v := range values {
 		P(&v).fields(&c)
 		n++
@@ -65,12 +66,14 @@ func listField[T any, P element[T]](c *codec, field string, l *List[T, P], sizeM
 	}
 	start := c.pos
 	was := c.mode
-	c.mode, c.array = skipping, field
+	c.mode = skipping
+	c.array = field
 	var v T
 	for c.index = 0; c.index < l.n && c.err == nil; c.index++ {
 		P(&v).fields(c)
 	}
-	c.mode, c.array = was, ""
+	c.mode = was
+	c.array = ""
 	l.raw = ""
 	if c.err == nil {
 		l.raw = string(c.in[start:c.pos])
@@ -159,7 +162,8 @@ func (p Properties) All() iter.Seq2[string, string] {
 func (p Properties) Get(key string) (value string, found bool) {
 	for k, v := range p.All() {
 		if k == key {
-			value, found = v, true
+			value = v
+			found = true
 		}
 	}
 	return value, found

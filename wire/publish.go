@@ -75,24 +75,31 @@ func (p *Publish) fields(c *codec) {
 
 // check walks over the entries once, and counts them. They must fill the frame.
 func (p *Publish) check(c *codec) {
-	count, accepted, records := 0, 0, 0
+	count := 0
+	accepted := 0
+	records := 0
 	for rest := p.entries; len(rest) > 0; count++ {
 		raw, end, err := bounds(rest, c.version == 2)
 		if err != nil {
-			c.array, c.index = "entries", count
+			c.array = "entries"
+			c.index = count
 			c.fail("", err)
 			return
 		}
 		switch {
 		case accepted < count:
 		case rest[raw]&subBatchBit == 0:
-			accepted, records = accepted+1, records+1
+			accepted++
+			records++
 		case sizesFit(rest[raw:end]):
-			accepted, records = accepted+1, records+int(subBatchRecords(rest[raw:]))
+			accepted++
+			records += int(subBatchRecords(rest[raw:]))
 		}
 		rest = rest[end:]
 	}
-	p.Count, p.Accepted, p.Records = count, accepted, records
+	p.Count = count
+	p.Accepted = accepted
+	p.Records = records
 }
 
 // bounds finds the first entry in b: its chunk form is b[raw:end]. The error
@@ -186,8 +193,10 @@ func (p *Publish) Entries() Entries { return Entries{rest: p.entries, filtered: 
 // also reports whether any of them is a sub-batch, and whether any has a filter value.
 func (p *Publish) AppendAccepted(ids *[]uint64, ends *[]uint32, data *[]byte) (subBatches, filters bool) {
 	// Local slices stay in registers.
-	newIDs, newEnds := slices.Grow(*ids, p.Accepted), slices.Grow(*ends, p.Accepted)
-	newData, rest := *data, p.entries
+	newIDs := slices.Grow(*ids, p.Accepted)
+	newEnds := slices.Grow(*ends, p.Accepted)
+	newData := *data
+	rest := p.entries
 	if p.Accepted == p.Count && p.Version != 2 { // otherwise the frame may be far larger than its data
 		newData = slices.Grow(newData, len(rest)-p.Count*idSize)
 	}
@@ -200,7 +209,9 @@ func (p *Publish) AppendAccepted(ids *[]uint64, ends *[]uint32, data *[]byte) (s
 		newEnds = append(newEnds, uint32(len(newData)))
 		rest = rest[end:]
 	}
-	*ids, *ends, *data = newIDs, newEnds, newData
+	*ids = newIDs
+	*ends = newEnds
+	*data = newData
 	return subBatches, filters
 }
 

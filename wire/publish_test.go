@@ -63,9 +63,11 @@ func checkAppendAccepted(t *testing.T, p *Publish) {
 	entries := p.Entries()
 	for range p.Accepted {
 		e, _ := entries.Next()
-		want.ids, want.data = append(want.ids, e.PublishingID), append(want.data, e.Raw...)
+		want.ids = append(want.ids, e.PublishingID)
+		want.data = append(want.data, e.Raw...)
 		want.ends = append(want.ends, uint32(len(want.data)))
-		want.subBatches, want.filters = want.subBatches || e.SubBatch(), want.filters || len(e.Filter) > 0
+		want.subBatches = want.subBatches || e.SubBatch()
+		want.filters = want.filters || len(e.Filter) > 0
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("AppendAccepted gives %+v, want %+v", got, want)
@@ -127,7 +129,8 @@ func TestPublish_subBatchRules(t *testing.T) {
 		}
 		accepted, records := 1, 1
 		if r.accepted {
-			accepted, records = 3, 2+int(r.records)
+			accepted = 3
+			records = 2 + int(r.records)
 		}
 		if p.Count != 3 || p.Accepted != accepted || p.Records != records {
 			t.Errorf("%s: %d of %d accepted, %d records, want %d and %d", r.name, p.Accepted, p.Count, p.Records, accepted, records)
@@ -153,7 +156,8 @@ func TestPublish_longestMessage(t *testing.T) {
 	var b PublishBuilder
 	b.Begin(nil, 1, 0)
 	b.Add(1, make([]byte, FrameMaxDefault-PublishOverhead))
-	if b.End(); b.Size() != FrameMaxDefault {
+	b.End()
+	if b.Size() != FrameMaxDefault {
 		t.Errorf("frame of %d bytes, want %d", b.Size(), FrameMaxDefault)
 	}
 }

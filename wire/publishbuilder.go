@@ -23,7 +23,9 @@ type PublishBuilder struct {
 
 // Begin starts a frame at the end of buf.
 func (b *PublishBuilder) Begin(buf []byte, version uint16, publisherID uint8) {
-	b.start, b.count, b.v2 = len(buf), 0, version == 2
+	b.start = len(buf)
+	b.count = 0
+	b.v2 = version == 2
 	b.buf = append(appendHeader(buf, 0, KeyPublish, version), publisherID)
 	b.buf = binary.BigEndian.AppendUint32(b.buf, 0)
 }

@@ -66,7 +66,8 @@ func (s *Splitter) SetLimit(limit uint32) {
 // gave invalid.
 func (s *Splitter) Space() []byte {
 	if s.start == s.end {
-		s.start, s.end = 0, 0
+		s.start = 0
+		s.end = 0
 		s.giveBack()
 	}
 	if len(s.buf) == 0 {
@@ -144,7 +145,9 @@ func (s *Splitter) Detach() []byte {
 		return nil
 	}
 	buf := s.buf
-	s.buf, s.start, s.end = nil, 0, 0
+	s.buf = nil
+	s.start = 0
+	s.end = 0
 	return buf
 }
 
@@ -177,6 +180,7 @@ func (s *Splitter) Move(buf []byte) {
 // giveBack drops an empty buffer that has been far too large for a while.
 func (s *Splitter) giveBack() {
 	if len(s.buf) > spaceIdle && s.underused >= underusedReads {
-		s.buf, s.underused = nil, 0
+		s.buf = nil
+		s.underused = 0
 	}
 }

@@ -122,7 +122,8 @@ func (s *scan) readBackward(ctx context.Context, first, before chunk.Offset) (Me
 		if err := s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: from}); err != nil || s.late() {
 			return page, err
 		}
-		page.Messages, page.From = append(s.page.Messages, page.Messages...), uint64(from)
+		page.Messages = append(s.page.Messages, page.Messages...)
+		page.From = uint64(from)
 		page.ReachedMS = s.firstMS
 		s.query.Count -= len(s.page.Messages)
 		// A sub-batch that can't be shown may begin before the window.
@@ -141,7 +142,8 @@ func (s *scan) readBackward(ctx context.Context, first, before chunk.Offset) (Me
 
 // stepBack returns the offset that lies size messages before another, or first. Offset gaps don't count.
 func stepBack(count func(from, to chunk.Offset) uint64, first, before chunk.Offset, size uint64) chunk.Offset {
-	low, high := first, before-chunk.Offset(min(size, uint64(before-first)))
+	low := first
+	high := before - chunk.Offset(min(size, uint64(before-first)))
 	if count(high, before) == size {
 		return high
 	}
@@ -201,7 +203,8 @@ func (s *scan) keep(m Message) {
 }
 
 func (s *scan) addChunk(view *segstore.View) error {
-	entries, at := view.Header.EntriesIn(view.Data), int64(view.Header.Timestamp)
+	entries := view.Header.EntriesIn(view.Data)
+	at := int64(view.Header.Timestamp)
 	s.firstMS = cmp.Or(s.firstMS, at)
 	s.page.ReachedMS = at
 	for entries.Next() {

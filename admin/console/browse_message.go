@@ -30,7 +30,8 @@ type Message struct {
 
 // messageOf decodes a message. The result shares no memory with raw.
 func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
-	m, decoded := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}, amqp.Decode(raw)
+	m := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}
+	decoded := amqp.Decode(raw)
 	shorten := func(content []byte) []byte {
 		m.Truncated = m.Truncated || len(content) > bytesMax
 		return bytes.Clone(content[:min(len(content), bytesMax)])
@@ -48,7 +49,8 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 		m.Body = encode(decoded.Value)
 		m.Value = true
 	default:
-		m.Body, m.Binary = shorten(decoded.Binary), true
+		m.Body = shorten(decoded.Binary)
+		m.Binary = true
 	}
 	if properties := string(encode(decoded)); properties != "{}" {
 		m.Properties = properties

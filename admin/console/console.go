@@ -140,7 +140,8 @@ func (c *Console) streamHistory(r *admin.Request, stream *catalog.Stream, _ *rep
 	if err != nil {
 		return nil, err
 	}
-	id, now := stream.Incarnation, time.Now().Unix()
+	id := stream.Incarnation
+	now := time.Now().Unix()
 	return chart{span, now, map[string][]point{
 		"published": c.sampler.streamHistory(id, span, now), "lag": c.lags.history(consumerKey{id, r.Query("reference")}, span, now),
 	}}, nil
@@ -152,7 +153,8 @@ func (c *Console) superHistory(r *admin.Request, super *catalog.SuperStream) (an
 	if err != nil {
 		return nil, err
 	}
-	now, sums := time.Now().Unix(), map[int64]float32{}
+	now := time.Now().Unix()
+	sums := map[int64]float32{}
 	err = admin.AskLeaders(c.server.Peers, r, admin.DistinctPartitions(r.View, super), func(s *catalog.Stream) string {
 		return peerPrefix + "/console/streams/" + router.Escape(s.VHost) + "/" + router.Escape(s.Name) + "/history?span=" + span.Name
 	}, func(part chart) {

@@ -86,7 +86,8 @@ func (l *eventLog) elected(s *catalog.Stream) {
 	last := &list[len(list)-1]
 	names := cmp.Or(last.Details, strings.TrimPrefix(last.Text, l.node+" became the leader of "))
 	last.streams++
-	last.Text, last.Details = fmt.Sprintf("%s became the leader of %d streams", l.node, last.streams), shortened(names+", "+name)
+	last.Text = fmt.Sprintf("%s became the leader of %d streams", l.node, last.streams)
+	last.Details = shortened(names + ", " + name)
 }
 
 // Alarms records which alarms have begun or ended since the previous call. active maps a
@@ -127,7 +128,10 @@ func (l *eventLog) add(e event) {
 }
 
 func (l *eventLog) addLocked(e event) {
-	e.Time, e.Node, e.Text, e.Details = time.Now(), l.node, shortened(e.Text), shortened(e.Details)
+	e.Time = time.Now()
+	e.Node = l.node
+	e.Text = shortened(e.Text)
+	e.Details = shortened(e.Details)
 	list := append(l.byKind[e.Kind], e)
 	l.byKind[e.Kind] = list[max(len(list)-perKindMax, 0):]
 }
@@ -159,7 +163,8 @@ func latestChanges(all []admin.Event, node string) (list []event) {
 
 // withoutEchoes joins an alarm that several nodes have noticed into one event. The events are sorted, newest first.
 func withoutEchoes(events []event) []event {
-	joined, latest := []event{}, map[string]int{}
+	joined := []event{}
+	latest := map[string]int{}
 	for _, e := range events {
 		i, seen := latest[e.Text]
 		if seen && joined[i].Time.Sub(e.Time) <= sameWithin && !slices.Contains(strings.Split(joined[i].Node, ", "), e.Node) {

@@ -63,7 +63,8 @@ func parseConditions(text string) (list []condition, err error) {
 		if !ok {
 			return nil, fmt.Errorf(`%q is not a condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
 		}
-		list, text = append(list, c), strings.TrimSpace(rest)
+		list = append(list, c)
+		text = strings.TrimSpace(rest)
 	}
 	return list, nil
 }
@@ -82,7 +83,9 @@ func splitCondition(text string) (c condition, rest string, ok bool) {
 		if c.value, ok = unquote(found[2]); !ok {
 			return c, "", false
 		}
-		c.sign, c.number, text = found[1], numberOf(c.value), text[len(found[0]):]
+		c.sign = found[1]
+		c.number = numberOf(c.value)
+		text = text[len(found[0]):]
 	}
 	return c, text, text == "" || text[0] == ' '
 }

@@ -64,7 +64,8 @@ func TestLags_bounded(t *testing.T) {
 	r.want(t, "similar")
 	r.want(t, "level")
 	r.run(lags)
-	if r.want(t, "level", 1); len(r.consumers) != consumersMax {
+	r.want(t, "level", 1)
+	if len(r.consumers) != consumersMax {
 		t.Errorf("%d consumers are recorded", len(r.consumers))
 	}
 }

@@ -82,10 +82,12 @@ func queryOf(r *admin.Request) (browseQuery, error) {
 	case r.Query("before") != "":
 		q.Backward = true
 	default:
-		q.Backward, q.From.Offset = true, math.MaxUint64
+		q.Backward = true
+		q.From.Offset = math.MaxUint64
 	}
 	if r.Query("whole") == "true" {
-		q.Count, q.BytesMax = 1, math.MaxInt
+		q.Count = 1
+		q.BytesMax = math.MaxInt
 	}
 	q.Filter, err = NewFilter(r.Query("match"), r.Query("field"), r.Query("property"))
 	if where := r.Query("where"); where != "" && err == nil {

@@ -58,7 +58,9 @@ func (s *sampler) sample(now time.Time) {
 	seconds := max(now.Sub(s.sampled), time.Millisecond).Seconds()
 	s.published.Add(now.Unix(), float64(stats.Published-s.lastPublished)/seconds)
 	s.delivered.Add(now.Unix(), float64(stats.Delivered-s.lastDelivered)/seconds)
-	s.sampled, s.lastPublished, s.lastDelivered = now, stats.Published, stats.Delivered
+	s.sampled = now
+	s.lastPublished = stats.Published
+	s.lastDelivered = stats.Delivered
 
 	s.followCatalog()
 	var active []*streamRate
@@ -87,7 +89,8 @@ func (s *sampler) followCatalog() {
 			led[stream.Incarnation] = cmp.Or(s.streams[stream.Incarnation], &streamRate{})
 		}
 	}
-	s.view, s.streams = view, led
+	s.view = view
+	s.streams = led
 }
 
 // chooseRecorded gives a history to the watched streams, and then to the busiest. It returns them.
@@ -95,7 +98,8 @@ func chooseRecorded(streams []*streamRate) []*streamRate {
 	slices.SortFunc(streams, func(a, b *streamRate) int { return cmp.Or(b.watched.Compare(a.watched), cmp.Compare(b.busy, a.busy)) })
 	for i, stream := range streams {
 		if i >= recordedMax {
-			stream.history, stream.busy = nil, stream.rate.PerSecond
+			stream.history = nil
+			stream.busy = stream.rate.PerSecond
 		} else if stream.history == nil {
 			stream.history = &series{}
 		}
@@ -134,7 +138,8 @@ func (s *sampler) streamHistory(id chunk.Incarnation, span span, now int64) []po
 	defer s.mu.Unlock()
 	history := &series{}
 	if found := s.streams[id]; found != nil {
-		found.watched, history = time.Now(), cmp.Or(found.history, history)
+		found.watched = time.Now()
+		history = cmp.Or(found.history, history)
 	}
 	return history.Points(span, now)
 }

@@ -53,7 +53,8 @@ func (s *survey) list(r *admin.Request) (any, error) {
 			f.UserBytes = new(uint64(f.Bytes))
 		}
 	}
-	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
+	all := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}
+	up := s.nodesUp(r.View)
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {
 		supersOf := map[string][]string{}

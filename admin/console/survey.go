@@ -68,12 +68,14 @@ func (s *survey) begin() {
 	if s.running {
 		return
 	}
-	s.running, s.done = true, make(chan struct{})
+	s.running = true
+	s.done = make(chan struct{})
 	go func() {
 		result := s.round()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.running, s.result = false, result
+		s.running = false
+		s.result = result
 		close(s.done)
 	}()
 }
@@ -99,7 +101,8 @@ func (s *survey) round() []leaderStats {
 	streams := s.ledStreams()
 	// The earliest reads go first, so that every stream gets its turn.
 	slices.SortFunc(streams, func(a, b *ledStream) int { return a.oldest.read.Compare(b.oldest.read) })
-	result, deadline := make([]leaderStats, len(streams)), time.Now().Add(oldestTime)
+	result := make([]leaderStats, len(streams))
+	deadline := time.Now().Add(oldestTime)
 	s.oldest = make(map[chunk.Incarnation]oldestMessage, len(streams))
 	for i, led := range streams {
 		if led.first >= led.oldest.until && time.Now().Before(deadline) {

@@ -142,7 +142,8 @@ func (p *Plan) hash(u *User, stored string) (hash string, err error) {
 	case u.Hash != "" && u.Algorithm == "rabbit_password_hashing_md5":
 		return "", errMD5
 	case u.Algorithm == ownAlgorithm && u.Password == "":
-		hash, err = u.Hash, password.Check(u.Hash)
+		hash = u.Hash
+		err = password.Check(u.Hash)
 	default:
 		hash, err = u.Stored()
 	}

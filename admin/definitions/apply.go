@@ -58,7 +58,8 @@ func (p *Plan) apply(run func(*step) error, applied func(Entry)) error {
 				case err == nil:
 					applied(*e)
 				case refused, errors.Is(err, errCreatedMeanwhile):
-					e.Outcome, e.Reason = Skipped, err.Error()
+					e.Outcome = Skipped
+					e.Reason = err.Error()
 					if _, create := batch[i].command.(*catalog.CreateStreams); create {
 						notCreated[[2]string{e.VHost, e.Name}] = true
 					}

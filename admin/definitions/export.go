@@ -14,7 +14,8 @@ import (
 // Export returns the definitions of the whole cluster, with the hashes of passwords.
 func Export(view *catalog.State) *File {
 	f := emptyFile()
-	f.VHosts, f.Permissions = []VHost{}, []admin.Permission{}
+	f.VHosts = []VHost{}
+	f.Permissions = []admin.Permission{}
 	f.TopicPermissions = []TopicPermission{}
 	f.GlobalParameters = []Parameter{}
 	for v := range view.VHosts() {
@@ -36,7 +37,8 @@ func Export(view *catalog.State) *File {
 // ExportVHost returns the streams, exchanges, policies and limits of one virtual host.
 func ExportVHost(view *catalog.State, v *catalog.VHost) *File {
 	f := emptyFile()
-	f.Original, f.Details = v.Name, detailsOf(v)
+	f.Original = v.Name
+	f.Details = detailsOf(v)
 	f.addContents(view, v)
 	return f
 }
@@ -88,7 +90,8 @@ func PermissionOf(p *catalog.Permission) admin.Permission {
 // QueueOf describes a stream. Its arguments stay as they were declared, because tools such as
 // Terraform delete a queue whose arguments have changed, and declare it again.
 func QueueOf(s *catalog.Stream) Queue {
-	changed, set := LimitValues(s.Arguments), s.Setting().Map()
+	changed := LimitValues(s.Arguments)
+	set := s.Setting().Map()
 	maps.DeleteFunc(changed, func(key string, _ json.RawMessage) bool { _, ok := set[key]; return !ok })
 	return Queue{Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())}, changed}
 }

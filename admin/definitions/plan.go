@@ -138,7 +138,8 @@ func (p *Plan) entry(kind, vhost, name string) Entry {
 
 // note reports an entry that needs no command.
 func (p *Plan) note(e Entry, outcome Outcome, reason string) {
-	e.Outcome, e.Reason = outcome, strings.TrimPrefix(reason, catalog.ErrBadArgument.Error()+": ")
+	e.Outcome = outcome
+	e.Reason = strings.TrimPrefix(reason, catalog.ErrBadArgument.Error()+": ")
 	p.Report.Entries = append(p.Report.Entries, e)
 }
 
@@ -175,7 +176,8 @@ func (p *Plan) try(body catalog.Body, entries int) error {
 	if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
 		return err
 	}
-	p.state, p.steps = next, append(p.steps, step{len(p.Report.Entries), entries, body})
+	p.state = next
+	p.steps = append(p.steps, step{len(p.Report.Entries), entries, body})
 	return nil
 }
 

@@ -80,7 +80,8 @@ func TestPlan_realExport(t *testing.T) {
 
 func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 	intoVHost, accessOnly := asGuest, asGuest
-	intoVHost.VHost, accessOnly.AccessOnly = "/", true
+	intoVHost.VHost = "/"
+	accessOnly.AccessOnly = true
 	for _, row := range []struct {
 		options    Options
 		file, says string

@@ -42,7 +42,8 @@ func (f *File) AddPolicy(p admin.Policy) {
 		f.Parameters = append(f.Parameters, Parameter{p.VHost, operatorPolicy, p.Name, encode(policy)})
 		return
 	}
-	policy.VHost, policy.Name = p.VHost, p.Name
+	policy.VHost = p.VHost
+	policy.Name = p.Name
 	f.Policies = append(f.Policies, policy)
 }
 
@@ -60,7 +61,8 @@ func (f *File) AllPolicies() (list []admin.Policy) {
 		if json.Unmarshal(given.Value, &p) != nil {
 			p = Policy{Priority: math.MaxInt64}
 		}
-		p.VHost, p.Name = given.VHost, given.Name
+		p.VHost = given.VHost
+		p.Name = given.Name
 		list = append(list, p.Native(true))
 	}
 	return list
@@ -110,7 +112,8 @@ func rankOf(p *admin.Policy) *catalog.Policy {
 
 // changePolicies plans one command for all new and changed policies of a virtual host.
 func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
-	command, existing := &catalog.ChangePolicies{VHost: vhost}, p.state.PoliciesOf(vhost)
+	command := &catalog.ChangePolicies{VHost: vhost}
+	existing := p.state.PoliciesOf(vhost)
 	var entries []Entry
 	for _, policy := range list {
 		old := existing.Find(policy.PolicyName)
@@ -120,7 +123,8 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 			continue
 		}
 		e.Reason = withoutEffect(policy)
-		entries, command.Set = append(entries, e), append(command.Set, *policy)
+		entries = append(entries, e)
+		command.Set = append(command.Set, *policy)
 	}
 	if len(entries) == 0 {
 		return
@@ -151,7 +155,8 @@ func (p *Plan) ties(f *File) {
 		vhosts[p.entry("", policy.VHost, "").VHost] = true
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(vhosts)) {
-		list, named := p.state.PoliciesOf(vhost), map[*catalog.Policy]bool{}
+		list := p.state.PoliciesOf(vhost)
+		named := map[*catalog.Policy]bool{}
 		for s := range p.state.StreamsOf(vhost) {
 			for _, name := range []catalog.PolicyName{{Name: s.Policy.Name}, {Name: s.OperatorPolicy.Name, Operator: true}} {
 				winner := list.Find(name)
@@ -175,7 +180,8 @@ func rivalOf(winner *catalog.Policy, list catalog.Policies, s catalog.Stream) st
 		if other.Operator != winner.Operator || other.Priority != winner.Priority || other.Definition == winner.Definition {
 			continue
 		}
-		if (catalog.Policies{other}).Govern(&s); s.Policy.Name != "" || s.OperatorPolicy.Name != "" {
+		(catalog.Policies{other}).Govern(&s)
+		if s.Policy.Name != "" || s.OperatorPolicy.Name != "" {
 			return other.Name
 		}
 	}

@@ -28,7 +28,8 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 	for _, q := range f.Queues {
 		e := p.entry("stream", q.VHost, q.Name)
 		if kind := q.Declaration().Kind(*cmp.Or(defaults[q.VHost], new(declare.DefaultKind(p.state, e.VHost)))); kind != "stream" {
-			if e.Kind = "queue"; kind == "" || kind == "classic" || kind == "quorum" {
+			e.Kind = "queue"
+			if kind == "" || kind == "classic" || kind == "quorum" {
 				e.Kind = cmp.Or(kind, "classic") + " queue"
 			}
 			p.note(e, Skipped, "Millrace has only streams")

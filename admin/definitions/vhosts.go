@@ -69,7 +69,8 @@ func MetadataOf(m catalog.Metadata) Values {
 
 // detailsOf describes the metadata that differs from that of a new virtual host.
 func detailsOf(v *catalog.VHost) Details {
-	values, blank := MetadataOf(v.Metadata), MetadataOf(catalog.Metadata{})
+	values := MetadataOf(v.Metadata)
+	blank := MetadataOf(catalog.Metadata{})
 	maps.DeleteFunc(values, func(key string, value json.RawMessage) bool { return slices.Equal(value, blank[key]) })
 	return Details{Metadata: values}
 }
@@ -84,7 +85,8 @@ func tagsOf(value json.RawMessage) []string {
 	}
 	tags := []string{}
 	for _, tag := range given {
-		if tag = strings.TrimSpace(tag); tag != "" {
+		tag = strings.TrimSpace(tag)
+		if tag != "" {
 			tags = append(tags, tag)
 		}
 	}

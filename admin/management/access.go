@@ -37,7 +37,8 @@ func (a access) vhosts(r *admin.Request) (list []object, err error) {
 		}
 		metadata := objectOf(definitions.MetadataOf(v.Metadata))
 		maps.Copy(o, metadata)
-		o["name"], o["metadata"] = v.Name, metadata
+		o["name"] = v.Name
+		o["metadata"] = metadata
 		list = append(list, o)
 	}
 	return list, err
@@ -185,7 +186,8 @@ func (a access) putPermission(r *admin.Request) (any, error) {
 	if err := r.ReadLenientJSON(&p, admin.BodyBytesMax); err != nil {
 		return nil, err
 	}
-	p.VHost, p.User = r.PathValue("vhost"), r.PathValue("user")
+	p.VHost = r.PathValue("vhost")
+	p.User = r.PathValue("user")
 	command, err := definitions.TranslatePermission(r.View, p)
 	if err != nil {
 		return nil, err
@@ -194,7 +196,8 @@ func (a access) putPermission(r *admin.Request) (any, error) {
 }
 
 func (a access) deletePermission(r *admin.Request) (any, error) {
-	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	vhost := r.PathValue("vhost")
+	user := r.PathValue("user")
 	return nil, a.propose(r, &catalog.ClearPermission{VHost: vhost, User: user})
 }
 
@@ -240,6 +243,7 @@ func (l limits) set(r *admin.Request) (any, error) {
 func (l limits) clear(r *admin.Request) (any, error) { return nil, l.put(r, -1) }
 
 func (l limits) put(r *admin.Request, most int64) error {
-	owner, name := r.PathValue(l.owner), r.PathValue("limit")
+	owner := r.PathValue(l.owner)
+	name := r.PathValue("limit")
 	return l.change(r.Context(), owner, []catalog.Limit{{Name: name, Most: most}})
 }

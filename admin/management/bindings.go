@@ -15,7 +15,8 @@ import (
 func pathBinding(r *admin.Request) definitions.Binding {
 	b := definitions.Binding{Source: r.PathValue("exchange"), Destination: r.PathValue("stream"), DestinationType: definitions.ToQueue}
 	if name := r.PathValue("destination"); name != "" {
-		b.Destination, b.DestinationType = name, definitions.ToExchange
+		b.Destination = name
+		b.DestinationType = definitions.ToExchange
 	}
 	return b
 }
@@ -67,12 +68,14 @@ func propertiesKey(routingKey string) string {
 }
 
 func (x exchanges) bind(r *admin.Request) (any, error) {
-	rules, b := x.rules(r), pathBinding(r)
+	rules := x.rules(r)
+	b := pathBinding(r)
 	var body definitions.Binding
 	if err := cmp.Or(rules.RequireBind(b.Declaration()), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err
 	}
-	b.RoutingKey, b.Arguments = body.RoutingKey, body.Arguments
+	b.RoutingKey = body.RoutingKey
+	b.Arguments = body.Arguments
 	command, err := rules.Bind(b.Declaration())
 	if err == nil && command != nil {
 		err = x.propose(r, command)
@@ -84,7 +87,8 @@ func (x exchanges) bind(r *admin.Request) (any, error) {
 }
 
 func (x exchanges) unbind(r *admin.Request) (any, error) {
-	rules, b := x.rules(r), pathBinding(r)
+	rules := x.rules(r)
+	b := pathBinding(r)
 	found, err := selectedBindings(r)
 	if err := cmp.Or(rules.RequireBind(b.Declaration()), err); err != nil || len(found) == 0 {
 		return nil, cmp.Or(err, errNotFound)

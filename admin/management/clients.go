@@ -91,7 +91,8 @@ func (c clients) consumers(form func(*admin.Consumer) object) lister {
 			if selectsUse(r, &one.AtStream) {
 				o := form(&one)
 				o["queue"] = object{"name": one.Stream, "vhost": one.VHost}
-				o["active"], o["activity_status"] = one.Activity != "waiting", cmp.Or(one.Activity, "up")
+				o["active"] = one.Activity != "waiting"
+				o["activity_status"] = cmp.Or(one.Activity, "up")
 				list = append(list, o)
 			}
 		}
@@ -110,7 +111,9 @@ func streamConsumer(c *admin.Consumer) object {
 // queueConsumer is the form of /api/consumers, which was made for AMQP channels.
 func queueConsumer(c *admin.Consumer) object {
 	channel := connectionDetails(&c.AtStream)
-	channel["connection_name"], channel["name"], channel["number"] = c.Connection, "", c.Channel
+	channel["connection_name"] = c.Connection
+	channel["name"] = ""
+	channel["number"] = c.Channel
 	o := object{
 		"channel_details": channel, "consumer_tag": fmt.Sprint("stream.subid-", c.ID), "arguments": objectOf(c.Properties),
 		"ack_required": false, "exclusive": false, "prefetch_count": c.Prefetch, "consumer_timeout": 0,

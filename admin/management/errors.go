@@ -53,7 +53,8 @@ func explain(err error) (int, any) {
 	status, own := admin.FailureOf(err)
 	for _, row := range statuses {
 		if errors.Is(err, row.err) {
-			status, own = row.status, admin.Failure{Code: row.code, Message: err.Error()}
+			status = row.status
+			own = admin.Failure{Code: row.code, Message: err.Error()}
 			break
 		}
 	}

@@ -52,7 +52,8 @@ func listExchanges(r *admin.Request) (list []object, err error) {
 }
 
 func (x exchanges) declare(r *admin.Request) (any, error) {
-	rules, name := x.rules(r), r.PathValue("exchange")
+	rules := x.rules(r)
+	name := r.PathValue("exchange")
 	var body definitions.Exchange
 	if err := cmp.Or(rules.Require(catalog.Configure, name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err

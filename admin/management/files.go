@@ -79,7 +79,8 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
 	}
 	_, options.Password, _ = r.BasicAuth()
-	options.User, options.Proves = r.User, f.proves
+	options.User = r.User
+	options.Proves = f.proves
 	if f.SourceStreams != nil && len(file.Queues) > 0 && !options.AccessOnly {
 		options.SourceStreams = f.SourceStreams(r.Context())
 	}
@@ -99,7 +100,8 @@ func readFile(r *admin.Request) (*definitions.File, error) {
 			if err != nil {
 				return nil, fmt.Errorf(`the form has no field "file": %w`, err)
 			}
-			source, name = part, part.FormName()
+			source = part
+			name = part.FormName()
 		}
 	}
 	raw, err := io.ReadAll(io.LimitReader(source, definitions.BytesMax+1))

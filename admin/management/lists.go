@@ -88,7 +88,8 @@ func (all rows) sorted(field string) []int {
 	if field == "" {
 		return order
 	}
-	path, values := strings.Split(field, "."), make([]any, all.count)
+	path := strings.Split(field, ".")
+	values := make([]any, all.count)
 	for i := range values {
 		values[i] = all.at(i).at(path)
 	}
@@ -143,7 +144,8 @@ func columnsOf(r *admin.Request) (paths [][]string, _ error) {
 		return nil, nil
 	}
 	for column := range strings.SplitSeq(r.Query("columns"), ",") {
-		if paths = append(paths, strings.Split(column, ".")); len(paths) > columnsMax {
+		paths = append(paths, strings.Split(column, "."))
+		if len(paths) > columnsMax {
 			return nil, fmt.Errorf("%w: at most %d columns are allowed", admin.ErrBadQuery, columnsMax)
 		}
 	}

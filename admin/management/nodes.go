@@ -53,7 +53,8 @@ type nodeStats struct {
 
 // stats returns the stats of the nodes that answer. Nodes of release 0.1 don't.
 func (n nodes) stats(r *admin.Request) (admin.Across[nodeStats], error) {
-	status, traffic := n.Server.Health.Own(), n.Broker.Stats()
+	status := n.Server.Health.Own()
+	traffic := n.Broker.Stats()
 	return admin.AskAll(n.Server.Peers, r, nodeStatsPath, []nodeStats{{
 		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
 		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
@@ -127,7 +128,8 @@ var erlangMemory = strings.Fields(`allocated_unused atom binary code connection_
 	quorum_queue_procs reserved_unallocated stream_queue_coordinator_procs stream_queue_procs stream_queue_replica_reader_procs`)
 
 func memoryOf(h *admin.Health) object {
-	used, held := h.MemoryUsed, min(h.ConnectionsHold, h.MemoryUsed)
+	used := h.MemoryUsed
+	held := min(h.ConnectionsHold, h.MemoryUsed)
 	o := object{
 		"connection_other": held, "other_system": used - held,
 		"strategy": "allocated", "total": object{"rss": used, "allocated": used, "erlang": used},
@@ -143,9 +145,11 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 	streams, streamsErr := selectedStreams(r)
 	exchanges, exchangesErr := selectedExchanges(r)
 	connections, err := n.Server.Clients.Connections(r)
-	consumers, channels := 0, 0
+	consumers := 0
+	channels := 0
 	for _, c := range connections.Items {
-		consumers, channels = consumers+c.Subscriptions, channels+c.Channels
+		consumers += c.Subscriptions
+		channels += c.Channels
 	}
 	self := n.Health()
 	o := object{

@@ -31,7 +31,8 @@ func (p policies) list(r *admin.Request) (list []object, _ error) {
 }
 
 func (p policies) request(r *admin.Request, body *definitions.Policy) admin.PolicyRequest {
-	body.VHost, body.Name = r.PathValue("vhost"), r.PathValue("policy")
+	body.VHost = r.PathValue("vhost")
+	body.Name = r.PathValue("policy")
 	return admin.PolicyRequest{Policy: body.Native(p.operator), ShortenRetention: true}
 }
 
@@ -61,7 +62,8 @@ func (p policies) delete(r *admin.Request) (any, error) {
 // policyFields returns the fields of a queue that tell of its policies. The effective definition
 // also has the limits that were set on the stream, with null for a lifted one.
 func policyFields(view *catalog.State, s *catalog.Stream) object {
-	fields, effective := object{}, object{}
+	fields := object{}
+	effective := object{}
 	for _, kind := range []struct {
 		field string
 		name  catalog.PolicyName

@@ -30,7 +30,8 @@ const appendBytesMax = 8 * admin.BodyBytesMax
 
 // publish answers once every stream that the message is routed to has committed it.
 func (m messages) publish(r *admin.Request) (any, error) {
-	rules, exchange := m.rules(r), r.PathValue("exchange")
+	rules := m.rules(r)
+	exchange := r.PathValue("exchange")
 	var body message
 	if err := cmp.Or(rules.Require(catalog.Write, exchange), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err

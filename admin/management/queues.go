@@ -53,7 +53,8 @@ func (q queues) consumerCounts(r *admin.Request) (map[[2]string]int, error) {
 }
 
 func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.Stream) object {
-	members, online := []string{}, []string{}
+	members := []string{}
+	online := []string{}
 	for _, replica := range stream.Replicas {
 		name := nodeName(view, string(replica.Node))
 		members = append(members, name)
@@ -68,8 +69,11 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 		"exclusive": false,
 	})
 	if exact(s) {
-		o["state"], o["leader"] = "running", o["node"]
-		o["segments"], o["message_bytes"], o["message_stats"] = s.Segments, s.UserBytes(), object{"publish": s.Published()}
+		o["leader"] = o["node"]
+		o["state"] = "running"
+		o["segments"] = s.Segments
+		o["message_bytes"] = s.UserBytes()
+		o["message_stats"] = object{"publish": s.Published()}
 		maps.Copy(o, messageCounts(*s))
 	}
 	if stream.Restoring() {
@@ -97,7 +101,8 @@ func messageCounts(streams ...admin.Stream) object {
 }
 
 func (q queues) declare(r *admin.Request) (any, error) {
-	rules, name := q.rules(r), r.PathValue("stream")
+	rules := q.rules(r)
+	name := r.PathValue("stream")
 	var body definitions.Queue
 	if err := cmp.Or(rules.RequireNew(name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err

@@ -36,9 +36,15 @@ func New(server *admin.Server, parts admin.Parts) (_ http.Handler, measure func(
 
 func routes(p *backend, f files) []admin.Route {
 	const tenant, monitor, administrator = admin.Tenant, admin.Monitor, admin.Administrator
-	n, q, x, c, a := nodes{p}, queues{p}, exchanges{p}, clients{p}, access{p}
-	v, u := limits{"vhost", p.Cluster.LimitVHost}, limits{"user", p.Cluster.LimitUser}
-	ordinary, operator := policies{p, false}, policies{p, true}
+	n := nodes{p}
+	q := queues{p}
+	x := exchanges{p}
+	c := clients{p}
+	a := access{p}
+	v := limits{"vhost", p.Cluster.LimitVHost}
+	u := limits{"user", p.Cluster.LimitUser}
+	ordinary := policies{p, false}
+	operator := policies{p, true}
 	return slices.Concat(
 		[]admin.Route{
 			admin.NewRoute("GET", "/{$}", admin.Anyone, n.redirectToPage),

@@ -77,7 +77,8 @@ func withoutLookahead(tokens []string) string {
 	if at < 0 {
 		return strings.Join(tokens, "")
 	}
-	start, rest := strings.Join(tokens[:at], ""), tokens[at:]
+	start := strings.Join(tokens[:at], "")
+	rest := tokens[at:]
 	var excluded []string
 	for len(rest) > 0 && rest[0] == "(?!" {
 		end := closing(rest)
@@ -85,7 +86,8 @@ func withoutLookahead(tokens []string) string {
 			return ""
 		}
 		more := prefixes(strings.Join(rest[1:end], ""))
-		excluded, rest = append(excluded, more...), rest[end+1:]
+		excluded = append(excluded, more...)
+		rest = rest[end+1:]
 		if more == nil || len(excluded) > exclusionsMax {
 			return ""
 		}
@@ -111,7 +113,8 @@ func closing(tokens []string) int {
 		case "(", "(?!":
 			depth++
 		case ")":
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i
 			}
 		}
@@ -166,7 +169,8 @@ func expand(re *syntax.Regexp) (list []string) {
 	case syntax.OpAlternate, syntax.OpCapture:
 		for _, sub := range re.Sub {
 			more := expand(sub)
-			if list = append(list, more...); more == nil || len(list) > exclusionsMax {
+			list = append(list, more...)
+			if more == nil || len(list) > exclusionsMax {
 				return nil
 			}
 		}
@@ -183,7 +187,8 @@ func expand(re *syntax.Regexp) (list []string) {
 func product(heads, tails []string) (list []string) {
 	for _, head := range heads {
 		for _, tail := range tails {
-			if list = append(list, head+tail); len(list) > exclusionsMax || len(head+tail) > 256 { // longer than any name
+			list = append(list, head+tail)
+			if len(list) > exclusionsMax || len(head+tail) > 256 { // longer than any name
 				return nil
 			}
 		}

@@ -12,7 +12,8 @@ var singulars = map[string]string{"tracking": "reference"}
 // QueryPath returns a route's path for requests that have the names in their query. It
 // drops each placeholder and puts the collection before it into the singular.
 func QueryPath(path string) string {
-	short, pattern := "", patternOf(path)
+	short := ""
+	pattern := patternOf(path)
 	for i, s := range pattern {
 		switch {
 		case s.kind != isWord:

@@ -109,7 +109,8 @@ func (ro *Router) Add(r Route) {
 func (ro *Router) AcceptNamesInQuery() {
 	for _, e := range slices.Clone(ro.entries) {
 		if len(e.names) > 0 {
-			e.pattern, e.byQuery = patternOf(QueryPath(e.Path)), true
+			e.pattern = patternOf(QueryPath(e.Path))
+			e.byQuery = true
 			ro.add(e)
 		}
 	}

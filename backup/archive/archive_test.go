@@ -43,7 +43,8 @@ func sample() *Batch {
 		}})
 	}
 	last := &b.Chunks[4]
-	last.Filter, last.Records = bytes.Repeat([]byte{1}, 16), 2
+	last.Filter = bytes.Repeat([]byte{1}, 16)
+	last.Records = 2
 	last.Data = chunk.AppendSubBatch(nil, 0, 2, 12, bytes.Repeat(last.Data, 2))
 	return b
 }
@@ -101,7 +102,9 @@ func extended() *Batch {
 		b.Chunks[i].BaseOffset += 4
 	}
 	last := &b.Chunks[4]
-	last.Data, last.Entries, last.Records = chunk.AppendSimple(last.Data, []byte("x")), 2, 3
+	last.Data = chunk.AppendSimple(last.Data, []byte("x"))
+	last.Entries = 2
+	last.Records = 3
 	return b
 }
 
@@ -125,7 +128,8 @@ func TestGolden_version2(t *testing.T) {
 		t.Errorf("read %+v with %+v", got.Extent, chunks)
 	}
 	early, err := Scan(bytes.NewReader(golden), 10, nil)
-	if must(t, err); early.Next != 101 || early.Extended() {
+	must(t, err)
+	if early.Next != 101 || early.Extended() {
 		t.Errorf("before the hole, the stream has %+v", early.Extent)
 	}
 }
@@ -146,7 +150,8 @@ func TestBatch_hasVersion2OnlyForExtendedChunks(t *testing.T) {
 func TestWriter_refusesAGapThatIsNoHole(t *testing.T) {
 	b, w := extended(), NewWriter(io.Discard, Version2, 1, 100)
 	must(t, w.Add(&b.Chunks[0]))
-	if b.Chunks[1].Hole--; w.Add(&b.Chunks[1]) == nil {
+	b.Chunks[1].Hole--
+	if w.Add(&b.Chunks[1]) == nil {
 		t.Error("a missing message has passed for a hole")
 	}
 }
@@ -207,7 +212,8 @@ func TestDamage_isRefusedWithItsRecord(t *testing.T) {
 		start, next := 0, len(magic)+4
 		for at := range c.file {
 			if at == next {
-				start, next = at, at+recordHeadBytes+int(be.Uint32(c.file[at+1:]))+crcBytes
+				start = at
+				next = at + recordHeadBytes + int(be.Uint32(c.file[at+1:])) + crcBytes
 				want(slices.Concat(c.file[:start], c.file[next:]), start, start)
 			}
 			flipped := bytes.Clone(c.file)
@@ -247,7 +253,8 @@ func TestPrefix_continuesAfterACrashAtAnyByte(t *testing.T) {
 	for at := range len(whole) + 1 {
 		if prefix := ReadPrefix(bytes.NewReader(slices.Concat(whole[:at], make([]byte, at%2*50)))); prefix != nil {
 			file := bytes.NewBuffer(bytes.Clone(whole[:prefix.Length]))
-			if complete(t, prefix.Continue(file), sample()); !bytes.Equal(file.Bytes(), whole) {
+			complete(t, prefix.Continue(file), sample())
+			if !bytes.Equal(file.Bytes(), whole) {
 				t.Fatalf("the file differs after a crash at byte %d", at)
 			}
 			resumed[prefix.Length] = true
@@ -300,7 +307,8 @@ func FuzzRead(f *testing.F) {
 		f.Add(byte(kindChunk), body[len(magic)+4+recordHeadBytes:len(body)-crcBytes])
 	}
 	f.Fuzz(func(t *testing.T, kind byte, input []byte) {
-		_, _ = scanError(input), manifestError(input)
+		_ = scanError(input)
+		_ = manifestError(input)
 		if prefix := ReadPrefix(bytes.NewReader(input)); prefix != nil {
 			prefix.Continue(io.Discard)
 		}

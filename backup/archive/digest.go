@@ -48,7 +48,8 @@ func (d *Digester) Add(c *Chunk) error {
 	}
 	d.hash.Write(appendContentHead(nil, &c.Content))
 	d.hash.Write(c.Data)
-	d.extent.Next, d.newest = c.Next(), c.Timestamp
+	d.extent.Next = c.Next()
+	d.newest = c.Timestamp
 	d.extent.Bytes += uint64(len(c.Data))
 	d.extent.GapOffsets += uint64(c.Hole)
 	if c.Shared() {

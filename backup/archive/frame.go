@@ -111,7 +111,8 @@ func newDecoder(r io.Reader) (*decoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.version = Version(be.Uint32(head[len(magic):])); d.version < Version1 || d.version > Version3 {
+	d.version = Version(be.Uint32(head[len(magic):]))
+	if d.version < Version1 || d.version > Version3 {
 		d.start = int64(len(magic))
 		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version3)
 	}

@@ -113,7 +113,8 @@ type Batch struct {
 // Encode returns the batch as the body of a request or an answer. That has Version1 unless a record
 // needs more, so that the commands of release 0.2 can still save a stream.
 func (b *Batch) Encode() []byte {
-	size, version := 0, Version1
+	size := 0
+	version := Version1
 	for i := range b.Chunks {
 		size += b.Chunks[i].Size()
 		if version == Version1 && b.Chunks[i].Extended() {
@@ -186,10 +187,12 @@ func (b *Batch) readRecord(d *decoder) error {
 	switch kind {
 	case kindChunk:
 		c := readChunk(&f)
-		b.Chunks, err = append(b.Chunks, c), c.Check()
+		b.Chunks = append(b.Chunks, c)
+		err = c.Check()
 	case kindAfterGap:
 		c := readChunkAfterGap(&f)
-		b.Chunks, err = append(b.Chunks, c), c.Check()
+		b.Chunks = append(b.Chunks, c)
+		err = c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
 	case kindAtStart:
@@ -240,9 +243,11 @@ func (c *Chunk) encode(e *encoder) {
 	if c.MarksLost {
 		lost = 1
 	}
-	kind, b := byte(kindChunk), []byte(nil)
+	kind := byte(kindChunk)
+	b := []byte(nil)
 	if c.Hole > 0 {
-		kind, b = kindAfterGap, be.AppendUint64(nil, uint64(c.Hole))
+		kind = kindAfterGap
+		b = be.AppendUint64(nil, uint64(c.Hole))
 	}
 	b = append(be.AppendUint64(b, uint64(c.LSN)), lost)
 	b = be.AppendUint32(b, uint32(len(c.Marks)))

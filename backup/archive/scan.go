@@ -62,7 +62,8 @@ func newReader(file io.Reader) (*reader, error) {
 		return nil, err
 	}
 	f := fields.NewReader(payload)
-	source, first := chunk.Incarnation(f.U64()), chunk.Offset(f.U64())
+	source := chunk.Incarnation(f.U64())
+	first := chunk.Offset(f.U64())
 	if kind != kindBegin || !f.Done() || first > chunk.CopiedOffsetMax {
 		return nil, d.bad("this is not the file of a stream")
 	}

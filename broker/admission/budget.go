@@ -131,7 +131,8 @@ func (b *Budget) choose(now int64) []*Account {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	left, loads := b.held.Load(), []load(nil)
+	left := b.held.Load()
+	loads := []load(nil)
 	for a := range b.accounts {
 		bytes, weight := a.load(now)
 		switch {

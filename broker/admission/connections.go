@@ -168,7 +168,8 @@ func (a *Control) chargeLocked(address netip.Addr, now time.Time) (*addressLoad,
 		load = &addressLoad{counted: now}
 		a.addresses[key] = load
 	}
-	load.recent, load.counted = a.recentLocked(load, now), now
+	load.recent = a.recentLocked(load, now)
+	load.counted = now
 	switch {
 	case load.recent+1 > float64(a.limits.ConnectionsPerAddress):
 		return nil, fmt.Errorf("%w (%d)", errAddressFast, a.limits.NewConnectionsPerAddress)
@@ -189,7 +190,8 @@ func (a *Control) takeSlot(t *Ticket, now time.Time) (placed bool, victim *Ticke
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.unopened.Len() >= a.slots {
-		if victim, again = a.victimLocked(now); victim == nil {
+		victim, again = a.victimLocked(now)
+		if victim == nil {
 			return false, nil, again
 		}
 		a.leaveSlotLocked(victim) // it stays counted until it has really ended
@@ -218,7 +220,8 @@ func (a *Control) victimLocked(now time.Time) (victim *Ticket, again time.Time) 
 			allowed = silentCrowdMax
 		}
 		if end := time.Unix(0, since).Add(allowed); end.Before(again) {
-			victim, again = t, end
+			victim = t
+			again = end
 		}
 	}
 	if stuck := a.freed.Add(stuckAfter); stuck.After(again) {

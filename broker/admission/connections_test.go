@@ -46,8 +46,14 @@ func TestAdmission_refusalsNameTheSetting(t *testing.T) {
 		setting string
 	}{
 		{"node", func(c *ConnectionLimits) { c.Connections = 2 }, home, errNodeFull, "stream.connections "},
-		{"address", func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 2, 1<<20 }, stranger, errAddressFull, "stream.connections_per_address"},
-		{"rate", func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 2, 1 }, stranger, errAddressFast, "stream.new_connections_per_address"},
+		{"address", func(c *ConnectionLimits) {
+			c.ConnectionsPerAddress = 2
+			c.NewConnectionsPerAddress = 1 << 20
+		}, stranger, errAddressFull, "stream.connections_per_address"},
+		{"rate", func(c *ConnectionLimits) {
+			c.ConnectionsPerAddress = 2
+			c.NewConnectionsPerAddress = 1
+		}, stranger, errAddressFast, "stream.new_connections_per_address"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			a := newControl(row.change)
@@ -63,7 +69,10 @@ func TestAdmission_refusalsNameTheSetting(t *testing.T) {
 }
 
 func TestAdmission_loopbackIsExemptFromAddressLimits(t *testing.T) {
-	a := newControl(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1 })
+	a := newControl(func(c *ConnectionLimits) {
+		c.ConnectionsPerAddress = 1
+		c.NewConnectionsPerAddress = 1
+	})
 	for range 100 {
 		mustAdmit(t, a, home, never(t))
 	}
@@ -75,7 +84,10 @@ func TestAdmission_loopbackIsExemptFromAddressLimits(t *testing.T) {
 // and none of them is dropped for another.
 func TestAdmission_aCrowdWaitsForPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 3, 1 })
+		a := newControl(func(c *ConnectionLimits) {
+			c.Unopened = 3
+			c.UnopenedPerAddress = 1
+		})
 		for range 100 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			if _, unopened := a.Counts(); unopened > 3 {
@@ -97,7 +109,10 @@ func TestAdmission_silenceFreesASlot(t *testing.T) {
 	}{{"one of few", 3, silentMax}, {"one of many", 1, silentCrowdMax}} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 4, row.crowd })
+				a := newControl(func(c *ConnectionLimits) {
+					c.Unopened = 4
+					c.UnopenedPerAddress = row.crowd
+				})
 				var dropped []int
 				begin := time.Now()
 				for i := range 6 {
@@ -125,7 +140,10 @@ func TestAdmission_silenceFreesASlot(t *testing.T) {
 // While slots become free, even slow clients keep theirs: the machine is busy.
 func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 50, 1 })
+		a := newControl(func(c *ConnectionLimits) {
+			c.Unopened = 50
+			c.UnopenedPerAddress = 1
+		})
 		for i := range 1000 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			time.AfterFunc(2*silentMax-time.Millisecond, func() { a.Opened(admitted) })
@@ -170,7 +188,11 @@ func TestAdmission_strangersLeaveHalfOfAllConnections(t *testing.T) {
 
 func TestAdmission_endedConnectionsCountNoMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newControl(func(c *ConnectionLimits) { c.Connections, c.ConnectionsPerAddress, c.UnopenedPerAddress = 1, 1, 1 })
+		a := newControl(func(c *ConnectionLimits) {
+			c.Connections = 1
+			c.ConnectionsPerAddress = 1
+			c.UnopenedPerAddress = 1
+		})
 		for round := range 50 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			if round%2 == 0 {
@@ -190,7 +212,10 @@ func TestAdmission_endedConnectionsCountNoMore(t *testing.T) {
 }
 
 func TestAdmission_ipv6CountsByNetwork(t *testing.T) {
-	a := newControl(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1<<20 })
+	a := newControl(func(c *ConnectionLimits) {
+		c.ConnectionsPerAddress = 1
+		c.NewConnectionsPerAddress = 1 << 20
+	})
 	mustAdmit(t, a, netip.MustParseAddr("2001:db8::1"), never(t))
 	if _, err := a.enter(netip.MustParseAddr("2001:db8::2"), time.Now().Add(time.Millisecond), never(t)); !errors.Is(err, errAddressFull) {
 		t.Fatalf("second address of one /64: %v, want %v", err, errAddressFull)

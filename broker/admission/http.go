@@ -148,7 +148,8 @@ func (g *HTTPGuard) removeLocked(c *httpConnection) {
 		return
 	}
 	delete(g.connections, c)
-	if g.addresses[c.address]--; g.addresses[c.address] == 0 {
+	g.addresses[c.address]--
+	if g.addresses[c.address] == 0 {
 		delete(g.addresses, c.address)
 	}
 }

@@ -36,7 +36,8 @@ type httpConnection struct {
 // before reports whether this connection should be closed before another. The one that has
 // kept the node waiting longest goes first. Those that wait for the node go last.
 func (c *httpConnection) before(other *httpConnection) bool {
-	a, b := c.waits.Load(), other.waits.Load()
+	a := c.waits.Load()
+	b := other.waits.Load()
 	return a != 0 && (b == 0 || a < b)
 }
 
@@ -80,7 +81,8 @@ func (c *httpConnection) Write(b []byte) (written int, err error) {
 			return written, err
 		}
 		n, err := c.Conn.Write(b)
-		written, b = written+n, b[n:]
+		written += n
+		b = b[n:]
 		if err != nil && !c.timeout.Left(n, err) {
 			return written, err
 		}

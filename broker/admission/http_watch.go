@@ -70,7 +70,8 @@ type httpBody struct {
 
 func (b *httpBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.read += n; b.read >= bodyStepBytes {
+	b.read += n
+	if b.read >= bodyStepBytes {
 		b.read = 0
 		b.extend()
 	}

@@ -87,7 +87,8 @@ func newMemoryPool(b *Budget) *memoryPool {
 
 // fits reports whether a lane may have more bytes now.
 func (p *memoryPool) fits(l lane, bytes int64) bool {
-	free, has := p.size-p.used.Load()-bytes, p.lanes[l]
+	free := p.size - p.used.Load() - bytes
+	has := p.lanes[l]
 	return free >= p.size/lightPart || free >= 0 && (has == 0 || has+bytes <= p.size/lightPart)
 }
 

@@ -98,10 +98,12 @@ func TestPool_sharedMemoryCountsOnce(t *testing.T) {
 		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the pool
 		b.claim(t, "a2", nil, 4, false).Release()
 		second := b.claim(t, "a3", "chunk", 100, true)
-		if first.Release(); b.Held() != 4<<20 {
+		first.Release()
+		if b.Held() != 4<<20 {
 			t.Errorf("%d bytes are held for the second", b.Held())
 		}
-		if second.Release(); b.Held() != 0 {
+		second.Release()
+		if b.Held() != 0 {
 			t.Errorf("%d bytes are held for nobody", b.Held())
 		}
 	})

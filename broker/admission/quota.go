@@ -50,7 +50,8 @@ func (u usages) hold(name string) *usage {
 }
 
 func (u usages) release(name string) {
-	if u[name].holders--; u[name].holders == 0 {
+	u[name].holders--
+	if u[name].holders == 0 {
 		delete(u, name)
 	}
 }
@@ -82,7 +83,8 @@ func (t *Quotas) CountsFor(node, user, vhost string) (c QuotaCounts) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if u := t.users[user]; u != nil {
-		c.Connections, c.Channels = number(&u.connections), number(&u.channels)
+		c.Connections = number(&u.connections)
+		c.Channels = number(&u.channels)
 	}
 	if v := t.vhosts[vhost]; v != nil {
 		c.InVHost = number(&v.connections)
@@ -108,7 +110,8 @@ func (t *Quotas) Connect(view *catalog.State, user, vhost string, remote func() 
 	t.mu.Unlock()
 	here := QuotaCounts{Connections: c.user.connections.all.Add(1), InVHost: c.vhost.connections.all.Add(1)}
 	userMax, userLimited := limitOfUser(view, user, catalog.MaxConnections)
-	vhostMax, vhostLimited := int64(0), false
+	vhostMax := int64(0)
+	vhostLimited := false
 	if v, ok := view.VHost(vhost); ok {
 		vhostMax, vhostLimited = v.Limits.Most(catalog.MaxConnections)
 	}

@@ -47,7 +47,9 @@ func NewSendTimeout(conn net.Conn, limit time.Duration, account *Account) *SendT
 // Begin restarts the timeout. Call it before writing new data.
 func (t *SendTimeout) Begin() {
 	t.since = time.Now()
-	t.measured, t.written, t.taken = false, 0, 0
+	t.measured = false
+	t.written = 0
+	t.taken = 0
 	t.account.progress(Answered, t.since)
 }
 
@@ -57,7 +59,8 @@ func (t *SendTimeout) Deadline() time.Time {
 	if t.measured {
 		now = time.Now()
 	}
-	next, last := now.Add(t.limit/checksPerLimit), t.since.Add(t.limit)
+	next := now.Add(t.limit / checksPerLimit)
+	last := t.since.Add(t.limit)
 	if last.Before(next) {
 		return last
 	}
@@ -78,6 +81,7 @@ func (t *SendTimeout) Left(n int, err error) bool {
 		t.since = time.Now()
 		t.account.progress(Answered, t.since)
 	}
-	t.measured, t.taken = true, taken
+	t.measured = true
+	t.taken = taken
 	return time.Since(t.since) < t.limit
 }

@@ -224,7 +224,8 @@ func (c *Cursor) nextChunk(t *Turn) error {
 		return nil
 	}
 	if err != nil || !ok {
-		t.AtEnd, t.CaughtUp = true, c.reader.CaughtUp(commit)
+		t.AtEnd = true
+		t.CaughtUp = c.reader.CaughtUp(commit)
 		return err
 	}
 	if view.Header.Start() > expected {
@@ -261,14 +262,17 @@ func (c *Cursor) enterChunk(t *Turn, view segstore.View) error {
 			t.Counts.FilterSent++
 		}
 	}
-	c.inChunk, c.view, c.entries = true, view, view.Header.EntriesIn(view.Data)
+	c.inChunk = true
+	c.view = view
+	c.entries = view.Header.EntriesIn(view.Data)
 	c.from = max(c.from, view.Header.BaseOffset)
 	return nil
 }
 
 // unpack decompresses a sub-batch into the cursor's batch, unless it is corrupt.
 func (c *Cursor) unpack(t *Turn, entry *chunk.Entry) (err error) {
-	plain, packed := entry.Body, entry.Compression != chunk.CompressionNone
+	plain := entry.Body
+	packed := entry.Compression != chunk.CompressionNone
 	if packed {
 		t.unpacked = max(t.unpacked, int(entry.Uncompressed))
 		if t.unpacker == nil {
@@ -282,7 +286,10 @@ func (c *Cursor) unpack(t *Turn, entry *chunk.Entry) (err error) {
 	if err := chunk.Messages(plain, entry.Records, func([]byte) {}); err != nil {
 		return err
 	}
-	c.batch, c.batchAt, c.packed, c.owned = plain, entry.Offset, packed, 0
+	c.batch = plain
+	c.batchAt = entry.Offset
+	c.packed = packed
+	c.owned = 0
 	return nil
 }
 
@@ -294,7 +301,11 @@ func (c *Cursor) leaveChunk() {
 	c.view.Release()
 	c.repeat = false
 	c.batchBefore = nil
-	c.inChunk, c.entries, c.batch, c.packed, c.owned = false, chunk.Entries{}, nil, false, 0
+	c.inChunk = false
+	c.entries = chunk.Entries{}
+	c.batch = nil
+	c.packed = false
+	c.owned = 0
 }
 
 // size returns how much memory the cursor needs to keep its place after a turn.
@@ -317,7 +328,9 @@ func (c *Cursor) size(t *Turn) int64 {
 func (c *Cursor) keep() {
 	c.batchBefore = nil
 	if c.packed {
-		c.batch, c.packed, c.owned = bytes.Clone(c.batch), false, len(c.batch)
+		c.packed = false
+		c.owned = len(c.batch)
+		c.batch = bytes.Clone(c.batch)
 	}
 }
 

@@ -110,7 +110,8 @@ func (k *Keeper) End(c *Cursor) {
 
 // pause lets a Cursor keep its chunk until its next turn, if the node has enough free memory.
 func (k *Keeper) pause(c *Cursor, t *Turn) {
-	before, size := k.kept[c].bytes, c.size(t)
+	before := k.kept[c].bytes
+	size := c.size(t)
 	full := size > before && k.Memory.kept.Load()+size-before > k.Budget.Max()/keptPart
 	if t.starved || full {
 		size = 0
@@ -148,7 +149,8 @@ func (k *Keeper) Sweep() {
 			k.free(c)
 		}
 	}
-	if k.sweep = nil; len(k.kept) > 0 {
+	k.sweep = nil
+	if len(k.kept) > 0 {
 		k.sweep = time.After(keepFor)
 	}
 }

@@ -53,7 +53,8 @@ func (x Exchange) Traits() catalog.Traits {
 
 // ExchangeOf returns a declaration that would create the exchange.
 func ExchangeOf(x *catalog.Exchange) Exchange {
-	t, arguments := x.Traits, Arguments{}
+	t := x.Traits
+	arguments := Arguments{}
 	if t == (catalog.Traits{}) {
 		arguments[SuperStreamMark] = json.RawMessage("true")
 	}

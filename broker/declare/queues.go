@@ -46,7 +46,8 @@ func (q Queue) SplitArguments() (arguments catalog.Arguments, unused Arguments, 
 		}
 	}
 	arguments, err = catalog.ParseArguments(given)
-	used, unused := arguments.Map(), Arguments{}
+	used := arguments.Map()
+	unused = Arguments{}
 	for key, value := range q.Arguments {
 		if name, ok := strings.CutPrefix(key, "x-"); !ok || used[name] == "" && name != "queue-type" {
 			unused[key] = value
@@ -93,7 +94,8 @@ func (r Rules) DeclareStream(q Queue) (arguments catalog.Arguments, exists bool,
 }
 
 func firstDifference(old *catalog.Stream, asked catalog.Arguments) error {
-	current, received := old.AsDeclared().Map(), asked.Map()
+	current := old.AsDeclared().Map()
+	received := asked.Map()
 	for _, key := range slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(current)), maps.Keys(received)))) {
 		if current[key] != received[key] {
 			return inequivalent(old, "x-"+key, received[key], current[key])

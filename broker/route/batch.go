@@ -32,9 +32,11 @@ func EmptyBatch() *replication.Batch { return batches.Get().(*replication.Batch)
 // appendFrame appends the payload of a Publish frame with the simple entries of a batch.
 func appendFrame(body []byte, b *replication.Batch) []byte {
 	const perEntry = 8 + 2 // id and the filter's length
-	size, version := wire.PublishOverhead+len(b.Data)+perEntry*len(b.IDs), uint16(1)
+	size := wire.PublishOverhead + len(b.Data) + perEntry*len(b.IDs)
+	version := uint16(1)
 	for _, filter := range b.Filters {
-		size, version = size+len(filter), 2
+		size += len(filter)
+		version = 2
 	}
 	// The frame's size field lands on the last bytes of body, which are put back afterwards.
 	at := len(body) - wire.SizeSize

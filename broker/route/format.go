@@ -79,8 +79,10 @@ func (d *declaration) append(body []byte) []byte {
 
 func decodeDeclaration(body []byte) (d declaration, err error) {
 	r := fields.NewReader(body)
-	d.stream, d.epoch = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64())
-	d.publisher, d.reference = r.U64(), r.Text()
+	d.stream = chunk.Incarnation(r.U64())
+	d.epoch = chunk.Epoch(r.U64())
+	d.publisher = r.U64()
+	d.reference = r.Text()
 	return d, endOf(&r)
 }
 
@@ -97,7 +99,9 @@ func (q *question) append(body []byte) []byte {
 
 func decodeQuestion(body []byte) (q question, err error) {
 	r := fields.NewReader(body)
-	q.stream, q.epoch, q.reference = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.Text()
+	q.stream = chunk.Incarnation(r.U64())
+	q.epoch = chunk.Epoch(r.U64())
+	q.reference = r.Text()
 	return q, endOf(&r)
 }
 
@@ -134,7 +138,8 @@ func appendPublish(body []byte, publisher uint64, entries int, frame []byte) []b
 
 func decodePublish(body []byte) (publisher uint64, entries int, frame []byte, err error) {
 	r := fields.NewReader(body)
-	publisher, entries = r.U64(), int(r.U32())
+	publisher = r.U64()
+	entries = int(r.U32())
 	if r.Failed() || entries == 0 {
 		return 0, 0, nil, errMalformedRequest
 	}
@@ -186,7 +191,8 @@ func (p *storeReceipt) append(body []byte) []byte {
 // decodePositions returns the position of each stream in a list of storeReceipts, or nil if the
 // list is malformed.
 func decodePositions(body []byte) map[chunk.Incarnation]uint64 {
-	r, positions := fields.NewReader(body), map[chunk.Incarnation]uint64{}
+	r := fields.NewReader(body)
+	positions := map[chunk.Incarnation]uint64{}
 	for r.More() {
 		p := storeReceipt{chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.U64()}
 		positions[p.stream] = p.position
@@ -207,7 +213,9 @@ func appendLate(body []byte, p *tracking.Batch) []byte {
 
 func decodeLate(body []byte) (p tracking.Batch, err error) {
 	r := fields.NewReader(body)
-	p.Stream, p.To.Epoch, p.Late = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), true
+	p.Stream = chunk.Incarnation(r.U64())
+	p.To.Epoch = chunk.Epoch(r.U64())
+	p.Late = true
 	for r.More() {
 		h := tracking.Held{Since: r.U64(), Age: tracking.Nanos(r.U64()), Cleared: chunk.Epoch(r.U64()), Offset: chunk.Offset(r.U64()), Ref: r.Text()}
 		r.Require(h.Age >= 0 && h.Ref != "")
@@ -226,7 +234,8 @@ func appendLateReceipt(body []byte, receipt tracking.Receipt) []byte {
 
 func decodeLateReceipt(body []byte) (receipt tracking.Receipt, err error) {
 	r := fields.NewReader(body)
-	receipt.Verdict, receipt.Clock = tracking.BatchOutcome(r.U8()), r.U64()
+	receipt.Verdict = tracking.BatchOutcome(r.U8())
+	receipt.Clock = r.U64()
 	for r.More() {
 		receipt.Overtaken = append(receipt.Overtaken, int(r.U32()))
 	}
@@ -261,7 +270,8 @@ func (p *resolution) append(body []byte) []byte {
 
 func decodeResolution(body []byte) (p resolution, err error) {
 	r := fields.NewReader(body)
-	p.stream, p.spec.Kind = chunk.Incarnation(r.U64()), segstore.SpecKind(r.U8())
+	p.stream = chunk.Incarnation(r.U64())
+	p.spec.Kind = segstore.SpecKind(r.U8())
 	switch value := r.U64(); p.spec.Kind {
 	case segstore.AtTimestamp:
 		p.spec.Timestamp = chunk.Timestamp(value)
@@ -281,7 +291,8 @@ func appendCounted(body []byte, user, vhost string) []byte {
 
 func decodeCounted(body []byte) (user, vhost string, err error) {
 	r := fields.NewReader(body)
-	user, vhost = r.Text(), r.Text()
+	user = r.Text()
+	vhost = r.Text()
 	return user, vhost, endOf(&r)
 }
 

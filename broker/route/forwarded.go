@@ -23,7 +23,8 @@ func (f forwardedBatch) publish() {
 		f.refuse()
 		return
 	}
-	f.batch.Publisher, f.batch.Sink = f.publisher.publisher, &f
+	f.batch.Publisher = f.publisher.publisher
+	f.batch.Sink = &f
 	f.publisher.replica.Publish(f.batch)
 }
 

@@ -229,7 +229,8 @@ func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum admission
 	}
 	view := r.config.Catalog.View()
 	body := appendCounted(nil, user, vhost)
-	answers, asked := make(chan admission.QuotaCounts, view.NodeCount()), 0
+	answers := make(chan admission.QuotaCounts, view.NodeCount())
+	asked := 0
 	for n := range view.Nodes() {
 		node := string(n.ID)
 		if node == r.config.Node || !r.config.Catalog.Up(node) {

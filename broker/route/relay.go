@@ -103,7 +103,8 @@ func (r *Relay) awaitSource(w *wait.Waiter, timeout time.Duration) error {
 func (r *Relay) Release() {
 	r.all.mu.Lock()
 	defer r.all.unlock()
-	if r.users--; r.users == 0 {
+	r.users--
+	if r.users == 0 {
 		delete(r.all.byStream, r.stream)
 		r.stopSearch()
 		r.dropSource()

@@ -66,7 +66,8 @@ func (u *upstream) sendWatches() {
 	if u.watching || len(u.watches) == 0 {
 		return
 	}
-	rs, sent := u.all, u.watches
+	rs := u.all
+	sent := u.watches
 	u.watches = map[chunk.Incarnation]bool{}
 	u.watching = true
 	var body []byte
@@ -118,7 +119,8 @@ func (b *block) enqueue() {
 
 // pause tries all nodes again after a moment, or gives the block up if that has gone on for too long.
 func (b *block) pause(cause error) {
-	r, now := b.relay, time.Now()
+	r := b.relay
+	now := time.Now()
 	b.tried = nil
 	if b.failing.IsZero() {
 		b.failing = now
@@ -282,7 +284,8 @@ var errLagging = errors.New("the replica lags")
 // finish ends the attempt. After an error it leaves the buffer to the garbage collector, because the
 // link may still be filling it.
 func (f *fetch) finish(chunks []byte, found contents, err error) {
-	s, b := f.upstream, f.block
+	s := f.upstream
+	b := f.block
 	s.all.mu.Lock()
 	defer s.all.unlock()
 	s.askedBytes -= f.bytes

@@ -70,7 +70,8 @@ var errBadAnswer = errors.New("another node's chunks are malformed")
 // decodeAnswer verifies the answer to a read from an offset.
 func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (chunks []byte, found contents, err error) {
 	r := fields.NewReader(answer)
-	next, tooLarge := chunk.Offset(r.U64()), int(r.U32())
+	next := chunk.Offset(r.U64())
+	tooLarge := int(r.U32())
 	chunks = r.Rest()
 	switch {
 	case r.Failed(), next < from, tooLarge < 0, tooLarge > chunkBytesMax, tooLarge > 0 && (len(chunks) > 0 || next != from):

@@ -47,7 +47,8 @@ func (m *blockMemory) charge(b *block, bytes int64) {
 
 // victim returns the block to evict next, or nil if none may go.
 func (m *blockMemory) victim(now time.Time) *block {
-	spent, unread := frontOf(&m.spent), frontOf(&m.unread)
+	spent := frontOf(&m.spent)
+	unread := frontOf(&m.unread)
 	if unread == nil || now.Sub(unread.came) < holdFor || spent != nil && !spent.used.After(unread.used) {
 		return spent
 	}

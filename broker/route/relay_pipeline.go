@@ -50,7 +50,8 @@ func (b *block) extend() bool {
 
 // placeSuccessor gives the successor of an arrived block its offset, or drops it if nobody needs it.
 func (b *block) placeSuccessor() {
-	r, successor := b.relay, b.successor
+	r := b.relay
+	successor := b.successor
 	if successor == nil {
 		return
 	}

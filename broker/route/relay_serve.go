@@ -95,7 +95,8 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 // readChunks fills an answer with whole chunks that follow each other. It returns the answer's length,
 // and the offset at which the Reader stands.
 func readChunks(reader *sourceReader, commit chunk.LSN, from chunk.Offset, answer []byte) (n int, next chunk.Offset, err error) {
-	n, next = answerHead, from
+	n = answerHead
+	next = from
 	tooLarge := 0
 	for previous := 0; n+previous <= len(answer); { // the next chunk is probably like the last one
 		v, ok, err := reader.await(commit)

@@ -50,7 +50,8 @@ func (r *Relay) review() {
 		r.search.behind = time.Time{}
 		return
 	}
-	list, now := r.candidates(stream), time.Now()
+	list := r.candidates(stream)
+	now := time.Now()
 	if _, listed := findCandidate(list, r.Source()); !listed || s.isLocal() && s.replica != open {
 		r.dropSource()
 	}
@@ -104,7 +105,8 @@ func (s *search) clearFailures(now time.Time) bool {
 }
 
 func (r *Relay) candidates(stream *catalog.Stream) []candidate {
-	config, s := &r.all.config, r.source.Load()
+	config := &r.all.config
+	s := r.source.Load()
 	return candidatesOf(config.Catalog.View(), stream, config.Node, r.all.behind, func(node string) bool {
 		if node != config.Node {
 			return config.Peers != nil && config.Catalog.Up(node)

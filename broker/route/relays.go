@@ -53,7 +53,8 @@ func newRelays(ctx context.Context, config Config) *relays {
 // run under the lock.
 func (rs *relays) unlock() {
 	rs.dispatch()
-	later, change := rs.later, rs.memory.used-rs.counted
+	later := rs.later
+	change := rs.memory.used - rs.counted
 	rs.later = nil
 	rs.counted = rs.memory.used
 	rs.mu.Unlock()

@@ -81,7 +81,8 @@ func (p *remotePublisher) publish(b *replication.Batch, frame []byte, pause func
 				p.finish(b, 0, err)
 				return nil
 			}
-			capacity, retry = nil, time.After(busyPause)
+			capacity = nil
+			retry = time.After(busyPause)
 		}
 		if err := pause(capacity, retry); err != nil {
 			return err
@@ -136,7 +137,8 @@ func (w *frameWindow) release(stream chunk.Incarnation, bytes int) {
 	w.mu.Lock()
 	w.frames--
 	w.bytes -= bytes
-	if w.byStream[stream]--; w.byStream[stream] == 0 {
+	w.byStream[stream]--
+	if w.byStream[stream] == 0 {
 		delete(w.byStream, stream)
 	}
 	w.mu.Unlock()

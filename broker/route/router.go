@@ -133,7 +133,8 @@ func (r *Router) Readable(w *wait.Waiter, vhost, name string) (targets []Target,
 	replica, err := r.Local(vhost, name)
 	stream, ok := r.config.Catalog.View().Stream(vhost, name)
 	if ok && !stream.Restoring() && r.config.Peers != nil && string(stream.Leader.Node) != r.config.Node {
-		if targets = r.remotes(w, stream); err != nil {
+		targets = r.remotes(w, stream)
+		if err != nil {
 			err = ErrUnavailable
 		}
 	}
@@ -149,7 +150,8 @@ func (r *Router) Readable(w *wait.Waiter, vhost, name string) (targets []Target,
 // remotes returns the replicas on other nodes that are up, the leader first.
 func (r *Router) remotes(w *wait.Waiter, stream *catalog.Stream) (targets []Target) {
 	for _, replica := range stream.Replicas {
-		node, at := string(replica.Node), len(targets)
+		node := string(replica.Node)
+		at := len(targets)
 		if node == r.config.Node || !r.config.Catalog.Up(node) {
 			continue
 		}

@@ -205,7 +205,8 @@ func (s *Server) store(node string, body []byte) (receipts []byte, err error) {
 			at[one.stream] = i
 			streams = append(streams, storeReceipt{stream: one.stream})
 		}
-		streams[i].epoch, streams[i].position = one.epoch, position
+		streams[i].epoch = one.epoch
+		streams[i].position = position
 	}
 	for i := range streams {
 		receipts = streams[i].append(receipts)

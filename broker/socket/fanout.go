@@ -37,7 +37,8 @@ type listener struct {
 // replica. At least one call of wake follows each commit. wake must not block, and it may be
 // called once more after cancel.
 func (w *Waker) Watch(stream chunk.Incarnation, watch func(func()) (cancel func()), wake func()) (cancel func()) {
-	l, crowd := &listener{wake: wake}, w.count(stream, 1)
+	l := &listener{wake: wake}
+	crowd := w.count(stream, 1)
 	unwatch := watch(func() {
 		switch {
 		case l.queued.Load():
@@ -104,7 +105,8 @@ func (w *Waker) take(finished []*listener) (round []*listener) {
 	clear(finished)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	round, w.queue = w.queue, finished[:0]
+	round = w.queue
+	w.queue = finished[:0]
 	w.running = len(round) > 0
 	return round
 }

@@ -33,7 +33,8 @@ func (p *pacer) wait() {
 
 // nextGroup pauses, and returns the number of wake-ups that may follow.
 func (p *pacer) nextGroup() int {
-	began, group := time.Now(), groupPerCore*runtime.GOMAXPROCS(0)
+	began := time.Now()
+	group := groupPerCore * runtime.GOMAXPROCS(0)
 	if p.timer.Sleep(pause) != nil { // the process may be out of descriptors
 		time.Sleep(pause)
 	}

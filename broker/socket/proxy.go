@@ -66,7 +66,8 @@ func SkipProxyHeader(from io.Reader) (rest io.Reader, found bool, err error) {
 		return nil, false, err
 	}
 	rest = io.MultiReader(bytes.NewReader(first), from)
-	if found = LooksProxied(first); found {
+	found = LooksProxied(first)
+	if found {
 		_, err = readProxyHeader(rest)
 	}
 	return rest, found, err
@@ -116,7 +117,9 @@ func readProxyBinary(from io.Reader) (netip.AddrPort, error) {
 	if _, err := io.ReadFull(from, head[:]); err != nil {
 		return netip.AddrPort{}, err
 	}
-	command, family, length := head[12], head[13], int(binary.BigEndian.Uint16(head[14:]))
+	command := head[12]
+	family := head[13]
+	length := int(binary.BigEndian.Uint16(head[14:]))
 	var size, used int // of one address, and of both with their ports
 	switch {
 	case command == proxyRelayed && family == proxyTCP4:

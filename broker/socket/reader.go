@@ -256,7 +256,8 @@ func (r *Reader) releaseIfEmpty() {
 		return
 	}
 	if buf := r.splitter.Detach(); buf != nil {
-		r.buffer.bytes, r.want = buf, min(len(buf), wantMax) // it may have grown
+		r.buffer.bytes = buf // it may have grown
+		r.want = min(len(buf), wantMax)
 		buffers.give(r.buffer)
 		r.buffer = nil
 	}

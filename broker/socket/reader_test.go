@@ -60,10 +60,12 @@ func TestFrameReader_readsWithoutAllocating(t *testing.T) {
 func TestWriter_lendsRunsWithoutAllocating(t *testing.T) {
 	buf := make([]byte, 0, 2*outputBytesKept)
 	n := testing.AllocsPerRun(200, func() {
-		if buf = RecycleOutput(buf); buf != nil {
+		buf = RecycleOutput(buf)
+		if buf != nil {
 			t.Fatal("a large run is kept")
 		}
-		if buf = TakeOutput(); buf == nil { // the garbage collector was there
+		buf = TakeOutput()
+		if buf == nil { // the garbage collector was there
 			buf = make([]byte, 0, 2*outputBytesKept)
 		}
 	})
@@ -147,7 +149,10 @@ func TestFrameReader_dripDoesNotExtendTheTime(t *testing.T) {
 		set  func(*Reader)
 	}{
 		{"until", func(r *Reader) { r.Until = time.Now().Add(100 * time.Millisecond) }},
-		{"whole", func(r *Reader) { r.IdleTimeout, r.FrameTimeout = 10*time.Second, 100*time.Millisecond }},
+		{"whole", func(r *Reader) {
+			r.IdleTimeout = 10 * time.Second
+			r.FrameTimeout = 100 * time.Millisecond
+		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			client, server := socketPair(t)

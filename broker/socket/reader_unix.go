@@ -49,7 +49,8 @@ func (r *Reader) poll(descriptor uintptr) bool {
 			r.charge()
 			return false
 		}
-		r.socket.n, r.socket.failure = n, err
+		r.socket.n = n
+		r.socket.failure = err
 		return true
 	}
 }

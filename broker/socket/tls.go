@@ -96,7 +96,8 @@ func (c *cork) drain(send func([]byte) error) error {
 		return nil
 	}
 	err := send(c.records)
-	c.records, c.replies = RecycleOutput(c.records[:0]), 0
+	c.records = RecycleOutput(c.records[:0])
+	c.replies = 0
 	return err
 }
 

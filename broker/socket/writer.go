@@ -126,7 +126,8 @@ func (w *Writer) Grow(bytes int) bool {
 // Hundreds of connections may send the same message, and each step of another client's request waits until
 // all of them have had the CPU. So in a crowd it writes less at a time, and yields.
 func (w *Writer) Send(data []byte) error {
-	size, crowded := sendPiece, w.claim.Crowded()
+	size := sendPiece
+	crowded := w.claim.Crowded()
 	if crowded {
 		size = sendPieceCrowded
 	}
@@ -193,7 +194,10 @@ func (w *Writer) Flush() error {
 
 func (w *Writer) reset() {
 	clear(w.vectors)
-	w.vectors, w.Buf, w.begun, w.size = w.vectors[:0], w.Buf[:0], 0, 0
+	w.vectors = w.vectors[:0]
+	w.Buf = w.Buf[:0]
+	w.begun = 0
+	w.size = 0
 	w.covered = 0
 }
 

@@ -137,7 +137,10 @@ func (c *cache) find(l label, hint *part, w want) *block {
 
 // readAhead starts the loads after which so many bytes follow a block. It stops at the log's start.
 func (c *cache) readAhead(b *block, bytes int64, below chunk.Offset) {
-	p, at, position, index := b.part, b.next, b.end, b.part.index
+	p := b.part
+	at := b.next
+	position := b.end
+	index := b.part.index
 	if time.Now().Before(index.quietUntil) {
 		return
 	}

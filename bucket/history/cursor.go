@@ -92,7 +92,8 @@ func (c *cursor) seek(from chunk.Offset) {
 //
 // Errors: segstore.ErrNotReady, or that of a request.
 func (c *cursor) take(q *segstore.Demand) error {
-	cache, label := c.stream.service.cache, labelOf(c.stream.known())
+	cache := c.stream.service.cache
+	label := labelOf(c.stream.known())
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if err := c.collect(q); err != nil {
@@ -101,7 +102,8 @@ func (c *cursor) take(q *segstore.Demand) error {
 	if c.part != nil && c.part.index.label != label {
 		c.part = nil
 	}
-	w, now := c.wants(q), time.Now()
+	w := c.wants(q)
+	now := time.Now()
 	b := cache.find(label, c.part, w)
 	if b != nil && c.block == nil {
 		// A new cursor inherits the reading speed that the block has recorded. A backup opens a new Reader for each

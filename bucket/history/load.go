@@ -74,7 +74,8 @@ func (c *cache) start(p *part, w want, bytes int64) {
 }
 
 func (l *load) run() {
-	c, p := l.cache, l.part
+	c := l.cache
+	p := l.part
 	err := enter(c.context, c.requests)
 	if err == nil {
 		d := &download{
@@ -126,7 +127,9 @@ func (l *load) read(d *download) error {
 		}
 	}
 	var head [archive.HeadBytes]byte
-	found, stop, remembered := false, l.end, l.at.Position
+	found := false
+	stop := l.end
+	remembered := l.at.Position
 	for l.at.offset < l.part.Next && (!found || l.at.Position+archive.HeadBytes <= stop) {
 		if err := d.read(head[:]); err != nil {
 			return err
@@ -239,7 +242,9 @@ func (l *load) encodeMarks(c *archive.Chunk) bool {
 
 // publish gives the block that is being filled to the readers.
 func (l *load) publish() {
-	c, b, filled := l.cache, l.filling, l.filled
+	c := l.cache
+	b := l.filling
+	filled := l.filled
 	if b == nil {
 		return
 	}

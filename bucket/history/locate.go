@@ -40,7 +40,8 @@ type location struct {
 
 // Locate implements replication.History.
 func (h *Stream) Locate(ctx context.Context, o, below chunk.Offset) (_ retention.Location, ok bool) {
-	s, l := h.known(), &h.locations
+	s := h.known()
+	l := &h.locations
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.label != labelOf(s) {

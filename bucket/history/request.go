@@ -55,7 +55,8 @@ type request struct {
 
 // ask starts a request. The caller holds the cache's lock.
 func (h *Stream) ask(w want, q *segstore.Demand, hint *part, bytes int64) *request {
-	r, c := &request{stream: h, want: w, below: q.Below, bytes: bytes, hint: hint, wake: q.Wake}, h.service.cache
+	r := &request{stream: h, want: w, below: q.Below, bytes: bytes, hint: hint, wake: q.Wake}
+	c := h.service.cache
 	c.waiting++
 	go func() {
 		b, err := r.persist()
@@ -178,7 +179,8 @@ func (s *Service) folder(stream *catalog.Stream) (objects.Store, error) {
 }
 
 func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
-	service, w := r.stream.service, r.want
+	service := r.stream.service
+	w := r.want
 	c := service.cache
 	folder, err := service.folder(s)
 	if err != nil {

@@ -109,7 +109,8 @@ func (h *Stream) Search(ctx context.Context, from retention.Mark, below chunk.Of
 		return from, nil
 	}
 	folder, err := h.service.folder(s)
-	last, next := from, retention.Mark{}
+	last := from
+	next := retention.Mark{}
 	if err == nil {
 		last, next, err = h.service.cache.search(ctx, folder, labelOf(s), from, below, passes)
 	}
@@ -140,7 +141,8 @@ func (h *Stream) MarkAt(ctx context.Context, o chunk.Offset) (retention.Mark, er
 	if p.Next == o {
 		return endOf(p.Part), nil
 	}
-	totals, at := p.Totals, retention.Mark{}
+	totals := p.Totals
+	at := retention.Mark{}
 	_, err = saving.ReadPart(ctx, folder, p.Part, func(c *archive.Chunk) error {
 		if c.Start() < o {
 			at = retention.Mark{Offset: c.Next(), Time: c.Timestamp}

@@ -114,7 +114,8 @@ func (s *Service) Report() (r Report) {
 // note records how an attempt to read an offset has ended.
 func (s *Service) note(stream *catalog.Stream, from chunk.Offset, err error) {
 	s.mu.Lock()
-	f, now := s.failures[stream.Incarnation], time.Now()
+	f := s.failures[stream.Incarnation]
+	now := time.Now()
 	if err == nil {
 		if f != nil && f.from == from {
 			delete(s.failures, stream.Incarnation)
@@ -155,7 +156,8 @@ var unknown catalog.Stream
 
 // known returns the stream's last known catalog entry, and never nil.
 func (h *Stream) known() *catalog.Stream {
-	s, last := h.service.config.Stream(h.incarnation), h.last.Load()
+	s := h.service.config.Stream(h.incarnation)
+	last := h.last.Load()
 	if s != nil && h.mayBeSaved(s) {
 		assumed := *s
 		assumed.Stored = catalog.Stored{Since: h.promised, First: s.Origin.FirstOffset, Next: s.Origin.FirstOffset}
@@ -198,7 +200,8 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	if !s.Saved() {
 		return retention.Saved{}, false
 	}
-	b, stored := h.service.config.Bucket(), &s.Stored
+	b := h.service.config.Bucket()
+	stored := &s.Stored
 	saved := retention.Saved{First: markOf(stored.First, 0, stored.Dropped), Next: markOf(stored.Next, 0, stored.Totals)}
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
 	saved.LacksBelow = stored.Damage().Next

@@ -48,7 +48,8 @@ func TestKeys_foreign(t *testing.T) {
 		strings.Replace(manifestKey, "c0de", "C0DE", 1), strings.Replace(claimKey, "ff", "00", 1),
 	} {
 		var v Inventory
-		if v.Add(key, 1); len(v.Foreign) != 1 || len(v.Streams()) > 0 {
+		v.Add(key, 1)
+		if len(v.Foreign) != 1 || len(v.Streams()) > 0 {
 			t.Errorf("%q is taken for ours", key)
 		}
 	}

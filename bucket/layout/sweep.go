@@ -107,7 +107,8 @@ func SweepPaused(view *catalog.State) bool {
 }
 
 func (s *Survey) sound() bool {
-	before, after := s.Before.Bucket(), s.After.Bucket()
+	before := s.Before.Bucket()
+	after := s.After.Bucket()
 	if !before.Started() || !after.Started() || before.Cluster != after.Cluster || before.URL != after.URL {
 		return false
 	}
@@ -149,7 +150,8 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 // Damage adds nothing to that.
 func (s *Survey) expire(w *Sweeping, o *Objects, first, next chunk.Offset) {
 	flawedParts, flawedPoints := o.flawed()
-	oldest, gaps := o.keptRestorePoints(s.old)[0], gapsOf(o.Parts, first, next)
+	oldest := o.keptRestorePoints(s.old)[0]
+	gaps := gapsOf(o.Parts, first, next)
 	needed := first
 	for _, c := range slices.Concat(flawedPoints, o.RestorePoints) {
 		// A restore point holds some messages itself. They are the last copy if their part is missing.

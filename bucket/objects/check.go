@@ -16,7 +16,8 @@ const ChecksFolder = "checks"
 // Check tries each kind of request on objects of its own, and returns the first thing that goes wrong.
 func Check(ctx context.Context, s Store) (err error) {
 	s = Within(s, ChecksFolder)
-	name, data := rand.Text(), []byte("millrace bucket check")
+	name := rand.Text()
+	data := []byte("millrace bucket check")
 	keys := []string{name + "-1", name + "-10", name + "-2", name + "-a"}
 	defer func() {
 		if err != nil {

@@ -153,7 +153,8 @@ var assignment = regexp.MustCompile(`^(\w+)\s*[=:]\s*("[^"]*"|'[^']*'|.*?)(?:\s+
 // parseCredentials reads a profile of Amazon's credentials file. Lines outside any profile, as in a file of
 // environment variables, belong to the default one.
 func parseCredentials(text, profile string) (_ credentials.Value, ok bool) {
-	v, section := credentials.Value{SignerType: credentials.SignatureV4}, defaultProfile
+	v := credentials.Value{SignerType: credentials.SignatureV4}
+	section := defaultProfile
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "export "))
 		if header, is := strings.CutPrefix(line, "["); is {

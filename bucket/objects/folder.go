@@ -221,7 +221,8 @@ type fileReader struct {
 }
 
 func (r *fileReader) fill() (err error) {
-	at, wanted := r.at, min(r.left, readBytes)
+	at := r.at
+	wanted := min(r.left, readBytes)
 	r.buffered, err = detach(r.ctx, r.folder, 0, func() ([]byte, error) {
 		file, err := os.Open(r.name)
 		if err != nil {

@@ -19,7 +19,8 @@ func TestIndexes_areBounded(t *testing.T) {
 				time.Sleep(time.Minute)
 				return make([]string, indexNamesMax/2+1), ctx.Err()
 			})
-			if synctest.Wait(); readings != want {
+			synctest.Wait()
+			if readings != want {
 				t.Errorf("%d readings, want %d", readings, want)
 			}
 		}

@@ -132,7 +132,8 @@ func parseEncryption(text string) (encrypt.ServerSide, error) {
 
 func parseEndpoint(text string) (host string, secure bool, _ error) {
 	if text == "env" {
-		if text = EnvironmentEndpoint(getenv); text == "" {
+		text = EnvironmentEndpoint(getenv)
+		if text == "" {
 			return "", false, errors.New("bucket.endpoint is env, so set AWS_ENDPOINT_URL")
 		}
 	}

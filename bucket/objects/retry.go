@@ -80,7 +80,9 @@ func (r retrying) Copy(ctx context.Context, from, to string) error {
 
 func (r retrying) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		last, listed, b := after, 0, newBackoff(readWindow)
+		last := after
+		listed := 0
+		b := newBackoff(readWindow)
 		err := b.do(ctx, func() error {
 			for o, err := range r.store.List(ctx, prefix, last, max(limit-listed, 0)) {
 				if err != nil {

@@ -214,7 +214,8 @@ func (b watchedBody) Close() error {
 
 func (s *s3Store) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		w, n := watch(ctx), 0
+		w := watch(ctx)
+		n := 0
 		defer w.end()
 		options := minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, MaxKeys: min(limit, pageKeys), FetchOwner: new(false)}
 		for o := range s.core.ListObjectsIter(w.ctx, s.bucket, options) {

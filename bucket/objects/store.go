@@ -210,7 +210,8 @@ func (c *Checked) Copy(ctx context.Context, from, to string) error {
 func (c *Checked) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		c.Requests[List].Add(1)
-		last, n := after, 0
+		last := after
+		n := 0
 		for o, err := range c.Store.List(ctx, prefix, after, limit) {
 			if err == nil && (o.Key <= last || !strings.HasPrefix(o.Key, prefix)) {
 				err = permanent{fmt.Errorf("the store lists %q after %q; it must list the keys with the prefix in their order", o.Key, last)}

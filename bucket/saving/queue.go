@@ -140,7 +140,8 @@ func (q *queue) run(ctx context.Context) {
 
 // scan looks at every stream that this node leads. It makes no request.
 func (q *queue) scan(ctx context.Context) {
-	view, now := q.config.Metadata.View(), time.Now()
+	view := q.config.Metadata.View()
+	now := time.Now()
 	if view.Bucket() == nil && len(q.jobs) == 0 {
 		return
 	}
@@ -346,7 +347,8 @@ func (q *queue) flush(f flush) {
 
 // dispatch starts due rounds, as far as roundsMax and the upload budget allow.
 func (q *queue) dispatch(ctx context.Context) {
-	now, rate := time.Now(), q.config.UploadsPerSecond
+	now := time.Now()
+	rate := q.config.UploadsPerSecond
 	q.budget = min(q.budget+now.Sub(q.refilled).Seconds()*rate, 1+rate*q.config.tick().Seconds())
 	q.refilled = now
 	if q.running == roundsMax {
@@ -383,7 +385,9 @@ func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 }
 
 func (q *queue) finish(ctx context.Context, e *ended) {
-	j, r, now := e.job, e.round, time.Now()
+	j := e.job
+	r := e.round
+	now := time.Now()
 	j.running = false
 	q.running--
 	if errors.Is(r.err, errAgain) {

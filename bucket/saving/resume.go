@@ -307,7 +307,8 @@ func (r *Resume) confirmed(planned *Change) Change {
 
 // mend plans from a new list, because uploads and the local limits may have gone on until the halt.
 func (s *Service) mend(ctx context.Context, r *Resume, confirmed Change, corrupt []string) (missing []layout.Range, _ error) {
-	folder, i := objects.Within(s.config.Store, r.Ref.Cluster), confirmed.Stream
+	folder := objects.Within(s.config.Store, r.Ref.Cluster)
+	i := confirmed.Stream
 	view, err := s.sameStore(ctx, r)
 	if err != nil {
 		return nil, err
@@ -372,7 +373,8 @@ func (s *Service) planResume(ctx context.Context, o *layout.Objects, folder obje
 // shorten adds a part with the chunks of p that precede the log's start.
 func shorten(ctx context.Context, folder objects.Store, o *layout.Objects, p layout.Part, log *layout.Log, epoch chunk.Epoch, dry bool) error {
 	var buffer bytes.Buffer
-	writer, short := archive.NewWriter(&buffer, archive.Version1, p.Stream, p.First), p
+	writer := archive.NewWriter(&buffer, archive.Version1, p.Stream, p.First)
+	short := p
 	contents, err := ReadPart(ctx, folder, p, func(c *archive.Chunk) error {
 		if c.Next() > log.First {
 			short.Totals = short.Totals.Minus(totalsOf(c))
@@ -439,7 +441,8 @@ func (s *Service) finishResume(ctx context.Context, r *Resume) (changes []Change
 		}
 		strangers, keys, end = layout.Strangers(inventory, view, named, r.URL)
 	}
-	if keys = append(keys, flawedManifests(ctx, folder, inventory, r.Damaged)...); len(keys) > 0 {
+	keys = append(keys, flawedManifests(ctx, folder, inventory, r.Damaged)...)
+	if len(keys) > 0 {
 		changes = append(changes, Change{Aside: len(keys)})
 	}
 	for _, i := range strangers {

@@ -203,7 +203,9 @@ func (r *round) compare(ctx context.Context) error {
 		return err
 	}
 	var later layout.Inventory
-	folder, i, stored := r.config.folder(r.bucket), r.incarnation, &r.stream.Stored
+	folder := r.config.folder(r.bucket)
+	i := r.incarnation
+	stored := &r.stream.Stored
 	if err := list(ctx, folder, &later, layout.RestorePointsOf(i), layout.RestorePointsFrom(i, stored.RestorePoint)); err != nil {
 		return err
 	}
@@ -288,7 +290,8 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		return u, nil, err
 	}
 	f.part.Seal = sealOf(data)
-	key, done := f.part.Key(), make(chan error, 1)
+	key := f.part.Key()
+	done := make(chan error, 1)
 	go func() {
 		err := r.put(ctx, key, data)
 		if err != nil {

@@ -123,7 +123,8 @@ func (u *upkeep) flush(ctx context.Context) error {
 
 // selectStreams begins to save the streams that match the pattern, for up to half an interval.
 func (u *upkeep) selectStreams(ctx context.Context) error {
-	view, began := u.config.Metadata.View(), time.Now()
+	view := u.config.Metadata.View()
+	began := time.Now()
 	var selected []chunk.Incarnation
 	for s := range view.Streams() {
 		if !s.Saved() && view.Bucket().Selects(s.Name) {

@@ -130,7 +130,8 @@ func (s *State) KeptTags(given []string) (tags []string) {
 	seen := map[string]bool{}
 	for _, tag := range given {
 		if !seen[tag] {
-			tags, seen[tag] = append(tags, tag), true
+			tags = append(tags, tag)
+			seen[tag] = true
 		}
 	}
 	if s.Agreed() < Release03 {

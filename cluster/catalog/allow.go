@@ -85,7 +85,8 @@ func (s *Stream) moving() error {
 
 // majority refuses if the stream has no live majority, because no change could commit.
 func (s *Stream) majority(up func(protocol.NodeID) bool) error {
-	voters, clean := 0, 0
+	voters := 0
+	clean := 0
 	var missing []string
 	for _, r := range s.Replicas {
 		if !r.Voter {
@@ -126,7 +127,8 @@ func (s *State) AdmitMoves(moves []Move) (now, later []Move) {
 // MajorityWithout returns an error if raft's voters would have no live majority without a
 // node.
 func MajorityWithout(voters []protocol.NodeID, node protocol.NodeID, up func(protocol.NodeID) bool) error {
-	left, there := 0, 0
+	left := 0
+	there := 0
 	var missing []protocol.NodeID
 	for _, id := range voters {
 		if id == node {
@@ -157,7 +159,9 @@ func (s *State) LostWithout(node protocol.NodeID, up func(protocol.NodeID) bool)
 		if stream.replica(node) < 0 {
 			continue
 		}
-		voters, clean, spare := 0, 0, 0
+		voters := 0
+		clean := 0
+		spare := 0
 		for _, r := range stream.Replicas {
 			if r.Voter {
 				voters++

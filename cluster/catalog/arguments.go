@@ -202,7 +202,8 @@ func number(n *Number, low, high int64) func(key, text string) *Refusal {
 	return func(key, text string) *Refusal {
 		v, err := strconv.ParseInt(text, 10, 64)
 		if unsigned, failure := strconv.ParseUint(text, 10, 64); failure == nil {
-			v, err = int64(min(unsigned, math.MaxInt64)), nil
+			v = int64(min(unsigned, math.MaxInt64))
+			err = nil
 		}
 		if err == nil && low <= v && v <= high {
 			*n = Given(v)

@@ -162,7 +162,8 @@ func (r *record) count(e *Event, more int) {
 // out the events of others. If no user has more than eventsShare, it returns the oldest of all.
 // Otherwise a crowd of former users would fill the log, and push out the events of a present one.
 func (r *record) expendable(class EventClass) *Event {
-	busiest, most := "", eventsShare
+	busiest := ""
+	most := eventsShare
 	for k, n := range within(r.byUser, string(class)) {
 		if n > most {
 			busiest = k[len(class)+len(keySeparator):]

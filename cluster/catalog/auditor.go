@@ -267,7 +267,8 @@ func (a *auditor) auditCluster(body Body) bool {
 			a.vhost(c.Name, SettingEvent, "described virtual host", "")
 		}
 	case *ChangePolicies:
-		before, after := a.before.PoliciesOf(c.VHost), a.after.PoliciesOf(c.VHost)
+		before := a.before.PoliciesOf(c.VHost)
+		after := a.after.PoliciesOf(c.VHost)
 		for _, p := range before {
 			a.add(after.Find(p.PolicyName) == nil, AuditEntry{SettingEvent, "deleted " + p.Kind(), c.VHost, p.Name, ""})
 		}
@@ -403,7 +404,8 @@ func joined(entries []AuditEntry) (list []AuditEntry) {
 	if len(entries) <= separateMax {
 		return entries
 	}
-	first, others := map[string]int{}, map[int][]string{} // by index in list
+	first := map[string]int{}
+	others := map[int][]string{} // by index in list
 	for _, d := range entries {
 		k := key(d.VHost, string(d.Class), d.Action)
 		if i, seen := first[k]; seen {

@@ -200,7 +200,8 @@ func (c *StopBucket) apply(e *edit) []Outcome {
 		}
 	}
 	for _, old := range before.deleted.all() {
-		d, s := *old, *old.Stream
+		d := *old
+		s := *old.Stream
 		s.Stored = Stored{}
 		s.Origin.AwaitsOffsets = false
 		d.Stream = &s

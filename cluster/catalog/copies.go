@@ -133,8 +133,10 @@ func (c *WantCopies) apply(e *edit) []Outcome {
 	out := make([]Outcome, len(c.Streams))
 	for i, x := range c.Streams {
 		s, r := e.modify(x.Stream)
-		if out[i].Refusal = cmp.Or(r, checkCopies(x.Wanted)); out[i].Refusal == nil {
-			s.Copies.Wanted, s.Copies.Inherited = x.Wanted, false
+		out[i].Refusal = cmp.Or(r, checkCopies(x.Wanted))
+		if out[i].Refusal == nil {
+			s.Copies.Wanted = x.Wanted
+			s.Copies.Inherited = false
 			e.putStream(s)
 		}
 	}

@@ -106,7 +106,8 @@ func (e *edit) keepDropped(before *State, millis int64) {
 	for _, c := range e.changes {
 		if s := c.Before; c.Kind == StreamChanged && c.Stream == nil {
 			if dropped[s.VHost] == nil {
-				vhosts, dropped[s.VHost] = append(vhosts, s.VHost), map[string]*Deleted{}
+				vhosts = append(vhosts, s.VHost)
+				dropped[s.VHost] = map[string]*Deleted{}
 			}
 			d := &Deleted{Stream: s, At: e.at, By: e.by.User, Serial: e.version, LeftMillis: millis}
 			dropped[s.VHost][s.Name] = d
@@ -140,7 +141,8 @@ func (e *edit) keepPartitions(super *SuperStream, dropped map[string]*Deleted) {
 	}
 	for i, p := range super.Partitions {
 		if d := dropped[p.Stream]; d != nil {
-			b.Key, b.Order = p.Key, super.Order(i)
+			b.Key = p.Key
+			b.Order = super.Order(i)
 			d.Partitions = append(d.Partitions, b)
 		}
 	}
@@ -197,7 +199,8 @@ func (d *Deleted) without(node protocol.NodeID) (_ *Deleted, survives bool) {
 	if at < 0 {
 		return d, true
 	}
-	after, s := *d, *d.Stream
+	after := *d
+	s := *d.Stream
 	s.Settled = s.Settled && !s.Replicas[at].Voter
 	s.Replicas = slices.Clone(s.Replicas)
 	s.leave(at)
@@ -349,8 +352,11 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	if name != s.Name {
 		s.Mirror = Mirror{} // the source has no stream of the new name
 	}
-	s.Name, s.Preferred, s.Target = name, s.place(), ""
-	s.Epoch, s.Leader = s.Epoch+1, Leader{}
+	s.Name = name
+	s.Preferred = s.place()
+	s.Target = ""
+	s.Epoch++
+	s.Leader = Leader{}
 	if e.Agreed() >= Release05 {
 		s.Stored.RestorePoint.Sum = 0 // its leader writes a new one, which tells a restore that the stream is back
 	}
@@ -391,14 +397,16 @@ func (e *edit) rebind(d *Deleted) *Refusal {
 
 // reviveSuper refuses to leave a partition out, because hashed keys would change partitions.
 func (e *edit) reviveSuper(name string, partitions []Deleted) *Refusal {
-	super, had := &SuperStream{VHost: partitions[0].Stream.VHost, Name: name}, 0
+	super := &SuperStream{VHost: partitions[0].Stream.VHost, Name: name}
+	had := 0
 	if _, taken := e.Exchange(super.VHost, name); taken {
 		return refuse(ErrNameTaken, "super stream %q in virtual host %q", name, super.VHost)
 	}
 	for _, d := range partitions {
 		for _, b := range d.Partitions {
 			if b.Super == name && d.Serial == partitions[0].Serial {
-				super.Created, had = b.Created, b.Of
+				super.Created = b.Created
+				had = b.Of
 				super.Partitions = append(super.Partitions, b.partition(d.Stream.Name))
 			}
 		}

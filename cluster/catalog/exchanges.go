@@ -335,7 +335,8 @@ func (e *edit) dropBindings(old *Exchange, matches func(Binding) bool) (spent bo
 		return false
 	}
 	x := *old
-	if x.Bindings = slices.DeleteFunc(slices.Clone(old.Bindings), matches); len(x.Bindings) == 0 {
+	x.Bindings = slices.DeleteFunc(slices.Clone(old.Bindings), matches)
+	if len(x.Bindings) == 0 {
 		x.Bindings = nil // nil, to equal a state that is restored from a snapshot
 	}
 	if x.BuiltIn() && x.Bindings == nil {

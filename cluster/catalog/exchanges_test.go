@@ -260,7 +260,8 @@ func FuzzTopic(f *testing.F) {
 			}
 		}
 		got := slices.Concat(m.match(bindings, key)...)
-		if slices.SortFunc(got, Binding.compare); !slices.Equal(got, want) {
+		slices.SortFunc(got, Binding.compare)
+		if !slices.Equal(got, want) {
 			t.Errorf("%q matches %+v, want %+v", key, got, want)
 		}
 	})
@@ -273,7 +274,8 @@ func BenchmarkRouter(b *testing.B) {
 	for i := range BindingsMax {
 		s := newStream(fmt.Sprintf("s%04d", i), "n1")
 		e.putStream(&Stream{VHost: "/", Name: s.Name, Incarnation: s.Incarnation})
-		x.Bindings, keys = append(x.Bindings, Binding{Key: "orders." + s.Name + ".*", To: s.Name}), append(keys, "orders."+s.Name+".paid")
+		x.Bindings = append(x.Bindings, Binding{Key: "orders." + s.Name + ".*", To: s.Name})
+		keys = append(keys, "orders."+s.Name+".paid")
 	}
 	e.putExchange(x)
 	var r Router

@@ -77,7 +77,8 @@ func (s *State) Site(clusterID string) string {
 // source. Only limits that are set on the stream itself count, because the feed sets the source's
 // limit there whenever the local policies would give a different one.
 func (s *Stream) Capped() LimitSet {
-	r, set := s.Retention(), s.setLimits()
+	r := s.Retention()
+	set := s.setLimits()
 	return LimitSet{
 		MaxLengthBytes: set.MaxLengthBytes && r.BytesFrom.Kind == ByOperatorPolicy,
 		MaxAge:         set.MaxAge && r.AgeFrom.Kind == ByOperatorPolicy,

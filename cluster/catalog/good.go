@@ -54,7 +54,8 @@ func (v Survey) Flaw(r Replica) string {
 
 // GoodMajority tells whether most voters among the replicas are good.
 func (v Survey) GoodMajority(replicas []Replica) bool {
-	voters, good := 0, 0
+	voters := 0
+	good := 0
 	for _, r := range replicas {
 		if r.Voter {
 			voters++
@@ -71,7 +72,10 @@ func (v Survey) GoodMajority(replicas []Replica) bool {
 // that is yet to be filled counts as good if a good copy can fill it.
 func (s *State) CanShrink(stream *Stream, v Survey) error {
 	var flaws []string
-	stay, good, coming, source := 0, 0, 0, false
+	stay := 0
+	good := 0
+	coming := 0
+	source := false
 	for _, r := range stream.Replicas {
 		flaw := v.Flaw(r)
 		source = source || flaw == ""

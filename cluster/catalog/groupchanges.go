@@ -45,7 +45,8 @@ func (e *edit) changeGroups(changes []GroupChange) []Outcome {
 		c := &changes[i]
 		g := touched[c.Group]
 		if g == nil {
-			if g = e.modifyGroup(c.Group); g == nil {
+			g = e.modifyGroup(c.Group)
+			if g == nil {
 				g = &Group{VHost: c.Group.VHost, Stream: c.Group.Stream, Name: c.Group.Name}
 			}
 		}

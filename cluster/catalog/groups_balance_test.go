@@ -164,7 +164,8 @@ func TestGroup_staysBalanced(t *testing.T) {
 			}
 			counts, least, sum := f.settle(), len(f.groups)/len(f.live), 0
 			for id := range f.live {
-				if sum += counts[id]; counts[id] < least || counts[id] > least+1 {
+				sum += counts[id]
+				if counts[id] < least || counts[id] > least+1 {
 					t.Fatalf("seed %d: %d members share %d partitions as %v", seed, len(f.live), len(f.groups), counts)
 				}
 			}

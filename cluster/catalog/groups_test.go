@@ -236,7 +236,8 @@ func TestChangeGroups_choosesBehindTheLast(t *testing.T) {
 			c := newCrew(t, row.partition)
 			c.play(row.before)
 			for i := range row.changes {
-				row.changes[i].Group, row.changes[i].Partition = c.ref, row.partition
+				row.changes[i].Group = c.ref
+				row.changes[i].Partition = row.partition
 			}
 			before := c.state
 			next, result, changes := c.state.Do(Command{Request: "once", At: 1, Body: &ChangeGroups{row.changes}})
@@ -386,7 +387,8 @@ func TestGroup_activeMemberIsAlone(t *testing.T) {
 		for range 40 {
 			words := strings.Fields("+A +B +c +d n1? n1x n1. n2? n2x n2. !")
 			for _, m := range g.Members {
-				if words = append(words, m.Connection+"!"); len(g.Members) > 1 {
+				words = append(words, m.Connection+"!")
+				if len(g.Members) > 1 {
 					words = append(words, "-"+m.Connection)
 				}
 			}

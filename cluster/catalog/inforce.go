@@ -54,11 +54,13 @@ func (s *Stream) Retention() (r Retention) {
 
 func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower func(a, b T) bool) (T, Source) {
 	var none T
-	limit, from := own, Source{Kind: ByArgument}
+	limit := own
+	from := Source{Kind: ByArgument}
 	if set {
 		from.Kind = BySetting
 	} else if policy != none {
-		limit, from = policy, Source{ByPolicy, s.Policy.Name}
+		limit = policy
+		from = Source{ByPolicy, s.Policy.Name}
 	}
 	if operator != none && (from.Kind == ByArgument || lower(operator, limit)) {
 		return operator, Source{ByOperatorPolicy, s.OperatorPolicy.Name}

@@ -35,7 +35,8 @@ func (c *GrantEpochs) apply(e *edit) []Outcome {
 			out[i].Refusal = r
 			continue
 		}
-		s.Epoch, s.Leader = g.Epoch, Leader{}
+		s.Epoch = g.Epoch
+		s.Leader = Leader{}
 		if g.Prefer != "" {
 			s.Preferred = g.Prefer
 		}
@@ -82,7 +83,8 @@ func (c *AssignLeaders) apply(e *edit) []Outcome {
 		if s.Target == a.Node && s.Pinned != a.Node {
 			s.Pinned = "" // an operator has moved the leader elsewhere
 		}
-		s.Leader, s.Target = leader, ""
+		s.Leader = leader
+		s.Target = ""
 		e.putStream(s)
 	}
 	return out

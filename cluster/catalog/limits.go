@@ -78,7 +78,8 @@ func (c *LimitVHost) apply(e *edit) []Outcome {
 	}
 	after := *before
 	var r *Refusal
-	if after.Limits, r = before.Limits.with(c.Limits, VHostLimits); r != nil {
+	after.Limits, r = before.Limits.with(c.Limits, VHostLimits)
+	if r != nil {
 		return one(r)
 	}
 	e.vhosts = e.vhosts.put(c.Name, &after)
@@ -101,7 +102,8 @@ func (c *LimitUser) apply(e *edit) []Outcome {
 	}
 	after := *before
 	var r *Refusal
-	if after.Limits, r = before.Limits.with(c.Limits, UserLimits); r != nil {
+	after.Limits, r = before.Limits.with(c.Limits, UserLimits)
+	if r != nil {
 		return one(r)
 	}
 	e.users = e.users.put(c.Name, &after)

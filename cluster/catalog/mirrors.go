@@ -271,8 +271,10 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		return refuse(ErrUnsafe, "%q is being restored", s.Name)
 	case c.Step == MirrorDemote:
 		if !s.Mirrored() {
-			m.Since, s.Preferred = max(e.at, 1), s.place()
-			s.Epoch, s.Leader = s.Epoch+1, Leader{}
+			m.Since = max(e.at, 1)
+			s.Preferred = s.place()
+			s.Epoch++
+			s.Leader = Leader{}
 			m.Demoted = e.Agreed() >= Release04
 		}
 		m.Switched = m.Switched || c.Switched && m.Demoted
@@ -289,13 +291,15 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 			return refuse(ErrNameTaken, "%q follows feed %q", s.Name, feed.Name)
 		}
 	case c.Step == MirrorHalt && c.Halt.Reason != "":
-		m.Halt, m.GapAcceptedAt = c.Halt, Number{}
+		m.Halt = c.Halt
+		m.GapAcceptedAt = Number{}
 	case c.Step == MirrorResume:
 		m.Halt = Halt{}
 	case c.Step == MirrorAcceptGap && !m.Halt.Overtaken:
 		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
 	case c.Step == MirrorAcceptGap:
-		m.Halt, m.GapAcceptedAt = Halt{}, Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
+		m.GapAcceptedAt = Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
+		m.Halt = Halt{}
 	case c.Step == MirrorGaps && c.Gaps != nil:
 		return s.setGaps(*c.Gaps)
 	case c.Step == MirrorPromote:

@@ -32,7 +32,10 @@ func (c *PutNode) apply(e *edit) []Outcome {
 		if old.Disk != c.Disk && !c.Replace {
 			return one(refuse(ErrNodeExists, "%q is a member with another data directory", c.ID))
 		}
-		node.Joined, node.Draining, node.Leaving, node.Stopping = old.Joined, old.Draining, old.Leaving, old.Stopping
+		node.Joined = old.Joined
+		node.Draining = old.Draining
+		node.Leaving = old.Leaving
+		node.Stopping = old.Stopping
 		if node == *old {
 			return one(nil)
 		}
@@ -88,7 +91,8 @@ func (c *MarkNode) apply(e *edit) []Outcome {
 	}
 	node := *old
 	node.Stopping = c.ForStop && c.Draining
-	node.Draining, node.Leaving = c.Draining || c.Leaving, c.Leaving
+	node.Draining = c.Draining || c.Leaving
+	node.Leaving = c.Leaving
 	if node != *old {
 		e.nodes = e.nodes.put(c.ID, &node)
 		e.nodeChanged(c.ID)

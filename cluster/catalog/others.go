@@ -12,7 +12,8 @@ const otherBytesMax = 1 << 10
 // those of RabbitMQ's queues, such as x-owner. If they are too large, it returns a without them
 // and an ErrBadArgument.
 func (a Arguments) WithOthers(others map[string]json.RawMessage) (Arguments, error) {
-	if a.Others = ""; len(others) == 0 {
+	a.Others = ""
+	if len(others) == 0 {
 		return a, nil
 	}
 	text, err := json.Marshal(others)
@@ -34,7 +35,8 @@ func (a Arguments) OtherValues() (others map[string]json.RawMessage) {
 // OthersIn picks the arguments of a client's create that have no effect, for WithOthers. RabbitMQ
 // puts "x-" before each key of the stream protocol.
 func (a Arguments) OthersIn(given map[string]string) map[string]json.RawMessage {
-	others, known := map[string]json.RawMessage{}, a.Map()
+	others := map[string]json.RawMessage{}
+	known := a.Map()
 	for key, text := range given { // order-free: fills a map
 		if _, ok := known[key]; !ok && key != "queue-type" {
 			others["x-"+key], _ = json.Marshal(text) // a string always encodes

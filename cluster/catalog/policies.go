@@ -121,7 +121,8 @@ func (p *Policy) compilePattern() *Refusal {
 	if err != nil {
 		return refuse(ErrBadArgument, "pattern %q: %v", p.Pattern, err)
 	}
-	if p.size = PatternSize(parsed); p.size > patternBytesMax {
+	p.size = PatternSize(parsed)
+	if p.size > patternBytesMax {
 		return refuse(ErrBadArgument, "pattern %q may have at most %d characters with its repetitions written out", p.Pattern, patternBytesMax)
 	}
 	p.matcher = regexp.MustCompile(text) // it was parsed above
@@ -159,7 +160,8 @@ func (p *Policy) compileDefinition() *Refusal {
 	if p.ForExchanges() {
 		_ = json.Unmarshal(values[KeyAlternate], &p.alternate) // only a string names one
 	}
-	if p.passedOver = PassOver(p.ApplyTo, values); p.passedOver != "" {
+	p.passedOver = PassOver(p.ApplyTo, values)
+	if p.passedOver != "" {
 		return nil
 	}
 	given := map[string]string{}
@@ -214,7 +216,8 @@ func (p *Policy) matches(stream string) bool {
 // Govern gives a stream the first policy and the first operator policy that match its name.
 // The list must be in the order of Precedence.
 func (list Policies) Govern(s *Stream) {
-	s.Policy, s.OperatorPolicy = Rule{}, Rule{}
+	s.Policy = Rule{}
+	s.OperatorPolicy = Rule{}
 	for _, p := range list {
 		rule := &s.Policy
 		if p.Operator {
@@ -254,14 +257,16 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 	}
 	vhost := *old
 	var r *Refusal
-	if vhost.Policies, r = c.in(old.Policies); r != nil {
+	vhost.Policies, r = c.in(old.Policies)
+	if r != nil {
 		return one(r)
 	}
 	var changed []*Stream
 	var loweredLimits []string
 	for before := range c.concerned(&e.State, vhost.Policies) {
 		after := *before
-		if vhost.Policies.Govern(&after); after.Policy == before.Policy && after.OperatorPolicy == before.OperatorPolicy {
+		vhost.Policies.Govern(&after)
+		if after.Policy == before.Policy && after.OperatorPolicy == before.OperatorPolicy {
 			continue
 		}
 		changed = append(changed, &after)

@@ -210,7 +210,8 @@ func TestApply_repetitionAndRestoreChangeNothing(t *testing.T) {
 			var changes []Change
 			once, first, changes = apply(t, once, c)
 			twice, second, _ = apply(t, twice, c)
-			sent, answers = append(sent, c), append(answers, first)
+			sent = append(sent, c)
+			answers = append(answers, first)
 			if !sameResult(first, second) {
 				t.Fatalf("seed %d step %d: %s\nanswers differ: %+v, %+v", seed, step, c, first, second)
 			}
@@ -279,7 +280,8 @@ func checkState(t *testing.T, s *State) {
 			t.Fatalf("stream %q outlived its virtual host", st.Name)
 		}
 		governed := *st
-		if s.PoliciesOf(st.VHost).Govern(&governed); !governed.equal(st) {
+		s.PoliciesOf(st.VHost).Govern(&governed)
+		if !governed.equal(st) {
 			t.Fatalf("stream %+v should be governed as %+v", st, governed)
 		}
 		if len(st.Voters()) == 0 || st.Epoch == 0 || st.ConfigVersion == 0 {

@@ -25,7 +25,8 @@ func (s *Stream) SelectLeader(reports []protocol.Report, prefer ...protocol.Node
 // NeedsRecovery tells whether the replicas that have answered can't confirm messages by themselves.
 func (s *Stream) NeedsRecovery(answers []protocol.Remains) bool {
 	var reports []protocol.Report
-	voters, leads := 0, false
+	voters := 0
+	leads := false
 	for _, a := range answers {
 		a.Epoch = s.Epoch
 		reports = append(reports, a.Report)

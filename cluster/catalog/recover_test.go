@@ -145,7 +145,8 @@ func TestRecover_continuesFromTheHighestTail(t *testing.T) {
 		t.Error("the chosen replica can't lead")
 	}
 	w.ok(&PutNode{ID: "n4", Disk: "a third", Version: "0.4.0", Replace: true})
-	if s = w.get("s"); !s.NeedsRecovery([]protocol.Remains{remainsOf(s, "n4", chunk.Tail{Epoch: 1, LSN: 3})}) {
+	s = w.get("s")
+	if !s.NeedsRecovery([]protocol.Remains{remainsOf(s, "n4", chunk.Tail{Epoch: 1, LSN: 3})}) {
 		t.Error("the choice holds for another disk")
 	}
 }

@@ -39,8 +39,10 @@ func TestReleases_keepANewOne(t *testing.T) {
 		random = append(random, c)
 		s, _, _ = apply(t, s, c)
 	}
-	files["random.jsonl"], files["random.json"] = append(bytes.Join(random, []byte("\n")), '\n'), append(s.Encode(), '\n')
-	files["story.jsonl"], files["story.json"] = read(t, "commands.jsonl"), read(t, "snapshot.json")
+	files["random.jsonl"] = append(bytes.Join(random, []byte("\n")), '\n')
+	files["random.json"] = append(s.Encode(), '\n')
+	files["story.jsonl"] = read(t, "commands.jsonl")
+	files["story.json"] = read(t, "snapshot.json")
 	folder := filepath.Join("testdata", *newRelease)
 	if err := os.Mkdir(folder, 0o755); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,8 @@ func (c *RegisterReplicas) apply(e *edit) []Outcome {
 		}
 		s.setNonVoting(at)
 		e.putStream(s)
-		out[i].Epoch, out[i].Registration = s.Epoch, s.Replicas[at].Registration
+		out[i].Epoch = s.Epoch
+		out[i].Registration = s.Replicas[at].Registration
 	}
 	return out
 }
@@ -135,13 +136,15 @@ func (c *AddReplicas) apply(e *edit) []Outcome {
 			continue
 		}
 		e.putStream(s)
-		out[i].Epoch, out[i].Registration = s.Epoch, s.Replicas[s.replica(a.Node)].Registration
+		out[i].Epoch = s.Epoch
+		out[i].Registration = s.Replicas[s.replica(a.Node)].Registration
 	}
 	return out
 }
 
 func (e *edit) add(s *Stream, a Added) *Refusal {
-	before, at := s.Staying(), s.replica(a.Node)
+	before := s.Staying()
+	at := s.replica(a.Node)
 	// A voter that was about to leave can take the place of another replica without a copy.
 	stays := at >= 0 && a.Automatic && a.Instead != "" && s.Replicas[at].LeavingVoter()
 	switch {
@@ -330,7 +333,8 @@ func (c *RetireReplicas) apply(e *edit) []Outcome {
 
 func (e *edit) retire(s *Stream, at int, x Retired) *Refusal {
 	before := s.Staying()
-	if s.Replicas[at].Leaving = false; !x.Stay {
+	s.Replicas[at].Leaving = false
+	if !x.Stay {
 		s.leave(at)
 	}
 	switch {

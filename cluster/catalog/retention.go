@@ -44,7 +44,8 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 		var r *Refusal
 		switch text := given[key]; key {
 		case keyMaxLengthBytes:
-			if c.Unset.MaxLengthBytes = text == Default; text == Default {
+			c.Unset.MaxLengthBytes = text == Default
+			if text == Default {
 				continue
 			}
 			if text != "" {
@@ -52,7 +53,8 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 			}
 			c.MaxLengthBytes = &a.MaxLengthBytes.Value
 		case keyMaxAge:
-			if c.Unset.MaxAge = text == Default; text == Default {
+			c.Unset.MaxAge = text == Default
+			if text == Default {
 				continue
 			}
 			if text != "" {
@@ -73,7 +75,8 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 
 // Map returns the limits that the change sets, as ParseRetention reads them.
 func (c RetentionChange) Map() map[string]string {
-	limits, all := map[string]string{}, c.In(Arguments{}).Map()
+	limits := map[string]string{}
+	all := c.In(Arguments{}).Map()
 	if c.MaxLengthBytes != nil {
 		limits[keyMaxLengthBytes] = all[keyMaxLengthBytes]
 	}
@@ -122,10 +125,12 @@ func (s *Stream) Setting() (c RetentionChange) {
 
 // With returns a copy of the stream with the change made.
 func (s Stream) With(c RetentionChange) *Stream {
-	declared, set := s.AsDeclared(), s.setLimits()
+	declared := s.AsDeclared()
+	set := s.setLimits()
 	set.MaxLengthBytes = (set.MaxLengthBytes || c.MaxLengthBytes != nil) && !c.Unset.MaxLengthBytes
 	set.MaxAge = (set.MaxAge || c.MaxAge != nil) && !c.Unset.MaxAge
-	s.Arguments, s.Declared = c.In(s.Arguments), nil
+	s.Arguments = c.In(s.Arguments)
+	s.Declared = nil
 	if !set.MaxLengthBytes {
 		s.Arguments.MaxLengthBytes = declared.MaxLengthBytes
 	}

@@ -32,7 +32,10 @@ func (r *Router) Route(s *State, vhost, exchange, key string, copies ...string) 
 	if r.answered && len(copies) == 0 && s == r.state && key == r.key && exchange == r.exchange && vhost == r.vhost {
 		return r.streams, nil
 	}
-	r.state, r.vhost, r.exchange, r.key = s, vhost, exchange, key
+	r.state = s
+	r.vhost = vhost
+	r.exchange = exchange
+	r.key = key
 	r.answered = false
 	r.streams = r.streams[:0]
 	if exchange == "" {
@@ -81,7 +84,8 @@ func (r *Router) walk(copies []string) error {
 	r.topic.steps = 0
 	for i := 0; i < len(r.visited); i++ {
 		x := r.visited[i]
-		if r.visit(x, copies); r.topic.steps > TopicStepsMax {
+		r.visit(x, copies)
+		if r.topic.steps > TopicStepsMax {
 			return refuse(ErrLimit, "matching the routing key in exchange %q takes more than %d steps: use fewer words or keys, or fewer patterns with wildcards",
 				x.Name, TopicStepsMax)
 		}
@@ -240,7 +244,8 @@ type topicMatcher struct {
 
 // match returns the runs of bindings that match. They are valid until the next call.
 func (m *topicMatcher) match(bindings []Binding, key string) [][]Binding {
-	m.words, m.matches = m.words[:0], m.matches[:0]
+	m.words = m.words[:0]
+	m.matches = m.matches[:0]
 	clear(m.entered)
 	all := keyRange{bindings: bindings}
 	if key == "" {

@@ -110,7 +110,8 @@ func (c *CreateStreams) apply(e *edit) []Outcome {
 		if stream == nil {
 			continue
 		}
-		out[i].Incarnation, out[i].Epoch = stream.Incarnation, stream.Epoch
+		out[i].Incarnation = stream.Incarnation
+		out[i].Epoch = stream.Epoch
 		if r == nil {
 			e.putStream(stream)
 		}

@@ -183,7 +183,8 @@ func TestVHosts_areNameSpaces(t *testing.T) {
 	w.refused(&CreateVHost{Name: strings.Repeat("v", 256)}, ErrBadArgument)
 	for i, place := range []struct{ vhost, name string }{{"a", "x"}, {"a", "y"}, {"ab", "x"}, {"b", "x"}, {"/", "x"}} {
 		n := newStream(place.name, "n1")
-		n.VHost, n.Incarnation = place.vhost, chunk.Incarnation(i+1)
+		n.VHost = place.vhost
+		n.Incarnation = chunk.Incarnation(i + 1)
 		w.ok(&CreateStreams{Streams: []NewStream{n}})
 	}
 	if got := w.streamsOf("a"); !slices.Equal(got, []string{"x", "y"}) {

@@ -109,7 +109,8 @@ func (s *State) common() (version int, oldest Node) {
 	version = Version
 	for n := range s.Nodes() {
 		if known := KnownBy(n.Version); known < version || oldest.ID == "" {
-			version, oldest = known, *n
+			version = known
+			oldest = *n
 		}
 	}
 	return version, oldest

@@ -37,7 +37,8 @@ func (w *world) do(b Body) Result {
 	if err != nil {
 		w.t.Fatalf("%s: %v", b.kind(), err)
 	}
-	w.state, w.changes = next, changes
+	w.state = next
+	w.changes = changes
 	return result
 }
 

@@ -122,7 +122,8 @@ func (c *Coordinator) Run(ctx context.Context) {
 func (c *Coordinator) setRunning(running bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.running, c.events = running, nil
+	c.running = running
+	c.events = nil
 	for _, waiters := range c.waiters {
 		for _, w := range waiters {
 			w.released <- metaraft.ErrNotLeader
@@ -145,7 +146,8 @@ func (c *Coordinator) post(e event) bool {
 func (c *Coordinator) takeEvents() (events []event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	events, c.events = c.events, nil
+	events = c.events
+	c.events = nil
 	return events
 }
 

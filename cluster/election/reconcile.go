@@ -41,7 +41,8 @@ func (t *term) logChange(s *catalog.Stream, body catalog.Body, part int) {
 		log.Info("removing a replica", "node", from)
 	case *catalog.AddReplicas:
 		a := c.Replicas[part]
-		if from = a.Instead; from == "" {
+		from = a.Instead
+		if from == "" {
 			log.Info("adding a missing replica", "node", a.Node)
 		} else {
 			log.Info("replacing a replica", "from", from, "to", a.Node)

@@ -36,7 +36,8 @@ func (c *Coordinator) Measure(ctx context.Context) *planner.Sizes {
 		usage planner.Usage
 		err   error
 	}
-	answers, asked := make(chan answer, view.NodeCount()), 0
+	answers := make(chan answer, view.NodeCount())
+	asked := 0
 	for n := range view.Nodes() {
 		if c.presence.Up(n.ID) {
 			asked++

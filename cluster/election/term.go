@@ -48,7 +48,8 @@ func (t *term) now() protocol.Tick { return protocol.Tick(time.Since(t.start).Mi
 
 // timer fires when the planner wants its next round.
 func (t *term) timer() <-chan time.Time {
-	at, now := t.plan.WakeAt(), t.now()
+	at := t.plan.WakeAt()
+	now := t.now()
 	if at == 0 {
 		return nil
 	}

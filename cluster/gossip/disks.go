@@ -23,7 +23,8 @@ func (g *Gossip) Disks() map[protocol.NodeID]disks.State {
 // SetOwnDisk sets the flags of this node's disk state that mask selects to their values in s, and has
 // Run tell the other nodes. It does not block.
 func (g *Gossip) SetOwnDisk(mask, s disks.State) (changed bool) {
-	if changed = g.setDisk(g.local.Node, mask, s) != 0; changed {
+	changed = g.setDisk(g.local.Node, mask, s) != 0
+	if changed {
 		select {
 		case g.ownChanged <- struct{}{}:
 		default:
@@ -38,7 +39,8 @@ func (g *Gossip) setDisk(node protocol.NodeID, mask, s disks.State) (changed dis
 	defer g.mu.Unlock()
 	before := g.disks[node]
 	after := before&^mask | s&mask
-	if g.disks[node] = after; after == disks.Sound {
+	g.disks[node] = after
+	if after == disks.Sound {
 		delete(g.disks, node)
 	}
 	return before ^ after

@@ -132,14 +132,21 @@ func (g *Gossip) Listen(ctx context.Context, id identity.Identity) error {
 	}
 	g.disk = id.Disk
 	m := memberlist.DefaultLANConfig()
-	m.Name, m.Label, m.Keyring = string(id.Node), id.Cluster, g.ring
-	m.GossipVerifyIncoming, m.GossipVerifyOutgoing = true, true
+	m.Name = string(id.Node)
+	m.Label = id.Cluster
+	m.Keyring = g.ring
+	m.GossipVerifyIncoming = true
+	m.GossipVerifyOutgoing = true
 	m.EnableCompression = false
 	m.DeadNodeReclaimTime = reclaimAfter
 	m.ProbeInterval = cmp.Or(g.config.PingEvery, m.ProbeInterval)
 	m.ProbeTimeout = min(m.ProbeTimeout, m.ProbeInterval/2)
 	d := delegate{g}
-	m.Delegate, m.Events, m.Conflict, m.Alive, m.Ping = d, d, d, d, d
+	m.Delegate = d
+	m.Events = d
+	m.Conflict = d
+	m.Alive = d
+	m.Ping = d
 	m.Logger = newThrottledLog(g.local.Log)
 	if err := g.bind(ctx, m); err != nil {
 		return fmt.Errorf("gossip on %s: %w", g.config.Addr, err)
@@ -173,7 +180,9 @@ func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 	}
 	guard := newGuard(ctx, network, port, m.Logger)
 	g.port = guard.GetAutoBindPort()
-	m.Transport, m.BindPort, m.AdvertisePort = guard, g.port, g.port
+	m.Transport = guard
+	m.BindPort = g.port
+	m.AdvertisePort = g.port
 	if g.list, err = memberlist.Create(m); err != nil {
 		_ = guard.Shutdown()
 	}
@@ -187,7 +196,8 @@ func (g *Gossip) Run(ctx context.Context) {
 	defer tasks.Wait()
 	tasks.Go(func() { g.announce(ctx) })
 	tasks.Go(func() { g.keepJoining(ctx, every) })
-	scan, renew := time.Tick(every), time.Tick(renewEvery)
+	scan := time.Tick(every)
+	renew := time.Tick(renewEvery)
 	for {
 		select {
 		case <-renew:

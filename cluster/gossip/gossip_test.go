@@ -18,7 +18,11 @@ func TestGossip_farewellToNobody(t *testing.T) {
 	var lists []*memberlist.Memberlist
 	for _, name := range []string{"a", "b"} {
 		m := memberlist.DefaultLANConfig()
-		m.Name, m.BindAddr, m.BindPort, m.AdvertisePort, m.GossipInterval = name, "127.0.0.1", 0, 0, 0
+		m.Name = name
+		m.BindAddr = "127.0.0.1"
+		m.BindPort = 0
+		m.AdvertisePort = 0
+		m.GossipInterval = 0
 		m.LogOutput = io.Discard
 		l, err := memberlist.Create(m)
 		if err != nil {

@@ -88,7 +88,8 @@ func (d delegate) NotifyLeave(n *memberlist.Node)  { d.enqueue(*n, memberlist.St
 // enqueue runs under memberlist's lock, so it copies the node and does not block. It sets
 // State because memberlist does not maintain that field.
 func (d delegate) enqueue(n memberlist.Node, state memberlist.NodeStateType) {
-	n.State, n.Meta = state, bytes.Clone(n.Meta)
+	n.State = state
+	n.Meta = bytes.Clone(n.Meta)
 	d.g.mu.Lock()
 	if state == memberlist.StateAlive {
 		d.g.alive[n.Name] = &n

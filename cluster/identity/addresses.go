@@ -85,7 +85,8 @@ func (b *AddressBook) Put(node protocol.NodeID, p Peer) {
 	if same && old.Version > 0 || p.Version > 0 && p.Version < old.Version {
 		return
 	}
-	b.peers[node], b.dirty = p, true
+	b.peers[node] = p
+	b.dirty = true
 	if !same {
 		delete(b.announced, node)
 	}

@@ -107,7 +107,8 @@ func (id *Identity) refresh(dir string) error {
 // directory, the error is an ErrMismatch that names the repair. For a new directory it is
 // an fs.ErrNotExist.
 func Load(dir string) (Identity, error) {
-	path, copyPath := filepath.Join(dir, File), filepath.Join(dir, copyFile)
+	path := filepath.Join(dir, File)
+	copyPath := filepath.Join(dir, copyFile)
 	id, err := readFile(path)
 	kept, keptErr := readFile(copyPath)
 	restore := fmt.Sprintf("its copy is sound; put that back and start again: cp %s %s", copyPath, path)
@@ -155,8 +156,11 @@ func readFile(path string) (Identity, error) {
 // the copy.
 func newer(id, kept Identity) Identity {
 	if id.Change == 0 {
-		id.Founding, id.Joining = id.Founding && kept.Founding, id.Joining && kept.Joining
-		id.Directory, id.Since, id.Change = kept.Directory, kept.Since, kept.Change
+		id.Founding = id.Founding && kept.Founding
+		id.Joining = id.Joining && kept.Joining
+		id.Directory = kept.Directory
+		id.Since = kept.Since
+		id.Change = kept.Change
 		return id
 	}
 	if kept.Change > id.Change {

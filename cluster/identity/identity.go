@@ -87,7 +87,8 @@ func Open(dir string, node protocol.NodeID, join bool, streams int) (Identity, e
 	}
 	id = Identity{Format: 1, Node: node, Disk: NewID(), Joining: join}
 	if !join {
-		id.Cluster, id.Founding = NewID(), true
+		id.Cluster = NewID()
+		id.Founding = true
 	}
 	err = id.Write(dir)
 	return id, err
@@ -122,8 +123,10 @@ func (id Identity) Check(dir string, node protocol.NodeID) error {
 // StartOver makes the node join its cluster again under a new disk id.
 func (id *Identity) StartOver() {
 	id.Directory = id.directory()
-	id.Disk, id.Since = NewID(), 0
-	id.Joining, id.Stale = true, true
+	id.Disk = NewID()
+	id.Since = 0
+	id.Joining = true
+	id.Stale = true
 }
 
 // NewID returns 128 random bits as text.
@@ -160,7 +163,8 @@ func (s *Store) Change(change func(*Identity)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := s.id
-	if change(&next); next == s.id {
+	change(&next)
+	if next == s.id {
 		return nil
 	}
 	if err := s.checkDir(); err != nil {

@@ -76,7 +76,9 @@ func (t *Presence) SetLinked(node protocol.NodeID, up bool) {
 	} else if l.up {
 		l.lost = time.Now()
 	}
-	l.up, l.wasUp, l.since = up, l.wasUp || up, time.Now()
+	l.up = up
+	l.wasUp = l.wasUp || up
+	l.since = time.Now()
 }
 
 // SetStopping records that a linked node serves no clients any more.
@@ -152,9 +154,11 @@ func (t *Presence) Check(now time.Time) {
 		}
 		switch {
 		case l.up && l.gone:
-			l.gone, news[node] = false, true
+			l.gone = false
+			news[node] = true
 		case !l.up && !l.gone && now.Sub(l.since) >= allowed:
-			l.gone, news[node] = true, false
+			l.gone = true
+			news[node] = false
 		}
 	}
 	t.mu.Unlock()

@@ -94,7 +94,8 @@ func TestReachable(t *testing.T) {
 		{"linked", func() { p.SetLinked("n2", true) }, true},
 		{"its link broken just now", func() { p.SetLinked("n2", false) }, false},
 	} {
-		if row.do(); p.Reachable("n2") != row.want || !p.Up("n2") {
+		row.do()
+		if p.Reachable("n2") != row.want || !p.Up("n2") {
 			t.Errorf("%s: reachable %v, up %v", row.name, p.Reachable("n2"), p.Up("n2"))
 		}
 	}

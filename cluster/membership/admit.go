@@ -30,7 +30,8 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	if err := cmp.Or(m.c.Raft.Barrier(ctx), m.c.Raft.Err()); err != nil {
 		return err
 	}
-	put, id := a.Node, m.c.Identity.Get()
+	put := a.Node
+	id := m.c.Identity.Get()
 	if err := m.c.Raft.View().Admits(put.ID, put.Version); err != nil {
 		return tooOld{err}
 	}

@@ -68,7 +68,9 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 			since = max(since, r.Version)
 		}
 	}
-	agree, later, doubt := 0, false, false
+	agree := 0
+	later := false
+	doubt := false
 	for _, r := range records {
 		switch {
 		case r.Disk == "" || r.Disk == id.Disk: // an older release sends no record
@@ -95,7 +97,8 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 // RPCs (requests that need no link) also give the others the node's current address. It returns an
 // ErrTwin if another process has the node's name.
 func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
-	id, others := l.Identity.Get(), l.Addresses.Others(l.Node)
+	id := l.Identity.Get()
+	others := l.Addresses.Others(l.Node)
 	records := map[protocol.NodeID]record{}
 	enough := func() bool { return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure }
 	for reported := time.Now(); ; {
@@ -110,7 +113,8 @@ func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 			return current, l.awaitMark(ctx)
 		case unsure:
 		}
-		answered, missing := slices.Sorted(maps.Keys(records)), silent(others, records)
+		answered := slices.Sorted(maps.Keys(records))
+		missing := silent(others, records)
 		l.Waiting(waitsForNodes(missing))
 		if time.Since(reported) >= reportEvery {
 			reported = time.Now()
@@ -141,7 +145,8 @@ func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]
 		record
 		err error
 	}
-	known, linked := p.known(), p.Presence.Nodes(true)
+	known := p.known()
+	linked := p.Presence.Nodes(true)
 	answers := make(chan answer, len(known)+len(linked))
 	for _, addr := range known {
 		go func() {

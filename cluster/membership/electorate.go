@@ -61,7 +61,9 @@ func (e *electorate) isLost(id protocol.NodeID) bool { return e.current() && !e.
 func (e *electorate) wanted() []protocol.NodeID {
 	pool := e.eligible()
 	var chosen []protocol.NodeID
-	inRack, fullest, safe := map[string]int{}, 0, 0
+	inRack := map[string]int{}
+	fullest := 0
+	safe := 0
 	for len(pool) > 0 && len(chosen) < votersMax {
 		n := slices.MinFunc(pool, func(a, b *catalog.Node) int {
 			return cmp.Or(cmp.Compare(inRack[a.Rack], inRack[b.Rack]), cmp.Compare(e.claim(a.ID), e.claim(b.ID)))

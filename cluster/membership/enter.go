@@ -58,7 +58,9 @@ func (l *Local) Enter(ctx context.Context) error {
 	}
 	l.peers.entered.Store(true)
 	err = l.Identity.Change(func(id *identity.Identity) {
-		id.Founding, id.Joining, id.Recovered = false, false, false
+		id.Founding = false
+		id.Joining = false
+		id.Recovered = false
 		id.Since = cmp.Or(id.Since, l.Raft.View().Version())
 	})
 	_ = os.Remove(filepath.Join(l.Dir, AcceptFile)) // it holds for one start, and is usually missing

@@ -114,7 +114,11 @@ func (s *search) collectPledges(ctx context.Context, me introduction, others []i
 	}
 	cluster = cmp.Or(cluster, identity.NewID())
 	err = s.Identity.Change(func(id *identity.Identity) {
-		id.Cluster, id.Founding, id.Joining, id.Pledge, id.Together = cluster, true, false, noPledge, true
+		id.Cluster = cluster
+		id.Founding = true
+		id.Joining = false
+		id.Pledge = noPledge
+		id.Together = true
 	})
 	if err != nil {
 		return false, err

@@ -162,7 +162,11 @@ func (s *search) joinAt(ctx context.Context, addr string) error {
 	if err := s.Addresses.Save(s.Raft.CheckDir); err != nil {
 		return err
 	}
-	err = s.Identity.Change(func(id *identity.Identity) { id.Cluster, id.Pledge, id.Together = r.Me.Cluster, noPledge, true })
+	err = s.Identity.Change(func(id *identity.Identity) {
+		id.Cluster = r.Me.Cluster
+		id.Pledge = noPledge
+		id.Together = true
+	})
 	if err != nil {
 		return err
 	}

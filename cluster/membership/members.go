@@ -79,7 +79,8 @@ func (m *Members) overviewHere(context.Context, metaraft.None) (Overview, error)
 func (m *Members) localOverview() Overview {
 	leader, _ := m.c.Raft.Leader()
 	o := Overview{Cluster: m.c.Identity.Get().Cluster, Leader: leader, Term: m.c.Raft.Instance().CurrentTerm()}
-	voters, view := votersOf(m.servers()), m.c.Raft.View()
+	voters := votersOf(m.servers())
+	view := m.c.Raft.View()
 	for n := range view.Nodes() {
 		o.Members = append(o.Members, Member{
 			Node: *n, Up: m.c.Presence.Up(n.ID), Voter: slices.Contains(voters, n.ID), Leader: n.ID == leader, Load: view.Load(n.ID),
@@ -215,7 +216,8 @@ func (m *Members) CanRemove(nodes ...protocol.NodeID) error {
 			return err
 		}
 	}
-	staying, up := 0, 0
+	staying := 0
+	up := 0
 	for n := range view.Nodes() {
 		if n.Leaving || slices.Contains(nodes, n.ID) {
 			continue

@@ -68,7 +68,8 @@ func (l *Local) Address(node protocol.NodeID) (string, error) {
 // that is still joining has neither, and the leader must connect to it to send the catalog.
 // So it accepts every node of its cluster.
 func (l *Local) Member(node protocol.NodeID) error {
-	view, peers := l.Raft.View(), l.Addresses.Peers()
+	view := l.Raft.View()
+	peers := l.Addresses.Peers()
 	_, known := peers[node]
 	if _, member := view.Node(node); member || known || len(peers) == 0 && view.Version() == 0 {
 		return nil
@@ -81,7 +82,8 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	if method != metaraft.MethodWho {
 		return l.Raft.Serve(ctx, method, body)
 	}
-	peers, before := l.Addresses.Peers(), l.peers.generationOf(from)
+	peers := l.Addresses.Peers()
+	before := l.peers.generationOf(from)
 	l.heard(from, body)
 	return metaraft.StatusDone, metaraft.Encode(status{
 		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
@@ -108,7 +110,8 @@ func (l *Local) ServeOneShot(ctx context.Context, from protocol.NodeID, text []b
 	if !errors.Is(err, metaraft.ErrOtherCluster) {
 		r.Others = l.peers.neighbours.addresses()
 	}
-	r.Me, r.You = l.peers.introduce(), l.Addresses.Peers()[from]
+	r.Me = l.peers.introduce()
+	r.You = l.Addresses.Peers()[from]
 	r.YourGeneration = l.peers.generationOf(from)
 	return metaraft.Encode(r)
 }

@@ -35,7 +35,8 @@ const (
 // from 1. It returns 0 if the node must wait: a missing member may have newer data, or the others can
 // do without it.
 func turnOf(self protocol.NodeID, others []protocol.NodeID, records map[protocol.NodeID]record) int {
-	turn, needed := 1, len(others) < 2
+	turn := 1
+	needed := len(others) < 2
 	for _, node := range others {
 		r, answered := records[node]
 		if !answered {
@@ -68,7 +69,8 @@ func (l *Local) noticeOutdated(records map[protocol.NodeID]record) {
 
 // awaitMark returns when this node may open its raft.
 func (l *Local) awaitMark(ctx context.Context) error {
-	others, accept := l.Addresses.Others(l.Node), filepath.Join(l.Dir, AcceptFile)
+	others := l.Addresses.Others(l.Node)
+	accept := filepath.Join(l.Dir, AcceptFile)
 	for waiting, reported := time.Now(), time.Now(); l.Generations.Missed() > 0; {
 		records := map[protocol.NodeID]record{}
 		if err := l.peers.collectRecords(ctx, records, func() bool { return false }); err != nil {

@@ -69,7 +69,11 @@ func Recover(dir string, gaps map[chunk.Incarnation]chunk.Holes) (err error) {
 	defer func() { err = errors.Join(err, store.Close(), identity.KeepOwner(dir)) }()
 	// Mark the identity first, so that the node can't start as an ordinary member after an
 	// interrupted recovery. Recover can be repeated.
-	id.Recovered, id.Together, id.Joining, id.Founding, id.Pledge = true, false, false, false, noPledge
+	id.Recovered = true
+	id.Together = false
+	id.Joining = false
+	id.Founding = false
+	id.Pledge = noPledge
 	if err := id.Write(dir); err != nil {
 		return err
 	}

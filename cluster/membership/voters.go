@@ -75,7 +75,8 @@ func (k voterKind) String() string {
 }
 
 func (change voterChange) apply(r *raft.Raft) error {
-	id, addr := raft.ServerID(change.node), raft.ServerAddress(change.node)
+	id := raft.ServerID(change.node)
+	addr := raft.ServerAddress(change.node)
 	switch change.kind {
 	case admit:
 		return r.AddNonvoter(id, addr, 0, changeTimeout).Error()

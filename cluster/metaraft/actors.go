@@ -53,7 +53,8 @@ func (r *Raft) serveOnBehalf(ctx context.Context, body []byte) (any, error) {
 // node's log instead. Commands that this node proposes are logged that way already. Only a change
 // that it asks the leader to propose needs this call.
 func (r *Raft) LogUnrecorded(ctx context.Context, change func(context.Context) error, bodies ...catalog.Body) error {
-	view, by := r.View(), actor.Of(ctx)
+	view := r.View()
+	by := actor.Of(ctx)
 	if by == (catalog.Actor{}) || view.KeepsEvents() {
 		return change(ctx)
 	}

@@ -60,9 +60,11 @@ func (r *Raft) setHeartbeat(leads bool) {
 		return // a single voter sends no heartbeats
 	}
 	c := r.Instance().ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = Timeout, Timeout
+	c.HeartbeatTimeout = Timeout
+	c.ElectionTimeout = Timeout
 	if leads {
-		c.HeartbeatTimeout, c.ElectionTimeout = LeaderTimeout, LeaderTimeout
+		c.HeartbeatTimeout = LeaderTimeout
+		c.ElectionTimeout = LeaderTimeout
 	}
 	if err := r.Instance().ReloadConfig(c); err != nil {
 		r.config.Log.Error("raft's heartbeat timeout could not be changed", "leads", leads, "error", err)

@@ -109,7 +109,8 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if before.Version() > 0 { // the node has lagged; a start logs no old events
 		m.logEvents(next, index)
 	}
-	m.state, m.applied = next, index
+	m.state = next
+	m.applied = index
 	if m.published == 0 {
 		m.publish(catalog.Diff(before, next))
 	}

@@ -19,7 +19,8 @@ func ForceAlone(s *raftstore.Store, node protocol.NodeID, gaps map[chunk.Incarna
 	m, failed := offlineMachine()
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
 	config := raft.DefaultConfig()
-	config.LocalID, config.Logger = raft.ServerID(node), hclog.NewNullLogger()
+	config.LocalID = raft.ServerID(node)
+	config.Logger = hclog.NewNullLogger()
 	if err := raft.RecoverCluster(config, recoveringMachine{m, gaps}, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
 		return fmt.Errorf("recover metadata: %w", errors.Join(err, *failed))
 	}

@@ -141,7 +141,8 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 // start runs a new instance. The view already shows the entries up to published.
 func (r *Raft) start(alone, bootstrap bool, published uint64) error {
 	quit := make(chan struct{})
-	config, transport := r.raftConfig(alone), r.newTransport(quit)
+	config := r.raftConfig(alone)
+	transport := r.newTransport(quit)
 	if bootstrap {
 		if err := raft.BootstrapCluster(config, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport, onlyVoter(r.config.Node)); err != nil {
 			return fmt.Errorf("found cluster: %w", err)
@@ -172,11 +173,15 @@ func (r *Raft) raftConfig(alone bool) *raft.Config {
 	}
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.config.Node)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
+	c.HeartbeatTimeout = timeout
+	c.ElectionTimeout = timeout
+	c.LeaderLeaseTimeout = timeout
 	c.BatchApplyCh = true
 	c.CommitTimeout = commitTimeout
 	c.MaxAppendEntries = appendEntriesMax
-	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = snapshotThreshold, snapshotInterval, trailingLogs
+	c.SnapshotThreshold = snapshotThreshold
+	c.SnapshotInterval = snapshotInterval
+	c.TrailingLogs = trailingLogs
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = r.leadership
 	c.Logger = r.raftLogger()

@@ -26,8 +26,10 @@ func TestTransport_survivesRefusedAppends(t *testing.T) {
 	}
 	sender, follower := listen(), listen()
 	config, store := raft.DefaultConfig(), raft.NewInmemStore()
-	config.LocalID, config.Logger = "n1", hclog.NewNullLogger()
-	config.HeartbeatTimeout, config.LeaderLeaseTimeout = 50*time.Millisecond, 50*time.Millisecond
+	config.LocalID = "n1"
+	config.Logger = hclog.NewNullLogger()
+	config.HeartbeatTimeout = 50 * time.Millisecond
+	config.LeaderLeaseTimeout = 50 * time.Millisecond
 	leader, err := raft.NewRaft(config, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), sender)
 	must(err)
 	defer leader.Shutdown()

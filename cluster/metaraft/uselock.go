@@ -25,7 +25,8 @@ func (l *useLock) RLock() {
 func (l *useLock) RUnlock() {
 	l.changed.L.Lock()
 	defer l.changed.L.Unlock()
-	if l.readers--; l.readers == 0 {
+	l.readers--
+	if l.readers == 0 {
 		l.changed.Broadcast()
 	}
 }

@@ -129,7 +129,8 @@ func (g *Elections) of(s *catalog.Stream) *election {
 		if p != nil && p.epoch+1 == s.Epoch {
 			next.before = p.passed
 		}
-		g.streams[s.Incarnation], p = next, next
+		g.streams[s.Incarnation] = next
+		p = next
 	}
 	return p
 }
@@ -165,7 +166,9 @@ func (g *Elections) FenceFailed(i chunk.Incarnation, e chunk.Epoch, node protoco
 // Installed notes that a leader leads.
 func (g *Elections) Installed(i chunk.Incarnation, e chunk.Epoch) {
 	if p := g.at(i, e); p != nil {
-		p.installing, p.installed, p.pause = false, true, 0
+		p.installing = false
+		p.installed = true
+		p.pause = 0
 	}
 }
 
@@ -188,7 +191,9 @@ func (g *Elections) InstallFailed(i chunk.Incarnation, e chunk.Epoch, now protoc
 func (g *Elections) Over(s *catalog.Stream, e chunk.Epoch) {
 	if s.Epoch == e {
 		p := g.of(s)
-		p.installing, p.installed, p.over = false, false, true
+		p.installing = false
+		p.installed = false
+		p.over = true
 	}
 }
 
@@ -199,7 +204,8 @@ func (g *Elections) Restarted(s *catalog.State, node protocol.NodeID) []chunk.In
 	for stream := range s.Streams() {
 		if stream.Leader.Node == node {
 			p := g.of(stream)
-			p.installed, p.installing = false, false
+			p.installed = false
+			p.installing = false
 			led = append(led, stream.Incarnation)
 		}
 	}

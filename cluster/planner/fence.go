@@ -109,7 +109,8 @@ func DecodeFenceAnswers(b []byte) ([]FenceAnswer, error) {
 	r := fieldReader{fields.NewReader(b)}
 	list := make([]FenceAnswer, r.count(1))
 	for i := range list {
-		if list[i].Err = r.outcome(); list[i].Err == nil {
+		list[i].Err = r.outcome()
+		if list[i].Err == nil {
 			r.report(&list[i].Report)
 		}
 	}
@@ -136,12 +137,19 @@ func (w *fieldWriter) report(p *protocol.Report) {
 }
 
 func (r *fieldReader) report(p *protocol.Report) {
-	p.Stream, p.Epoch, p.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
-	p.Run, p.Registration = protocol.RunID(r.U64()), protocol.Registration(r.U64())
-	p.Tail, p.Commit, p.LogStart = r.tail(), chunk.LSN(r.U64()), chunk.LSN(r.U64())
+	p.Stream = chunk.Incarnation(r.U64())
+	p.Epoch = chunk.Epoch(r.U64())
+	p.Node = r.name()
+	p.Run = protocol.RunID(r.U64())
+	p.Registration = protocol.Registration(r.U64())
+	p.Tail = r.tail()
+	p.Commit = chunk.LSN(r.U64())
+	p.LogStart = chunk.LSN(r.U64())
 	f := r.flags(flagReportNonVoting | flagReportDamaged)
-	p.NonVoting, p.Damaged = f&flagReportNonVoting != 0, f&flagReportDamaged != 0
-	p.Mark, p.Pending = r.tail(), r.bytes()
+	p.NonVoting = f&flagReportNonVoting != 0
+	p.Damaged = f&flagReportDamaged != 0
+	p.Mark = r.tail()
+	p.Pending = r.bytes()
 }
 
 // EncodeInstalls encodes installations on one node; at most FrameStreams.
@@ -185,14 +193,18 @@ func DecodeInstalls(b []byte) ([]Installation, error) {
 	list := make([]Installation, r.count(53))
 	for i := range list {
 		a := &list[i]
-		a.Stream, a.Epoch, a.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
-		a.Run, a.Replicas.Version = protocol.RunID(r.U64()), protocol.ConfigVersion(r.U64())
+		a.Stream = chunk.Incarnation(r.U64())
+		a.Epoch = chunk.Epoch(r.U64())
+		a.Node = r.name()
+		a.Run = protocol.RunID(r.U64())
+		a.Replicas.Version = protocol.ConfigVersion(r.U64())
 		a.Replicas.Members = make([]protocol.Member, r.count(10))
 		for k := range a.Replicas.Members {
 			m := &a.Replicas.Members[k]
 			m.Node = r.name()
 			f := r.flags(flagMemberLearner | flagMemberNonVoting)
-			m.Learner, m.NonVoting = f&flagMemberLearner != 0, f&flagMemberNonVoting != 0
+			m.Learner = f&flagMemberLearner != 0
+			m.NonVoting = f&flagMemberNonVoting != 0
 			m.Registration = protocol.Registration(r.U64())
 		}
 		a.Inheritance.LogStart = chunk.LSN(r.U64())
@@ -245,7 +257,10 @@ func EncodeHandover(h Handover) []byte {
 // DecodeHandover reverses EncodeHandover.
 func DecodeHandover(b []byte) (h Handover, err error) {
 	r := fieldReader{fields.NewReader(b)}
-	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name(), r.name()
+	h.Stream = chunk.Incarnation(r.U64())
+	h.Epoch = chunk.Epoch(r.U64())
+	h.From = r.name()
+	h.To = r.name()
 	return h, r.end()
 }
 

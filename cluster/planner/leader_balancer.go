@@ -56,7 +56,9 @@ func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, del
 	}
 	// A cluster with an older node can't record which leaders an operator has placed.
 	if b.disturbed || !maps.Equal(fit, b.fit) || view.Agreed() < catalog.Release02 {
-		b.disturbed, b.fit, b.calmAt = false, fit, now+delay
+		b.disturbed = false
+		b.fit = fit
+		b.calmAt = now + delay
 	}
 	if len(fit) < 2 || !b.finishBatch(view, p.busy, delay, now) || now < b.nextAt {
 		return nil
@@ -69,7 +71,8 @@ func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, del
 			break
 		}
 		leaders.Move(movable[at], b.destination(movable[at]), to)
-		b.batch, b.batchAt = append(b.batch, p.elections.BeginHandover(movable[at], to)), now
+		b.batch = append(b.batch, p.elections.BeginHandover(movable[at], to))
+		b.batchAt = now
 		movable = slices.Delete(movable, at, at+1)
 	}
 	if len(b.batch) == 0 {
@@ -106,14 +109,16 @@ func (b *balancer) finishBatch(view *catalog.State, busy func(*catalog.Stream) b
 // streams whose leaders may move.
 func (b *balancer) examine(view *catalog.State, delay, now protocol.Tick) (leaders catalog.LeaderCounts, movable []*catalog.Stream) {
 	known := b.streams
-	b.streams, leaders = make(map[chunk.Incarnation]history, len(known)), catalog.NewLeaderCounts(view)
+	b.streams = make(map[chunk.Incarnation]history, len(known))
+	leaders = catalog.NewLeaderCounts(view)
 	for s := range view.Streams() {
 		h, ok := known[s.Incarnation]
 		if !ok {
 			h.countsAt = now + delay
 		}
 		if h.epoch != s.Epoch || !b.steady(s) {
-			h.epoch, h.movableAt = s.Epoch, max(h.movableAt, now+delay)
+			h.epoch = s.Epoch
+			h.movableAt = max(h.movableAt, now+delay)
 		}
 		b.streams[s.Incarnation] = h
 		if now < h.countsAt {
@@ -167,7 +172,9 @@ func bestMove(streams []*catalog.Stream, leaders catalog.LeaderCounts, fit map[p
 		}
 		for _, r := range s.Replicas {
 			if gain := leaders.Gain(s, s.Leader.Node, r.Node); gain > best && fit[r.Node] {
-				at, to, best = i, r.Node, gain
+				at = i
+				to = r.Node
+				best = gain
 			}
 		}
 	}

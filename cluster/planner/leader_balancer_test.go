@@ -129,7 +129,10 @@ func TestBalance_afterAChangeOfNodes(t *testing.T) {
 		"down and up": {func(c *trio) { c.SetPresence(c.view, "n3", Gone); c.SetPresence(c.view, "n3", Up) }, "4 4 4", 8},
 		"drain":       {func(c *trio) { c.must(&catalog.MarkNode{ID: "n3", Draining: true}) }, "6 6 0", 6},
 		"low disk":    {func(c *trio) { c.low["n3"] = true }, "6 6 0", 6},
-		"no majority": {func(c *trio) { c.low["n1"], c.low["n3"] = true, true }, "12 0 0", 0},
+		"no majority": {func(c *trio) {
+			c.low["n1"] = true
+			c.low["n3"] = true
+		}, "12 0 0", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTrio(t, "0.2.0")

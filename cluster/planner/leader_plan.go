@@ -30,7 +30,8 @@ func BalanceLeaders(s *catalog.State, up func(protocol.NodeID) bool) []catalog.T
 				continue
 			}
 			leaders.Move(stream, at[i], to)
-			at[i], moved = to, true
+			at[i] = to
+			moved = true
 		}
 	}
 	var transfers []catalog.Transfer

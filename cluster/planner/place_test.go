@@ -122,7 +122,8 @@ func TestPlace_isEven(t *testing.T) {
 						if err != nil {
 							t.Fatal(err)
 						}
-						n.Replicas, n.Preferred = place.Replicas, place.Leader
+						n.Replicas = place.Replicas
+						n.Preferred = place.Leader
 						c.Streams = append(c.Streams, n)
 					}
 					w.ok(c)

@@ -160,7 +160,8 @@ func VoterChanges(view *catalog.State, node protocol.NodeID, list []Proposal, up
 			}
 		case protocol.ProposeSettled:
 			var blocked bool
-			if change, blocked = NextChange(s, node, x.version, up, lookup); blocked {
+			change, blocked = NextChange(s, node, x.version, up, lookup)
+			if blocked {
 				later = append(later, x)
 			}
 			if change == nil {

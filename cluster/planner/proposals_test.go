@@ -107,7 +107,8 @@ func TestProposals_keepASettlementThatIsNewerThanADeletion(t *testing.T) {
 	if got := w.Take(); len(got) != 1 || got[0].settlement != (settlement{15, 7}) {
 		t.Errorf("got %+v, want the settlement of epoch 15, without which n2 never leaves", got)
 	}
-	if w.Changed([]catalog.Change{{Kind: catalog.StreamChanged, Before: undeleted}}); len(w.settled) > 0 {
+	w.Changed([]catalog.Change{{Kind: catalog.StreamChanged, Before: undeleted}})
+	if len(w.settled) > 0 {
 		t.Error("a later deletion leaves the settlement in memory")
 	}
 }

@@ -90,7 +90,8 @@ func (r *reconciler) startRebalance() {
 	// to cause a second one. The last pass allows those other moves, once nothing else is left to
 	// do.
 	count := func(n *load) float64 { return n.replicas }
-	heavier, fuller := e.acrossTheMean(e.weight), e.acrossTheMean(count)
+	heavier := e.acrossTheMean(e.weight)
+	fuller := e.acrossTheMean(count)
 	e.repeat(e.weight, e.spreader(func(from, to *load, x excess) bool { return x.fill > 0 && heavier(from, to) }))
 	e.repeat(count, e.spreader(func(from, to *load, x excess) bool { return x.replicas > 0 && fuller(from, to) }))
 	if r.copying == 0 || !r.paced {

@@ -179,7 +179,8 @@ func (f *fleet) settle() int {
 	f.moved = 0
 	f.took = nil
 	for sizes := f.measure(); f.begin(sizes); { // no move changes a size or a capacity
-		if f.finish(); len(f.took) > 2000 {
+		f.finish()
+		if len(f.took) > 2000 {
 			f.t.Fatal("the replicas keep moving")
 		}
 	}
@@ -458,7 +459,8 @@ func TestRebalance_waitsForNewStreamsToLast(t *testing.T) {
 	pass(2 * f.reconciler.Delay)
 	moves = 0
 	f.create("n1 n2 n3", times(6, 0)...)
-	if pass(f.reconciler.Delay); moves > 0 {
+	pass(f.reconciler.Delay)
+	if moves > 0 {
 		t.Errorf("new streams cause %d moves at once", moves)
 	}
 	pass(2 * f.reconciler.Delay)
@@ -496,7 +498,8 @@ func TestRebalance_pace(t *testing.T) {
 		f := newFleet(t, racks(3, "")...)
 		f.create("", times(60, size)...)
 		f.join("")
-		if f.begin(f.measure()); f.moves != atOnce || f.begin(f.measure()) {
+		f.begin(f.measure())
+		if f.moves != atOnce || f.begin(f.measure()) {
 			t.Errorf("%d streams of %v bytes move at once, want %d", f.moves, size, atOnce)
 		}
 	}
@@ -550,7 +553,8 @@ func TestUneven_sparesWhatAnOperatorHasMoved(t *testing.T) {
 	for s := range f.state.Streams() {
 		f.do(&catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.Incarnation, Node: "n4", Instead: "n3"}}})
 	}
-	if f.finish(); Uneven(f.state, nil, f.measure(), true) {
+	f.finish()
+	if Uneven(f.state, nil, f.measure(), true) {
 		t.Error("the advice is to undo the operator's moves")
 	}
 }
@@ -571,11 +575,13 @@ func TestRebalance_anOrderWaitsForAllNodes(t *testing.T) {
 		f.create("n1 n2 n3", times(12, gigabyte)...)
 		f.do(&catalog.OrderBalance{})
 		hinder(f, true)
-		if f.settle(); f.state.Balancing().Order == 0 {
+		f.settle()
+		if f.state.Balancing().Order == 0 {
 			t.Errorf("the order ends while the empty node is %s", name)
 		}
 		hinder(f, false)
-		if f.settle(); f.state.Balancing().Order != 0 || f.counts()["n4"] != 9 {
+		f.settle()
+		if f.state.Balancing().Order != 0 || f.counts()["n4"] != 9 {
 			t.Errorf("after n4 was %s, the nodes hold %v, and order %d is left", name, f.counts(), f.state.Balancing().Order)
 		}
 	}

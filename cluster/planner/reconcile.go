@@ -181,7 +181,8 @@ func (r *reconciler) looksPartitioned() bool {
 // examine returns a stream's most urgent gap, if it has one that can be worked on.
 func (r *reconciler) examine(s *catalog.Stream) (mismatch, bool) {
 	g := mismatch{stream: s, kind: shortage}
-	joining, cramped := false, protocol.NodeID("")
+	joining := false
+	cramped := protocol.NodeID("")
 	for _, x := range s.Replicas {
 		if x.Voter && !x.NonVoting && r.up(x.Node) {
 			g.live++
@@ -204,10 +205,12 @@ func (r *reconciler) examine(s *catalog.Stream) (mismatch, bool) {
 	case s.Staying() > s.WantedCopies():
 		found, ok := r.lookup(s)
 		survey := catalog.Survey{Up: r.up, Findings: found}
-		g.kind, g.from = surplus, r.missedLeast(s, survey)
+		g.kind = surplus
+		g.from = r.missedLeast(s, survey)
 		return g, ok && r.state.CanShrink(s, survey) == nil
 	case cramped != "":
-		g.kind, g.from = overflow, cramped
+		g.kind = overflow
+		g.from = cramped
 		return g, true
 	case joining:
 		return g, false
@@ -216,7 +219,8 @@ func (r *reconciler) examine(s *catalog.Stream) (mismatch, bool) {
 	case r.spares(s) || g.live < len(s.Replicas) || !s.Stable():
 		return g, false
 	}
-	g.kind, g.from = crowding, r.mostCrowded(s)
+	g.kind = crowding
+	g.from = r.mostCrowded(s)
 	return g, g.from != ""
 }
 
@@ -327,7 +331,8 @@ func (r *reconciler) candidates(g mismatch) (nodes []*catalog.Node) {
 		}
 		switch mates := r.rackmates(g.stream, n, g.from); {
 		case mates < fewest:
-			fewest, nodes = mates, append(nodes[:0], n)
+			fewest = mates
+			nodes = append(nodes[:0], n)
 		case mates == fewest:
 			nodes = append(nodes, n)
 		}

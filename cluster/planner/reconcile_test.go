@@ -91,7 +91,8 @@ func (e *estate) settle() (copies int) {
 	for range 1000 {
 		e.finish()
 		steps := e.begin()
-		if copies += len(steps.Added); steps.Empty() {
+		copies += len(steps.Added)
+		if steps.Empty() {
 			return copies
 		}
 	}
@@ -137,7 +138,8 @@ func TestReconcile(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			e := newEstate(t, row.nodes)
-			if e.led("s", ids(row.on)...); row.wanted > 0 {
+			e.led("s", ids(row.on)...)
+			if row.wanted > 0 {
 				e.want("s", row.wanted)
 			}
 			e.set(NodeUnfit, row.unfit)
@@ -219,7 +221,8 @@ func TestReconcile_pace(t *testing.T) {
 		if first, second := e.begin(), e.begin(); len(first.Added) != row.atOnce || !second.Empty() {
 			t.Errorf("%s: %d and then %d copies start, want %d at once", row.name, len(first.Added), len(second.Added), row.atOnce)
 		}
-		if e.settle(); e.state.Load("n3").Replicas > 0 {
+		e.settle()
+		if e.state.Load("n3").Replicas > 0 {
 			t.Errorf("%s: n3 keeps %d replicas", row.name, e.state.Load("n3").Replicas)
 		}
 	}
@@ -304,7 +307,8 @@ func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
 	e.agree(catalog.Release03)
 	e.ok(&catalog.UndeleteStreams{Streams: []catalog.Deletion{{Stream: gone.Incarnation, Epoch: gone.Epoch}}})
 	e.elect(e.get("deleted"), "n1")
-	if copies += e.settle(); copies > 0 {
+	copies += e.settle()
+	if copies > 0 {
 		t.Errorf("%d copies", copies)
 	}
 	if s := e.get("meanwhile"); s.WantedCopies() != 1 || s.ChosenCopies() != 3 {
@@ -321,7 +325,8 @@ func TestBalanceLeaders_superStream(t *testing.T) {
 	e.ok(&catalog.CreateSuperStream{VHost: "/", Name: "sales"})
 	for i, leader := range ids("n1 n1 n1 n1 n2 n3  n1 n2 n2 n2 n2 n3 n3 n3 n3") {
 		s := e.stream(fmt.Sprint("s", i), "n1", "n2", "n3")
-		if e.elect(s, leader); i < 6 {
+		e.elect(s, leader)
+		if i < 6 {
 			e.ok(&catalog.BindPartition{VHost: "/", Name: "sales", Partition: catalog.Partition{Stream: s.Name, Key: s.Name}})
 		}
 	}

@@ -116,15 +116,18 @@ func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick
 
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
 func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) Steps {
-	nodes, eligibility := map[protocol.NodeID]spell{}, map[protocol.NodeID]Eligibility{}
+	nodes := map[protocol.NodeID]spell{}
+	eligibility := map[protocol.NodeID]Eligibility{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
 		if is := up(n.ID); !known || s.up != is {
-			s.up, s.since = is, now
+			s.up = is
+			s.since = now
 		}
 		disk := r.disks[n.ID]
 		s.rest = s.rest.after(disk.HasFreeSpace(), view.Load(n.ID).Learners > 0, now)
-		nodes[n.ID], eligibility[n.ID] = s, r.eligibilityOf(s, disk, now)
+		nodes[n.ID] = s
+		eligibility[n.ID] = r.eligibilityOf(s, disk, now)
 	}
 	r.nodes = nodes
 	rebalance := r.rebalanceOptions(view, now)

@@ -79,7 +79,8 @@ const (
 // also returns the stream, whether live or deleted and still kept, or else nil. It looks for both
 // in one view, because a stream that is undeleted between two views could be missed in both.
 func (r *Roster) Fate(view *catalog.State, i chunk.Incarnation) (Fate, *catalog.Stream) {
-	s, deleted := r.Stream(view, i), kept(view, i)
+	s := r.Stream(view, i)
+	deleted := kept(view, i)
 	switch {
 	case r.Placed(s):
 		return Runs, s
@@ -109,7 +110,8 @@ func (r *Roster) Fenced(view *catalog.State, carried *catalog.Stream) (*catalog.
 		if _, gone := r.deleted[carried.Incarnation]; gone || kept(view, carried.Incarnation) != nil {
 			return nil, fmt.Errorf("%w: %q was deleted", catalog.ErrStreamMissing, carried.Name)
 		}
-		s, r.fenced[carried.Incarnation] = carried, carried
+		s = carried
+		r.fenced[carried.Incarnation] = carried
 	}
 	if !r.Placed(s) {
 		return nil, fmt.Errorf("stream %q has no replica on %s", s.Name, r.node)

@@ -128,7 +128,8 @@ func (k *scale) cost(n *load, bytes float64) float64 {
 func (k *scale) cheapest(s *catalog.Stream, nodes []*catalog.Node) protocol.NodeID {
 	size := k.size(s)
 	return slices.MinFunc(nodes, func(x, y *catalog.Node) int {
-		a, b := k.loads[x.ID], k.loads[y.ID]
+		a := k.loads[x.ID]
+		b := k.loads[y.ID]
 		return cmp.Or(
 			cmp.Compare(max(a.fillWith(size), fillHigh), max(b.fillWith(size), fillHigh)),
 			cmp.Compare(k.cost(a, size), k.cost(b, size)),

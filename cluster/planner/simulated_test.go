@@ -174,7 +174,8 @@ func (c *simulatedCluster) createMany(n int) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		s.Replicas, s.Preferred = place.Replicas, place.Leader
+		s.Replicas = place.Replicas
+		s.Preferred = place.Leader
 		command.Streams = append(command.Streams, s)
 	}
 	c.ok(command)

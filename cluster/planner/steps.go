@@ -221,7 +221,8 @@ func (d *decider) fence(s *catalog.Stream, p *election) {
 			continue
 		}
 		p.asked = append(p.asked, id)
-		p.began, p.since = cmp.Or(p.began, d.now), d.now
+		p.began = cmp.Or(p.began, d.now)
+		p.since = d.now
 		d.fences[id] = append(d.fences[id], FenceRequest{s})
 	}
 }

@@ -149,7 +149,8 @@ func TestNextSteps_newStreamWaitsForItsPlace(t *testing.T) {
 	} {
 		g := newStage(t, "n1", "n2", "n3")
 		chosen := newStream("s", "n1", "n2", "n3")
-		chosen.Preferred, chosen.Incarnation = "n3", 4 // else the tie is n2's
+		chosen.Preferred = "n3"
+		chosen.Incarnation = 4 // else the tie is n2's
 		g.ok(&catalog.CreateStreams{Streams: []catalog.NewStream{chosen}})
 		g.next("s")
 		g.report("s", "n1", 0, 0)

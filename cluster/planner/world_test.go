@@ -36,7 +36,8 @@ func (w *world) do(b catalog.Body) catalog.Result {
 	if err != nil {
 		w.t.Fatalf("%T: %v", b, err)
 	}
-	w.state, w.changes = next, changes
+	w.state = next
+	w.changes = changes
 	return result
 }
 

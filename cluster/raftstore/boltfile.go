@@ -35,7 +35,8 @@ func checkStoreFile(path string) error {
 		if ok && m.transaction >= newest.transaction {
 			newest = m
 		}
-		if at += int64(m.pageSize); !ok {
+		at += int64(m.pageSize)
+		if !ok {
 			at = int64(os.Getpagesize())
 		}
 	}
@@ -62,7 +63,8 @@ func readBoltMeta(f io.ReaderAt, at int64) (m boltMeta, ok bool) {
 	if _, err := f.ReadAt(page, at); err != nil {
 		return m, false
 	}
-	b, ne := page[16:], binary.NativeEndian
+	b := page[16:]
+	ne := binary.NativeEndian
 	sum := fnv.New64a()
 	sum.Write(b[:length-8])
 	if ne.Uint32(b) != magic || ne.Uint64(b[length-8:]) != sum.Sum64() {

@@ -156,7 +156,8 @@ func (l *recentLog) empty(use bool) error {
 	if err := l.db.SetUint64(generationKey, next); err != nil {
 		return err
 	}
-	l.generation, l.end = next, recordsStart
+	l.generation = next
+	l.end = recordsStart
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = nil

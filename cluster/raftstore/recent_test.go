@@ -124,7 +124,8 @@ func TestRecent_crashes(t *testing.T) {
 		var crashedDisk *vfstest.Mem
 		var crashedDB *memoryDB
 		crash := func() {
-			crashedDisk, crashedDB = disk.Crash(policy, choose), db.clone()
+			crashedDisk = disk.Crash(policy, choose)
+			crashedDB = db.clone()
 			if got := describe(t, openAllowed(t, crashedDisk, crashedDB)); got != before && got != after {
 				t.Fatalf("seed %d: a crash left\n%s\nwant\n%s\nor\n%s", seed, got, before, after)
 			}
@@ -157,7 +158,8 @@ func TestRecent_crashes(t *testing.T) {
 				t.Fatalf("seed %d: the log holds\n%s\nwant\n%s", seed, got, after)
 			}
 			if random.IntN(8) == 0 {
-				disk, db = crashedDisk, crashedDB
+				disk = crashedDisk
+				db = crashedDB
 				l = openAllowed(t, disk, db)
 			}
 		}

@@ -96,7 +96,8 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored raft.LogStore,
 		if err := checkSnapshot(all, e.Name(), term, index); err != nil {
 			sound.damaged = append(sound.damaged, e.Name())
 			if index >= damaged {
-				damaged, worst = index, fmt.Sprintf("%s: %v", path, err)
+				damaged = index
+				worst = fmt.Sprintf("%s: %v", path, err)
 			}
 			continue
 		}

@@ -50,7 +50,9 @@ func TestScripts(t *testing.T) {
 func setUp(env *testscript.Env) error {
 	c := config.Dev()
 	c.DataDir = filepath.Join(env.WorkDir, "data")
-	c.StreamAddr, c.HTTPAddr, c.ManagementAddr = "localhost:0", "localhost:0", "localhost:0"
+	c.StreamAddr = "localhost:0"
+	c.HTTPAddr = "localhost:0"
+	c.ManagementAddr = "localhost:0"
 	c.DiskStallAfter = 0 // a busy machine is no sick disk
 	c.Broker.FailedLoginDelay = 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

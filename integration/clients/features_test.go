@@ -189,7 +189,8 @@ func superStreamGroup(t *testing.T, p program, n *harness.Node) {
 		if err != nil || owners[partition] != from || seen[number] || number >= total {
 			t.Fatalf("%q is malformed, repeated, or reached the wrong consumer", line)
 		}
-		seen[number], shares[from] = true, append(shares[from], line)
+		seen[number] = true
+		shares[from] = append(shares[from], line)
 	}
 	if len(shares) != 2 {
 		t.Fatal("one consumer received every message")

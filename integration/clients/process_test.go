@@ -58,7 +58,9 @@ func (p program) start(t *testing.T, name string, env ...string) *process {
 	t.Helper()
 	var stderr strings.Builder
 	command := exec.Command(p.command[0], p.command[1:]...)
-	command.Dir, command.Env, command.Stderr = p.dir, slices.Concat(os.Environ(), p.env, env), &stderr
+	command.Dir = p.dir
+	command.Env = slices.Concat(os.Environ(), p.env, env)
+	command.Stderr = &stderr
 	input, err := command.StdinPipe()
 	harness.Must(t, err)
 	output, err := command.StdoutPipe()

@@ -61,7 +61,8 @@ func TestMessages_pages(t *testing.T) {
 			}
 			got += " "
 		}
-		if got += fmt.Sprint("next ", page.Next); got != want {
+		got += fmt.Sprint("next ", page.Next)
+		if got != want {
 			t.Errorf("%s: got %q, want %q", query, got, want)
 		}
 	}

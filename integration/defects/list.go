@@ -62,7 +62,8 @@ func parseEdit(line string) (edit, bool) {
 
 // Overlay writes the changed files into dir, with the list that go's -overlay takes.
 func (d *Defect) Overlay(root, dir string) (string, error) {
-	sources, replace := map[string]string{}, map[string]string{}
+	sources := map[string]string{}
+	replace := map[string]string{}
 	for _, e := range d.edits {
 		name := filepath.Join(root, filepath.FromSlash(e.file))
 		source, changed := sources[name]

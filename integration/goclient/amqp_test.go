@@ -55,7 +55,8 @@ func (c amqpChannel) publish(exchange, key string, m amqp091.Publishing) {
 	c.t.Helper()
 	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
 	harness.Must(c.t, err)
-	if await(c.t, confirm.Done(), "a confirm"); !confirm.Acked() {
+	await(c.t, confirm.Done(), "a confirm")
+	if !confirm.Acked() {
 		c.t.Fatal("the message is refused")
 	}
 }
@@ -264,8 +265,10 @@ func amqpLeaderDies(t *testing.T, cluster *harness.Cluster) {
 	for i, killedAt := 0, -1; killedAt < 0 || len(acked) < killedAt+5*window; i++ {
 		confirm, err := c.PublishWithDeferredConfirm("", "s", false, false, amqp091.Publishing{Body: []byte(strconv.Itoa(i))})
 		harness.Must(t, err) // so the channel is open
-		if pending = append(pending, confirm); i >= window {
-			if await(t, pending[i-window].Done(), "a confirm"); pending[i-window].Acked() {
+		pending = append(pending, confirm)
+		if i >= window {
+			await(t, pending[i-window].Done(), "a confirm")
+			if pending[i-window].Acked() {
 				acked = append(acked, i-window)
 			}
 		}

@@ -33,7 +33,9 @@ type contestant struct {
 }
 
 func (c *contestant) forget() {
-	c.rates, c.cpu, c.clientCPU = map[string][]float64{}, map[string][]float64{}, map[string][]float64{}
+	c.rates = map[string][]float64{}
+	c.cpu = map[string][]float64{}
+	c.clientCPU = map[string][]float64{}
 }
 
 // TestAMQPSpeed publishes with confirms and consumes over AMQP 0-9-1, on Millrace and on RabbitMQ's

@@ -83,7 +83,10 @@ type side struct {
 func newSide(t *testing.T, amqpAddress, streamAddress string) side {
 	conn := must(amqp091.Dial("amqp://guest:guest@" + amqpAddress))
 	s := side{t, must(conn.Channel()), must(client.Dial(t.Context(), client.Config{Addrs: []string{streamAddress}}))}
-	t.Cleanup(func() { _, _ = conn.Close(), s.stream.Close() })
+	t.Cleanup(func() {
+		_ = conn.Close()
+		_ = s.stream.Close()
+	})
 	must(0, s.channel.Qos(1, 0, false))
 	return s
 }

@@ -61,7 +61,8 @@ func TestDifferential(t *testing.T) {
 		return
 	}
 	for _, topic := range differential.Topics() {
-		if t.Logf("%5d times: %s", total.Met[topic], topic); total.Met[topic] == 0 {
+		t.Logf("%5d times: %s", total.Met[topic], topic)
+		if total.Met[topic] == 0 {
 			t.Errorf("no program shows the intended difference %q: delete its row, or generate it", topic)
 		}
 	}

@@ -41,7 +41,8 @@ func deleteDoomed(t *testing.T, nodes []*harness.Node) {
 			asked := time.Since(deleted)
 			for command, code := range askAboutDoomed(t, n) {
 				if code != wire.CodeStreamDoesNotExist {
-					last, what = asked, fmt.Sprintf("%s on %s: %s", command, n.Name, code)
+					last = asked
+					what = fmt.Sprintf("%s on %s: %s", command, n.Name, code)
 				}
 			}
 		}

@@ -67,7 +67,8 @@ func TestClient_agreesWithTheOfficialOne(t *testing.T) {
 	producer, err := env.NewProducer("back", nil)
 	must(err)
 	theirs := amqp.NewMessage([]byte("hello"))
-	theirs.Properties, theirs.ApplicationProperties = &amqp.MessageProperties{MessageID: uint64(7), CreationTime: at}, properties
+	theirs.Properties = &amqp.MessageProperties{MessageID: uint64(7), CreationTime: at}
+	theirs.ApplicationProperties = properties
 	must(producer.BatchSend([]message.StreamMessage{theirs}))
 	var got client.Message
 	must(c.Consume(ctx, "back", "", func(_ context.Context, m client.Message) error {

@@ -176,7 +176,8 @@ func TestMirror_equalsRabbitMQAfterFailures(t *testing.T) {
 		t.Errorf("the partitions are %s", got)
 	}
 	site.Expect(0, "max-age=7D", "stream describe orders")
-	if t.Logf("FIGURE mirror: %d messages and %d holes are equal", len(want), int(end)-len(want)); len(want) == int(end) {
+	t.Logf("FIGURE mirror: %d messages and %d holes are equal", len(want), int(end)-len(want))
+	if len(want) == int(end) {
 		t.Error("the stream has no holes")
 	}
 }
@@ -260,7 +261,8 @@ func (a *counter) run(addr string, backlog int64) (stop func() (published int64)
 			a.t.Errorf("the consumer gets %s, want %s", got, want)
 			paused = true
 		}
-		if last = c.Consumer.GetOffset(); a.received.Add(1)%50 == 0 {
+		last = c.Consumer.GetOffset()
+		if a.received.Add(1)%50 == 0 {
 			_ = c.Consumer.StoreCustomOffset(last) // the last store is checked
 		}
 	}, stream.NewConsumerOptions().SetConsumerName("reader").SetOffset(from).SetCRCCheck(true).SetManualCommit()))
@@ -276,7 +278,8 @@ func (a *counter) run(addr string, backlog int64) (stop func() (published int64)
 			m := amqp.NewMessage([]byte(strconv.FormatInt(n, 10)))
 			m.SetPublishingId(n + 1)
 			must(0, p.producer.Send(m))
-			if sent.Store(n + 1); n%20 == 0 {
+			sent.Store(n + 1)
+			if n%20 == 0 {
 				time.Sleep(5 * time.Millisecond)
 			}
 		}
@@ -315,7 +318,8 @@ func TestMirror_switchesAnApplicationOver(t *testing.T) {
 	pause := time.Since(stopped)
 	rig.Eventually(t, "the application goes on", func() bool { return t.Failed() || app.received.Load() > before+3000 })
 	after := stop()
-	if t.Logf("FIGURE switch-over: %d messages before it, %d of them unread, %d after it; the pause took %v", before, before-read, after-before, pause.Round(time.Millisecond)); read >= before {
+	t.Logf("FIGURE switch-over: %d messages before it, %d of them unread, %d after it; the pause took %v", before, before-read, after-before, pause.Round(time.Millisecond))
+	if read >= before {
 		t.Error("the consumer had nothing left")
 	}
 }

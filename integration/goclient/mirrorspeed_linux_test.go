@@ -109,7 +109,8 @@ func TestMirrorSpeed_history(t *testing.T) {
 			bound, peak := float64(mb)/max(consumer, disk).Seconds(), peakResident(site.Node)
 			t.Logf("FIGURE mirror of %d MB: %.0f MB/s with %v of CPU and at most %d MB of memory; a consumer reads %.0f MB/s, and the disk writes %.0f MB/s",
 				mb, speed, site.CPU(), peak, float64(mb)/consumer.Seconds(), float64(mb)/disk.Seconds())
-			if firstPeak = cmp.Or(firstPeak, peak); speed < bound/2 || peak > firstPeak*5/4 {
+			firstPeak = cmp.Or(firstPeak, peak)
+			if speed < bound/2 || peak > firstPeak*5/4 {
 				t.Errorf("want %.0f MB/s, and the %d MB of memory of the first size", bound/2, firstPeak)
 			}
 			site.Stop()

@@ -79,7 +79,8 @@ func TestNext_endedBeforeAnything(t *testing.T) {
 	n.Restart()
 	env = environment(t, n)
 	subscribe(env)
-	p, sent = publish(t, env, "idle", stream.NewProducerOptions()), 2
+	p = publish(t, env, "idle", stream.NewProducerOptions())
+	sent = 2
 	p.frame(sent, 1)
 	sent++
 	p.await(1)

@@ -59,7 +59,9 @@ func TestOutsideModule(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 		var problems strings.Builder
-		cmd.Dir, cmd.Env, cmd.Stderr = dir, env, &problems
+		cmd.Dir = dir
+		cmd.Env = env
+		cmd.Stderr = &problems
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s%s", command, err, out, &problems)

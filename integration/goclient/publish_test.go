@@ -60,7 +60,8 @@ func TestMillion(t *testing.T) {
 				next = -1
 				return
 			}
-			if next++; next == total {
+			next++
+			if next == total {
 				results <- nil
 			}
 		})
@@ -107,7 +108,8 @@ func TestSubBatches(t *testing.T) {
 					next = -1
 					return
 				}
-				if next++; next == total {
+				next++
+				if next == total {
 					done <- nil
 				}
 			})

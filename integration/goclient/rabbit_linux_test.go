@@ -242,7 +242,8 @@ func TestRabbitMQ_givesTheSameLimits(t *testing.T) {
 			}
 		}
 	}
-	if t.Logf("FIGURE policies: %d streams with %d different pairs of limits", len(want), len(kinds)); len(want) != 5*vhosts+1 || len(kinds) < 10 {
+	t.Logf("FIGURE policies: %d streams with %d different pairs of limits", len(want), len(kinds))
+	if len(want) != 5*vhosts+1 || len(kinds) < 10 {
 		t.Error("that compares too little")
 	}
 }

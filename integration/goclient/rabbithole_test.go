@@ -30,7 +30,8 @@ func (m manager) done(res *http.Response, err error) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	if res.Body.Close(); res.StatusCode >= 300 {
+	res.Body.Close()
+	if res.StatusCode >= 300 {
 		m.t.Fatal(res.Request.URL.Path, res.Status)
 	}
 }

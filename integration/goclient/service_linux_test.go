@@ -100,7 +100,8 @@ func servesOurClient(t *testing.T, addr string, expressionErr error) {
 			return
 		}
 		err := c.ConsumeBatch(ctx, "regions", "app", client.BatchOptions{Filter: "region = 'eu'"}, nil)
-		if t.Log(err); !errors.Is(err, expressionErr) {
+		t.Log(err)
+		if !errors.Is(err, expressionErr) {
 			t.Error("an expression is not refused")
 		}
 	})

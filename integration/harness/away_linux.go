@@ -48,7 +48,8 @@ func StartAway(t testing.TB, args ...string) *AwayNode {
 	n := &AwayNode{namespace: fmt.Sprintf("mr%d%s", os.Getpid(), nodeName(at-1))}
 	for i := range n.Doors {
 		network := fmt.Sprintf("198.%d.%d.", 18+i, byte(os.Getpid()))
-		n.Faces[i], n.Doors[i] = network+fmt.Sprint(4*at+1), network+fmt.Sprint(4*at+2)
+		n.Faces[i] = network + fmt.Sprint(4*at+1)
+		n.Doors[i] = network + fmt.Sprint(4*at+2)
 	}
 	if err := n.open(t); err != nil {
 		t.Fatal(err)

@@ -119,7 +119,8 @@ func moduleRoot() (string, error) { return goOutput("", "list", "-m", "-f", "{{.
 func goOutput(dir string, args ...string) (string, error) {
 	var complaint strings.Builder
 	run := exec.Command("go", args...)
-	run.Dir, run.Stderr = dir, &complaint
+	run.Dir = dir
+	run.Stderr = &complaint
 	out, err := run.Output()
 	if err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &complaint)

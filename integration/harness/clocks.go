@@ -23,7 +23,8 @@ func StartClusterWithClocks(t testing.TB, n int, ahead []time.Duration, args ...
 	t.Helper()
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)
 	for i, node := range c.Nodes {
-		node.program, node.args = clockBinary(t), append(node.args, clockFileEnv+"="+node.clockFile())
+		node.program = clockBinary(t)
+		node.args = append(node.args, clockFileEnv+"="+node.clockFile())
 		node.SetClock(append(ahead, make([]time.Duration, n)...)[i])
 	}
 	c.Restart(c.Nodes...)

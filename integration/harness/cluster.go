@@ -202,9 +202,11 @@ func nodeName(i int) string { return fmt.Sprintf("n%d", i+1) }
 func SwapPlaces(a, b *Node) {
 	a.where, b.where = b.where, a.where
 	ports := freePorts(a.t, 2)
-	a.Stream, b.Stream = ports[0], ports[1]
+	a.Stream = ports[0]
+	b.Stream = ports[1]
 	a.HTTP, b.HTTP = b.HTTP, a.HTTP
-	a.Peers, b.Peers, a.Gossip, b.Gossip = b.Peers, a.Peers, b.Gossip, a.Gossip
+	a.Peers, b.Peers = b.Peers, a.Peers
+	a.Gossip, b.Gossip = b.Gossip, a.Gossip
 }
 
 // Restart starts stopped nodes again, all at once, and waits until they are

@@ -36,10 +36,13 @@ func StartCommand(t testing.TB, in io.Reader, args ...string) *Command {
 	c := &Command{t: t, line: "millrace " + strings.Join(args, " "), begun: time.Now(), exited: make(chan struct{})}
 	environment := os.Environ()
 	for len(args) > 0 && strings.HasPrefix(args[0], "MILLRACE_") {
-		environment, args = append(environment, args[0]), args[1:]
+		environment = append(environment, args[0])
+		args = args[1:]
 	}
 	c.process = exec.Command(path, args...)
-	c.process.Env, c.process.Stdout, c.process.Stderr = environment, &c.out, &c.err
+	c.process.Env = environment
+	c.process.Stdout = &c.out
+	c.process.Stderr = &c.err
 	var input io.WriteCloser
 	if in != nil { // use our own pipe, or Wait would block until in ends
 		if input, err = c.process.StdinPipe(); err != nil {

@@ -66,7 +66,8 @@ func (c *Copy) SameMessages(other *Copy) error {
 		return fmt.Errorf("replicas differ in their ends: offset %d %s, %d %s", c.Next, c.Where, other.Next, other.Where)
 	}
 	first := max(c.First, other.First)
-	a, b := c.from(first), other.from(first)
+	a := c.from(first)
+	b := other.from(first)
 	for i := range max(len(a), len(b)) {
 		switch {
 		case i >= len(a):
@@ -137,7 +138,8 @@ func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) 
 		Stream: stream, Offset: wire.FromOffset(first), StoredChunks: true, Ended: end, // CRCs are checked by the client
 		Deliver: func(d *client.Delivery) {
 			if len(c.Chunks) == 0 { // retention may have advanced the start
-				c.First, c.Next = d.Header.BaseOffset, d.Header.BaseOffset
+				c.First = d.Header.BaseOffset
+				c.Next = d.Header.BaseOffset
 			}
 			h := d.Header
 			if h.BaseOffset > c.Next && h.BaseOffset >= chunk.HoleEndMin { // a reader is not told of a hole, but the disks must state it

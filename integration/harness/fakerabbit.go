@@ -159,7 +159,8 @@ func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 	if r.describeNodes(w, req) {
 		return
 	}
-	queues, arguments := []any{}, map[string]string{"x-queue-type": "stream"}
+	queues := []any{}
+	arguments := map[string]string{"x-queue-type": "stream"}
 	if r.maxAge != "" {
 		arguments["x-max-age"] = r.maxAge
 	}
@@ -187,7 +188,8 @@ func (r *FakeRabbit) serve(s *fakeSession) {
 			r.mu.Unlock()
 			continue
 		}
-		if going = err == nil && r.sessions[s] && s.raw.Send(r.answer(s, command)...) == nil; going {
+		going = err == nil && r.sessions[s] && s.raw.Send(r.answer(s, command)...) == nil
+		if going {
 			r.deliver(s)
 		}
 		r.mu.Unlock()
@@ -250,7 +252,8 @@ func storedOffset(log []osiristest.Chunk, reference string) (offset uint64, code
 		step, _ := new(osiris.Fold).Add(decoded) // any chunk may be the first
 		for _, o := range step.Offsets {
 			if o.Reference == reference {
-				offset, code = o.Value, wire.CodeOK
+				offset = o.Value
+				code = wire.CodeOK
 			}
 		}
 	}

@@ -108,7 +108,8 @@ func (l *Ledger) Read() *Reading {
 // Record takes the next record that the reader got.
 func (r *Reading) Record(offset uint64, body []byte) {
 	r.ledger.mu.Lock()
-	from, to := r.ledger.gapFrom, r.ledger.gapTo
+	from := r.ledger.gapFrom
+	to := r.ledger.gapTo
 	r.ledger.mu.Unlock()
 	if offset >= to {
 		offset -= to - from
@@ -116,7 +117,9 @@ func (r *Reading) Record(offset uint64, body []byte) {
 		r.fail("V10: offset %d lies in the hole", offset)
 	}
 	if !r.begun {
-		r.from, r.next, r.begun = offset, offset, true
+		r.from = offset
+		r.next = offset
+		r.begun = true
 	}
 	if offset != r.next {
 		r.fail("V10: offset %d where %d is due", offset, r.next)
@@ -193,7 +196,8 @@ func (r *Reading) End() error {
 func (r *Reading) compare() {
 	l := r.ledger
 	if l.seen == nil {
-		l.seen, l.origin = r.hashes, r.from
+		l.seen = r.hashes
+		l.origin = r.from
 		return
 	}
 	for i, hash := range r.hashes {

@@ -187,7 +187,8 @@ func readHello(r io.Reader) (raw []byte, from string, err error) {
 		if len(names) == 0 || len(names) < 1+int(names[0]) {
 			return nil, "", errNoHello
 		}
-		from, names = string(names[1:1+names[0]]), names[1+names[0]:]
+		from = string(names[1 : 1+names[0]])
+		names = names[1+names[0]:]
 	}
 	return raw, from, nil
 }

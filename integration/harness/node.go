@@ -131,7 +131,8 @@ func (n *Node) AddArgs(args ...string) { n.args = slices.Concat(n.args, args) }
 // Use sets the binary of the node's later starts, which may be of any release. SetClock works if
 // the binary comes from BuildWithClock.
 func (n *Node) Use(program string) {
-	n.program, n.defaultBalance = program, true
+	n.program = program
+	n.defaultBalance = true
 	n.AddArgs(clockFileEnv + "=" + n.clockFile())
 }
 
@@ -176,7 +177,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	if err := n.process.Start(); err != nil {
 		return nil, err
 	}
-	ready, exited, process := make(chan []string, 1), make(chan struct{}), n.process
+	ready := make(chan []string, 1)
+	exited := make(chan struct{})
+	process := n.process
 	n.exited = exited
 	go func() {
 		lines := bufio.NewScanner(out)
@@ -194,7 +197,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 		select {
 		case found := <-ready:
 			n.Ready = time.Since(begin)
-			n.Stream, n.HTTP, n.Management = found[1], "http://"+found[2], "http://"+found[3]
+			n.Stream = found[1]
+			n.HTTP = "http://" + found[2]
+			n.Management = "http://" + found[3]
 			if len(found) > 4 {
 				n.AMQP = found[5]
 			}

@@ -97,7 +97,8 @@ func BuildCommit(commit string) (string, error) {
 func checkOut(root, commit, into string) error {
 	var archive, complaint bytes.Buffer
 	git := exec.Command("git", "-C", root, "archive", commit)
-	git.Stdout, git.Stderr = &archive, &complaint
+	git.Stdout = &archive
+	git.Stderr = &complaint
 	if err := git.Run(); err != nil {
 		return fmt.Errorf("commit %s is not in this clone: %w: %s\nfetch the whole history (git fetch --unshallow), "+
 			"or put its binary at build/released/%[1]s/millrace", commit, err, strings.TrimSpace(complaint.String()))
@@ -125,7 +126,8 @@ func (r *Release) StartCluster(t testing.TB, n int, args ...string) *Cluster {
 	}
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)
 	for _, node := range c.Nodes {
-		node.program, node.defaultBalance = program, true
+		node.program = program
+		node.defaultBalance = true
 	}
 	c.Restart(c.Nodes...)
 	return c
@@ -133,13 +135,15 @@ func (r *Release) StartCluster(t testing.TB, n int, args ...string) *Cluster {
 
 // TryUpgrade is TryRestart with the build that is tested.
 func (n *Node) TryUpgrade() error {
-	n.program, n.defaultBalance = "", false
+	n.program = ""
+	n.defaultBalance = false
 	return n.TryRestart()
 }
 
 // TryDowngrade is TryRestart with a release.
 func (n *Node) TryDowngrade(to *Release) error {
 	n.t.Helper()
-	n.program, n.defaultBalance = to.Binary(n.t), true
+	n.program = to.Binary(n.t)
+	n.defaultBalance = true
 	return n.TryRestart()
 }

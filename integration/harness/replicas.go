@@ -23,7 +23,8 @@ func (c *Cluster) AwaitLevel(stream string) error {
 		if now, err = c.stats(stream); err == nil {
 			level := !slices.ContainsFunc(now, func(s admin.Stream) bool { return s.CommittedLSN != now[0].CommittedLSN })
 			if !level || len(last) == 0 || last[0].CommittedLSN != now[0].CommittedLSN {
-				last, since = now, time.Now()
+				last = now
+				since = time.Now()
 			}
 			if level && time.Since(since) > settledFor {
 				return nil

@@ -22,10 +22,12 @@ type Allowance struct {
 func StartWithin(t testing.TB, a Allowance, args ...string) *Node {
 	t.Helper()
 	group, err := memoryCgroup(t, a.Memory)
-	limit, source := `echo $$ >"$0/cgroup.procs"`, "control group"
+	limit := `echo $$ >"$0/cgroup.procs"`
+	source := "control group"
 	if err != nil {
 		t.Logf("no memory cgroup: %v", err)
-		limit, source = fmt.Sprintf("ulimit -d %d", a.Memory>>10), "ulimit -d"
+		limit = fmt.Sprintf("ulimit -d %d", a.Memory>>10)
+		source = "ulimit -d"
 	}
 	n := newNode(t, "", t.TempDir(), args)
 	n.enter = []string{"sh", "-ec", fmt.Sprintf(`%s; ulimit -n %d; exec "$@"`, limit, a.Files), group}

@@ -61,7 +61,8 @@ func writeReplica(t *testing.T, p planted) string {
 			message = p.message
 		}
 		if i == p.chunks-1 {
-			sequence, offset = p.sequence, p.offset
+			sequence = p.sequence
+			offset = p.offset
 		}
 		r.user(message, sequence, offset, i%3)
 	}
@@ -201,7 +202,9 @@ func TestSame_asReadersSee(t *testing.T) {
 		}
 	}
 	late := seen(func(l []Line) []Line { return l })
-	late.First, late.Chunks = 4, late.Chunks[4:] // retention went on
+	// Retention went on.
+	late.First = 4
+	late.Chunks = late.Chunks[4:]
 	if err := judgeReplicas([]*Disk{good}, []Copy{late}); err != nil {
 		t.Errorf("a later log start: %v", err)
 	}

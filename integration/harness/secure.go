@@ -34,7 +34,8 @@ func StartSecure(t testing.TB, args ...string) *SecureNode {
 	n.write(t, "ca.crt", authority.CertPEM)
 	n.Renew(t)
 	at := freePorts(t, 2)
-	n.StreamTLS, n.HTTPTLS = at[0], at[1]
+	n.StreamTLS = at[0]
+	n.HTTPTLS = at[1]
 	n.Node = Start(t, append([]string{
 		"--stream-tls-addr", n.StreamTLS, "--http-tls-addr", n.HTTPTLS,
 		"--tls-cert", n.File("tls.crt"), "--tls-key", n.File("tls.key"), "--tls-client-ca", n.File("ca.crt"),

@@ -47,7 +47,9 @@ func StartTerminal(t testing.TB, environment []string, args ...string) *Terminal
 	}
 	x := &Terminal{t: t, keys: keys, line: line, shown: &lockedBuffer{}, command: exec.Command(path, args...), ended: make(chan struct{})}
 	x.command.Env = append(os.Environ(), environment...)
-	x.command.Stdin, x.command.Stdout, x.command.Stderr = line, line, line
+	x.command.Stdin = line
+	x.command.Stdout = line
+	x.command.Stderr = line
 	x.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := x.command.Start(); err != nil {
 		t.Fatal(err)

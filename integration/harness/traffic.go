@@ -386,7 +386,9 @@ const takenKept = 4096
 func (s *storer) killed(at time.Time, window time.Duration, lasting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kill, s.window, s.lasting = at, window, lasting
+	s.kill = at
+	s.window = window
+	s.lasting = lasting
 }
 
 func (s *storer) run(ctx context.Context, f *Traffic) {
@@ -469,9 +471,11 @@ func (s *storer) judge(got uint64, f *Traffic) {
 	if len(s.taken) == 0 {
 		return
 	}
-	moment, window := s.taken[len(s.taken)-1].at, StoreWindow
+	moment := s.taken[len(s.taken)-1].at
+	window := StoreWindow
 	if !s.kill.IsZero() {
-		moment, window = s.kill, s.window
+		moment = s.kill
+		window = s.window
 		if since, ok := s.overtaken(got); ok {
 			s.stalest = max(s.stalest, moment.Sub(since))
 		}

@@ -87,7 +87,8 @@ func joinPlugs(t testing.TB, nodes []*namespace) *Wires {
 				continue
 			}
 			l := newLine(to.plug, seed, uint64(i*len(nodes)+k))
-			w.lines[direction{from.node, to.node}], outgoing[to.mac()[5]] = l, l
+			w.lines[direction{from.node, to.node}] = l
+			outgoing[to.mac()[5]] = l
 			w.ended.Go(l.carry)
 		}
 		w.ended.Go(func() { from.send(outgoing) })
@@ -228,7 +229,8 @@ func (w *Wires) Heal() {
 	w.t.Helper()
 	for _, l := range w.lines {
 		l.mu.Lock()
-		l.cut, l.is = false, Behaviour{}
+		l.cut = false
+		l.is = Behaviour{}
 		l.mu.Unlock()
 	}
 	for _, ns := range w.nodes {

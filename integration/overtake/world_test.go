@@ -104,7 +104,8 @@ func (w *world) stop() {
 	}
 	w.await(func() error { return w.node.Close(context.Background()) })
 	harness.Must(w.t, w.store.Close())
-	w.node, w.clock.timers = nil, nil
+	w.node = nil
+	w.clock.timers = nil
 }
 
 // await has turns until a call that waits for them is over.
@@ -387,7 +388,8 @@ func (s *stream) answers() {
 	wrong := 0
 	for i, o := range s.offsets() {
 		if s.rounds > 0 && o != int64(s.stored[i]) {
-			if wrong++; wrong == 1 {
+			wrong++
+			if wrong == 1 {
 				s.t.Errorf("state lost: %s is at %d, stored %d", s.names[i], o, s.stored[i])
 			}
 		}
@@ -407,7 +409,8 @@ func (s *stream) offsets() []int64 {
 			if err != nil && !errors.Is(err, replication.ErrTrackingUnknown) {
 				return err
 			}
-			if found[i] = -1; ok {
+			found[i] = -1
+			if ok {
 				found[i] = int64(o)
 			}
 		}

@@ -163,9 +163,11 @@ func (c *LoadedCluster) Finish() {
 	judged := 0
 	for _, s := range c.Streams {
 		n, m := s.Ledger.Counts()
-		sent, confirmed = sent+n, confirmed+m
+		sent += n
+		confirmed += m
 		worst, of := s.Traffic.Stalest()
-		stalest, judged = max(stalest, worst), judged+of
+		stalest = max(stalest, worst)
+		judged += of
 	}
 	for _, s := range c.Streams {
 		if err := c.Cluster.AwaitLevel(s.Name); err != nil {

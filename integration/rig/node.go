@@ -116,7 +116,8 @@ func CheckStream(t *testing.T, n *harness.Node, stream string, ledger *harness.L
 // StartWithOrders starts a node whose stream "orders" has a few confirmed messages.
 func StartWithOrders(t *testing.T) (*harness.Node, *harness.Ledger) {
 	t.Helper()
-	n, ledger := harness.Start(t), harness.NewLedger()
+	n := harness.Start(t)
+	ledger := harness.NewLedger()
 	conn := Dial(t, n)
 	defer conn.Close()
 	if err := conn.Create(t.Context(), "orders", nil); err != nil {

@@ -125,7 +125,8 @@ var FromFirst = wire.OffsetSpec{Type: wire.OffsetFirst}
 // ReadNumbered reads up to the offset end, and returns the first offset. Each record must name
 // its own offset, and the offsets must ascend. Retention may make the reader skip some.
 func ReadNumbered(ctx context.Context, conn *client.Conn, stream string, from wire.OffsetSpec, end int) (first int, err error) {
-	first, due := -1, -1
+	first = -1
+	due := -1
 	err = ReadRecords(ctx, conn, stream, from, uint64(end), func(record client.Record) error {
 		offset := int(record.Offset)
 		text, _, _ := strings.Cut(string(record.Message), " ")

@@ -64,15 +64,31 @@ func (w *World) drawAges() {
 	o.retainEvery = 10 * time.Second
 	o.length = w.between(6, 12) * w.ages.most
 	o.downMax = minute
-	o.visitEvery, o.faultless = 0, false
+	o.visitEvery = 0
+	o.faultless = false
 	if o.nodes == 1 {
-		o.nodes, o.replicas = 3, 3
+		o.nodes = 3
+		o.replicas = 3
 	}
-	o.powerEvery, o.resetEvery, o.moveEvery, o.doubtEvery, o.diskEvery, o.wipeEvery, o.rotEvery = 0, 0, 0, 0, 0, 0, 0
+	o.powerEvery = 0
+	o.resetEvery = 0
+	o.moveEvery = 0
+	o.doubtEvery = 0
+	o.diskEvery = 0
+	o.wipeEvery = 0
+	o.rotEvery = 0
 	o.hangEvery = 0
-	o.journalEvery, o.clockEvery, o.recreateEvery, o.strandEvery, o.drainEvery = 0, 0, 0, 0, 0
-	o.balanceEvery, o.leaveEvery, o.replaceEvery = 0, 0, 0
-	o.crashEvery, o.cutEvery, o.handoverEvery = 12*minute/agesPace, 20*minute/agesPace, 12*minute/agesPace
+	o.journalEvery = 0
+	o.clockEvery = 0
+	o.recreateEvery = 0
+	o.strandEvery = 0
+	o.drainEvery = 0
+	o.balanceEvery = 0
+	o.leaveEvery = 0
+	o.replaceEvery = 0
+	o.crashEvery = 12 * minute / agesPace
+	o.cutEvery = 20 * minute / agesPace
+	o.handoverEvery = 12 * minute / agesPace
 	o.agesEvery = w.ages.most / agesPace
 }
 
@@ -125,7 +141,9 @@ func (a *ages) setClocksFar() {
 	case kind == 3:
 		w.reach(markClocksDown)
 		a.setMost()
-		a.forgot, a.offThen, a.left = w.now, a.off, nil
+		a.forgot = w.now
+		a.offThen = a.off
+		a.left = nil
 		for _, n := range w.nodes {
 			if n.up {
 				n.crash()
@@ -168,7 +186,8 @@ func (a *ages) setClockWrong(down bool) {
 
 func (a *ages) setClock(n *node, off time.Duration) {
 	a.w.log("clock", "%s is off by %v", n.id, off)
-	n.skew, a.set = off, a.w.now
+	n.skew = off
+	a.set = a.w.now
 }
 
 // setMost toggles the error of most clocks between zero and a jump.
@@ -188,7 +207,8 @@ func (a *ages) setMost() {
 // age returns how old a message is at least and at most, as far as a cluster can
 // tell. One that was down as a whole knows only what its clocks say now.
 func (a *ages) age(x stored, now int64) (least, most int64) {
-	age, gained := now-x.at, int64(0)
+	age := now - x.at
+	gained := int64(0)
 	if x.at < a.forgot {
 		gained = (a.offThen - x.off).Microseconds()
 	}

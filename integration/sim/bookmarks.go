@@ -19,15 +19,30 @@ func (w *World) drawBookmarks() {
 	if o.nodes == 1 || o.faultless {
 		return
 	}
-	o.bookmarks, o.handoverEvery = true, w.between(200*millisecond, second)
+	o.bookmarks = true
+	o.handoverEvery = w.between(200*millisecond, second)
 	if w.seed/bookmarksEvery%2 == 1 {
 		return
 	}
 	o.onlyMoves = true
-	o.crashEvery, o.powerEvery, o.cutEvery, o.resetEvery, o.doubtEvery, o.strandEvery = 0, 0, 0, 0, 0, 0
-	o.diskEvery, o.hangEvery, o.wipeEvery, o.rotEvery, o.journalEvery = 0, 0, 0, 0, 0
-	o.moveEvery, o.balanceEvery, o.leaveEvery, o.replaceEvery = 0, 0, 0, 0
-	o.resetPerMille, o.midwayPerMille, o.metaLossPerMille = 0, 0, 0
+	o.crashEvery = 0
+	o.powerEvery = 0
+	o.cutEvery = 0
+	o.resetEvery = 0
+	o.doubtEvery = 0
+	o.strandEvery = 0
+	o.diskEvery = 0
+	o.hangEvery = 0
+	o.wipeEvery = 0
+	o.rotEvery = 0
+	o.journalEvery = 0
+	o.moveEvery = 0
+	o.balanceEvery = 0
+	o.leaveEvery = 0
+	o.replaceEvery = 0
+	o.resetPerMille = 0
+	o.midwayPerMille = 0
+	o.metaLossPerMille = 0
 }
 
 // bookmark is a client that stores rising offsets under one reference (I16).
@@ -108,7 +123,8 @@ func (b *bookmark) takenLate(offset chunk.Offset, e chunk.Epoch) {
 
 // checkKept checks that the leader has the last store, once the node no longer holds it.
 func (b *bookmark) checkKept() {
-	w, last := b.w, len(b.takenIn)-1
+	w := b.w
+	last := len(b.takenIn) - 1
 	if last < 0 || b.held() || b.stream.deleted {
 		return
 	}

@@ -98,7 +98,8 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 	if w.previews != nil && w.failure == nil {
 		w.previews.check(n, s, log.First())
 	}
-	if g.looked++; g.looked%64 == 0 {
+	g.looked++
+	if g.looked%64 == 0 {
 		w.checker.checkFold(n, s, log)
 	}
 }
@@ -128,7 +129,9 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 	if !nonVoting {
 		ck.checkKept(n, s, g, tail, g.durable)
 	}
-	g.run, g.commit, g.torn = p, 0, false
+	g.run = p
+	g.commit = 0
+	g.torn = false
 	g.loses(s, tail)
 	g.epochs = g.epochs[:0]
 	ck.checkFold(n, s, log)
@@ -189,7 +192,8 @@ func (ck *checker) markLead(n *node, s *stream, g *replicaGhost) {
 // that are gone from its end.
 func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstore.Log) {
 	w := ck.w
-	tail, start := log.Tail().LSN, log.LogStart().LSN
+	tail := log.Tail().LSN
+	start := log.LogStart().LSN
 	if seen := chunk.LSN(len(g.epochs)); tail < seen {
 		w.stats.Truncations++
 		w.log("truncate", "%s s%d %d to %d", n.id, s.index, seen, tail)
@@ -199,7 +203,8 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 		}
 		g.loses(s, tail)
 		g.epochs = g.epochs[:tail]
-		if ck.checkFold(n, s, log); log.Tracking().Known() {
+		ck.checkFold(n, s, log)
+		if log.Tracking().Known() {
 			w.reach(markFoldAfterTruncation)
 		}
 	}
@@ -256,8 +261,11 @@ func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Head
 		if w.ages != nil {
 			w.ages.checkStamp(n, s, h)
 		}
-	} else if w.reach(markSameChunk); was != f {
-		w.violate("I3", "%s holds %v of %s as %+v, elsewhere it is %+v", n.id, f.tail, s, f, was)
+	} else {
+		w.reach(markSameChunk)
+		if was != f {
+			w.violate("I3", "%s holds %v of %s as %+v, elsewhere it is %+v", n.id, f.tail, s, f, was)
+		}
 	}
 	if h.LSN <= s.ghost.commit && h.LSN <= g.commit && s.ghost.at[h.LSN-1] != f {
 		w.violate("I4", "%s holds %v of %s in place of the committed %v", n.id, f.tail, s, s.ghost.at[h.LSN-1].tail)
@@ -436,14 +444,16 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 		}
 		// A fault may end this turn before checkReplica sees it. The ack still counts, and the
 		// next run must have those of its chunks that are committed by then (I7).
-		g.ack, g.durable = *m, max(g.durable, m.LSN)
+		g.ack = *m
+		g.durable = max(g.durable, m.LSN)
 	}
 }
 
 // checkDelivered checks that a consumer gets committed, intact messages, and misses none.
 func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, v *segstore.View) {
 	w := ck.w
-	g, h := &c.stream.ghost, &v.Header
+	g := &c.stream.ghost
+	h := &v.Header
 	log, _ := r.Inspect()
 	if h.Start() > c.next && log != nil && log.First() < h.Start() && !(c.next == 0 && h.Start() == log.First()) {
 		w.violate("I9", "%s gets offset %d from %s, it is at %d and the stream begins at %d", c, h.BaseOffset, n.id, c.next, log.First())

@@ -113,8 +113,11 @@ type connection struct {
 
 func (p *publisher) moves(from, to *stream) {
 	if p.stream == from {
-		p.stream, p.asking, p.last = to, false, false
-		p.conn, p.pending = nil, nil
+		p.stream = to
+		p.asking = false
+		p.last = false
+		p.conn = nil
+		p.pending = nil
 	}
 }
 
@@ -216,8 +219,10 @@ func (p *publisher) askSequence(c *connection) {
 	w := p.w
 	p.asking = true
 	w.stats.Queries++
-	s, g := p.stream, &p.stream.ghost
-	before, forgotten := g.sequences[p.reference], g.evicted(p.reference)
+	s := p.stream
+	g := &p.stream.ghost
+	before := g.sequences[p.reference]
+	forgotten := g.evicted(p.reference)
 	if _, _, q := c.node.replica(s); q != nil && g.takenIn[p.reference] > 0 && q.Promise() > g.takenIn[p.reference] {
 		w.reach(markSequenceLater)
 	}
@@ -418,7 +423,11 @@ type leaderEpoch struct {
 
 func (c *consumer) moves(from, to *stream) {
 	if c.stream == from {
-		c.stream, c.next, c.stores, c.last, c.asking = to, 0, nil, leaderEpoch{}, false
+		c.stream = to
+		c.next = 0
+		c.stores = nil
+		c.last = leaderEpoch{}
+		c.asking = false
 	}
 }
 
@@ -439,7 +448,8 @@ func (c *consumer) act() {
 
 // read reads on at any replica.
 func (c *consumer) read() {
-	w, s := c.w, c.stream
+	w := c.w
+	s := c.stream
 	n := w.anyNode()
 	if !n.up || n.dead {
 		return
@@ -450,7 +460,8 @@ func (c *consumer) read() {
 	}
 	spec := segstore.Spec{Kind: segstore.AtOffset, Offset: c.next}
 	if w.chance(50) {
-		spec, c.next = segstore.Spec{Kind: segstore.First}, 0
+		spec = segstore.Spec{Kind: segstore.First}
+		c.next = 0
 	}
 	reader, err := r.Attach(spec)
 	if err != nil {
@@ -543,7 +554,8 @@ func (c *consumer) query() {
 	done := false
 	w.after(2*second, func() {
 		if !done && c.stream == s {
-			done, c.asking = true, false
+			done = true
+			c.asking = false
 		}
 	})
 	w.stats.Queries++
@@ -551,7 +563,8 @@ func (c *consumer) query() {
 		if done || c.stream != s {
 			return
 		}
-		done, c.asking = true, false
+		done = true
+		c.asking = false
 		if !n.lives(now.life) || err != nil {
 			if errors.Is(err, replication.ErrTrackingUnknown) {
 				w.violate("A6", "the leader %s of %s does not know its tracking", n.id, c.stream)
@@ -573,7 +586,8 @@ func (wl *workload) visit() {
 	p := &publisher{
 		w: wl.w, index: visitsOf + wl.visitors, stream: wl.w.anyStream(), reference: fmt.Sprint("v", wl.visitors), nextID: 1, last: true,
 	}
-	if p.connect(); p.conn != nil {
+	p.connect()
+	if p.conn != nil {
 		p.send([]message{p.fresh()})
 	}
 }

@@ -74,7 +74,8 @@ func (n *node) askClocks(life int) {
 		if other == n {
 			continue
 		}
-		there, back := w.meta.delay(), w.meta.delay()
+		there := w.meta.delay()
+		back := w.meta.delay()
 		w.after(there, func() {
 			if n.lives(life) && w.reaches(n, other) && !w.meta.lost() {
 				// The node assumes that the answer took half of the round trip.

@@ -120,7 +120,8 @@ func (ts *metaTermState) round() {
 
 // propose sends the commands of a round, one after the other.
 func (ts *metaTermState) propose(commands []planner.Command) {
-	if ts.busy = len(commands) > 0; !ts.busy {
+	ts.busy = len(commands) > 0
+	if !ts.busy {
 		ts.soon()
 		return
 	}
@@ -210,7 +211,8 @@ func (ts *metaTermState) fence(n *node, q planner.FenceRequest) {
 func (ts *metaTermState) install(n *node, i *planner.Installation) {
 	s := ts.m.w.streamOf(i.Stream)
 	ts.ask(n, func(answer func(planner.FenceAnswer)) {
-		local, inheritance := &n.host.local, i.Inheritance
+		local := &n.host.local
+		inheritance := i.Inheritance
 		for _, pending := range inheritance.Pending {
 			if len(pending) > 0 {
 				ts.m.w.reach(markInherited)
@@ -297,7 +299,8 @@ const (
 
 // unlinked has a node see, after a while, that another one is gone.
 func (n *node) unlinked(l *link, peer *node, timeout int64) {
-	life, number := n.life, l.number
+	life := n.life
+	number := l.number
 	n.w.after(timeout+n.w.between(0, 200*millisecond), func() {
 		if n.lives(life) && !l.up && l.number == number {
 			n.see(peer.id, planner.Gone)

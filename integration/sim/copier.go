@@ -19,7 +19,8 @@ const noMessage = math.MaxUint64
 
 func (w *World) drawExtended() {
 	o := &w.opts
-	if o.extended = true; !o.faultless && w.chance(500) {
+	o.extended = true
+	if !o.faultless && w.chance(500) {
 		o.manifestEvery = w.between(200*millisecond, 2*second)
 	}
 	if w.chance(500) {
@@ -31,7 +32,8 @@ func (w *World) drawExtended() {
 // segments where they start.
 func (fl *faults) loseManifestOne() {
 	w := fl.w
-	n, s := w.anyNode(), w.anyStream()
+	n := w.anyNode()
+	s := w.anyStream()
 	_, log, _ := n.replica(s)
 	if log == nil || len(w.nodes) < 3 || !fl.mayDamage(n) {
 		return

@@ -38,7 +38,10 @@ func (w *World) drawCopies() {
 	}
 	if w.chance(600) {
 		// The lost machine is the one failure that three replicas can bear.
-		o.vanishEvery, o.diskEvery, o.rotEvery, o.leaveEvery = w.between(300*millisecond, 2*second), 0, 0, 0
+		o.vanishEvery = w.between(300*millisecond, 2*second)
+		o.diskEvery = 0
+		o.rotEvery = 0
+		o.leaveEvery = 0
 	}
 }
 
@@ -120,7 +123,8 @@ func (fl *faults) vanishOne() {
 	w.reach(markVanished)
 	fl.vanished = n
 	n.crash()
-	if w.operators.replacing = w.chance(400); w.operators.replacing {
+	w.operators.replacing = w.chance(400)
+	if w.operators.replacing {
 		w.after(w.between(0, 2*second), func() { w.operators.removeVanished(n) })
 	}
 }
@@ -143,12 +147,14 @@ func (op *operators) removeVanished(n *node) {
 
 // countOne changes the number of replicas that a stream should have.
 func (op *operators) countOne() {
-	w, o := op.w, &op.w.opts
+	w := op.w
+	o := &op.w.opts
 	fewest := int64(3)
 	if o.vanishEvery+o.rotEvery+o.wipeEvery+o.replaceEvery+o.journalEvery+o.diskEvery == 0 {
 		fewest = 1 // no copy is ever lost
 	}
-	s, wanted := w.anyStream(), int(w.between(fewest, 5))
+	s := w.anyStream()
+	wanted := int(w.between(fewest, 5))
 	op.operate(func(*node) catalog.Body {
 		w.log("count", "s%d wants %d", s.index, wanted)
 		return &catalog.WantCopies{Streams: []catalog.Count{{Stream: s.inc, Wanted: wanted}}}
@@ -172,7 +178,9 @@ func (op *operators) miscounted(s *stream, c *catalog.Stream) string {
 	if c.WantedCopies() != s.want || len(c.Replicas) > s.want {
 		return fmt.Sprintf("%s has %d replicas and wants %d; operators want %d", s, len(c.Replicas), c.WantedCopies(), s.want)
 	}
-	live, inRack, fullest := 0, map[string]int{}, 0
+	live := 0
+	inRack := map[string]int{}
+	fullest := 0
 	for _, r := range c.Replicas {
 		if n := w.node(r.Node); !w.vanished(n.id) {
 			live++

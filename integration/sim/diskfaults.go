@@ -29,7 +29,8 @@ func (fl *faults) disturbOne() {
 		rule.Sync = []vfstest.SyncFailure{vfstest.BytesStayDirty, vfstest.BytesLostAtCrash, vfstest.BytesDropped}[w.rng.IntN(3)]
 		rule.Path = "*.seg"
 	case 1:
-		rule.Ops, rule.Path = vfstest.OpWrite, "*.seg"
+		rule.Ops = vfstest.OpWrite
+		rule.Path = "*.seg"
 		rule.Short = w.rng.IntN(100)
 	default:
 		rule.Ops = vfstest.OpSync // of the journal, MANIFEST and the shared log too
@@ -108,7 +109,8 @@ func (fl *faults) replaceOne() {
 	leader := w.node(c.Leader.Node)
 	others := slices.DeleteFunc(slices.Clone(c.Replicas), func(r catalog.Replica) bool { return r.Node == leader.id })
 	w.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	n, d := w.node(others[0].Node), w.between(500*millisecond, 2*second)
+	n := w.node(others[0].Node)
+	d := w.between(500*millisecond, 2*second)
 	for _, r := range others[c.Configuration().Quorum()-1:] {
 		l := w.link(leader, w.node(r.Node))
 		fl.cut(l, 0, d)
@@ -151,7 +153,8 @@ func (fl *faults) rotOne() {
 	w := fl.w
 	n := fl.corruptible
 	if n == nil {
-		if n = w.anyNode(); len(w.nodes) < 3 || !n.up || !fl.mayDamage(n) {
+		n = w.anyNode()
+		if len(w.nodes) < 3 || !n.up || !fl.mayDamage(n) {
 			return
 		}
 	}
@@ -188,14 +191,16 @@ func (fl *faults) rotOne() {
 	if n.up && newest[file] && w.chance(500) {
 		n.crash()
 	}
-	at, bit := w.rng.Uint64(), byte(1)<<w.rng.IntN(8)
+	at := w.rng.Uint64()
+	bit := byte(1) << w.rng.IntN(8)
 	hit := false
 	err := n.mem.Edit(file, func(b []byte) []byte {
 		good := uint64(len(b))
 		if newest[file] {
 			good = provenBytes(b)
 		}
-		if hit = good > 0; hit {
+		hit = good > 0
+		if hit {
 			at %= good
 			b[at] ^= bit
 		}
@@ -253,7 +258,8 @@ func provenBytes(b []byte) uint64 {
 		if err != nil {
 			break
 		}
-		lsn, synced := binary.BigEndian.Uint64(b[at+8:]), binary.BigEndian.Uint64(b[at+16:])
+		lsn := binary.BigEndian.Uint64(b[at+8:])
+		synced := binary.BigEndian.Uint64(b[at+16:])
 		at += uint64(head + data)
 		places = append(places, chunkEnd{at, chunk.LSN(lsn), chunk.LSN(synced)})
 	}

@@ -72,9 +72,11 @@ func (fl *faults) fail(n *node) {
 	switch {
 	case !n.up:
 	case w.chance(w.opts.midTurnPerMille):
-		n.fuse.changes, n.fuse.file = 1+w.rng.IntN(20), ""
+		n.fuse.changes = 1 + w.rng.IntN(20)
+		n.fuse.file = ""
 		if w.chance(300) {
-			n.fuse.changes, n.fuse.file = 1+w.rng.IntN(4), "MANIFEST"
+			n.fuse.changes = 1 + w.rng.IntN(4)
+			n.fuse.file = "MANIFEST"
 		}
 	default:
 		n.blow()
@@ -136,7 +138,8 @@ func (fl *faults) strandOne() {
 	if !ok || !c.Led() || len(w.links) == 0 {
 		return
 	}
-	n, d := w.node(c.Leader.Node), w.between(200*millisecond, 1500*millisecond)
+	n := w.node(c.Leader.Node)
+	d := w.between(200*millisecond, 1500*millisecond)
 	if w.raft.leader == n {
 		fl.deposeOne() // who leads the metadata must not go with it
 	}

@@ -183,7 +183,8 @@ func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
 	r, _, _ := n.replica(s)
 	var want uint64
 	for o := log.Next(); ck.w.failure == nil && ck.w.opts.extended && o > log.First(); {
-		if o--; s.ghost.uids[o] != noMessage {
+		o--
+		if s.ghost.uids[o] != noMessage {
 			want++
 		}
 		if o%16 != 0 && o != log.First() {

@@ -41,7 +41,8 @@ func TestFullFollower_followsTheLogStart(t *testing.T) {
 			w.violate("C4", "%s keeps messages that its leader has deleted", full.id)
 		}
 		full.mem.Limit(0)
-		if w.settle(); w.failure != nil {
+		w.settle()
+		if w.failure != nil {
 			t.Fatalf("seed %d: %v", seed, w.failure)
 		}
 	}

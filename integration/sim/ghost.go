@@ -175,7 +175,8 @@ func (ck *checker) observeCommit(n *node, s *stream) {
 
 // keepCopy keeps a chunk for take, because retention may delete it in the turn that commits it.
 func (ck *checker) keepCopy(s *stream, v *segstore.View) {
-	g, at := &s.ghost, v.Header.Tail()
+	g := &s.ghost
+	at := v.Header.Tail()
 	if _, kept := g.copies[at]; !kept && at.LSN > g.commit && (s.settings.RetainBytes > 0 || ck.w.ages != nil || ck.w.previews != nil) {
 		g.copies[at] = segstore.View{Header: v.Header, Head: bytes.Clone(v.Head), Data: bytes.Clone(ck.data(v))}
 	}
@@ -234,7 +235,8 @@ func epochOf(log *segstore.Log, n chunk.LSN) chunk.Epoch {
 // committed takes one chunk into the ghost.
 func (ck *checker) committed(s *stream, v *segstore.View) {
 	w := ck.w
-	g, h := &s.ghost, &v.Header
+	g := &s.ghost
+	h := &v.Header
 	w.stats.Committed++
 	g.at = append(g.at, factsOf(h))
 	g.commit = h.LSN
@@ -305,7 +307,8 @@ func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evict
 	u := &w.load.uids[uid]
 	// A reference that tracking had to forget may start again at any id.
 	forgotten := evicted[u.reference]
-	last, part := g.order[u.client], g.parts[u.client]
+	last := g.order[u.client]
+	part := g.parts[u.client]
 	follows := u.id > last && u.part == 0 || u.id == last && u.part == part+1
 	if u.committed && !follows && !forgotten {
 		w.violate("I13", "message %d (id %d of publisher %d) is committed twice in %s", uid, u.id, u.client, s)
@@ -317,7 +320,8 @@ func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evict
 	if u.part > 0 {
 		w.reach(markSubBatch)
 	}
-	u.committed, u.offset = true, chunk.Offset(len(g.uids))
+	u.committed = true
+	u.offset = chunk.Offset(len(g.uids))
 	g.uids = append(g.uids, uid)
 	if w.ages != nil {
 		g.when = append(g.when, g.seen[h.Tail()])
@@ -325,11 +329,14 @@ func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evict
 	if !follows && !forgotten {
 		w.violate("I12", "id %d (%d) of publisher %d behind its id %d (%d) in %s", u.id, u.part, u.client, last, part, s)
 	}
-	g.order[u.client], g.parts[u.client] = u.id, u.part
+	g.order[u.client] = u.id
+	g.parts[u.client] = u.part
 	if u.reference != "" {
 		if e := g.takenIn[u.reference]; e != 0 && e < h.Epoch {
 			w.reach(markLaterLeader)
 		}
-		g.sequences[u.reference], g.recency[u.reference], g.takenIn[u.reference] = u.id, h.LSN, h.Epoch
+		g.sequences[u.reference] = u.id
+		g.recency[u.reference] = h.LSN
+		g.takenIn[u.reference] = h.Epoch
 	}
 }

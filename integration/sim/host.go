@@ -37,7 +37,8 @@ func (h *host) lives() bool { return h.n.lives(h.life) }
 
 // follow starts the replicas once the node is a member with a current view.
 func (h *host) follow() {
-	n, w := h.n, h.n.w
+	n := h.n
+	w := h.n.w
 	if n.entered {
 		return
 	}
@@ -107,7 +108,8 @@ func (h *host) startFenced(carried *catalog.Stream) error {
 // dropUnlisted looks up streams that are known only from fences, every second while
 // there are any.
 func (h *host) dropUnlisted() {
-	n, w := h.n, h.n.w
+	n := h.n
+	w := h.n.w
 	h.lookingUp = true
 	w.after(second, func() {
 		switch leader, unlisted := w.raft.leader, h.roster.Unlisted(n.view); {
@@ -160,7 +162,9 @@ func (h *host) start(c *catalog.Stream) error {
 
 // open opens a replica and checks the outcome.
 func (h *host) open(c *catalog.Stream) error {
-	n, w, s := h.n, h.n.w, h.n.w.streamOf(c.Incarnation)
+	n := h.n
+	w := h.n.w
+	s := h.n.w.streamOf(c.Incarnation)
 	how, err := h.local.Open(c)
 	if how == catalog.JoinEmpty {
 		w.log("join", "%s s%d at e%d", n.id, s.index, c.Epoch)

@@ -32,7 +32,8 @@ func (n *node) afterDisk(delay int64, do func()) {
 // hangOne lets the disk of one node hang, or those of all.
 func (fl *faults) hangOne() {
 	w := fl.w
-	nodes, d := []*node{w.anyNode()}, w.between(200*millisecond, 3*second)
+	nodes := []*node{w.anyNode()}
+	d := w.between(200*millisecond, 3*second)
 	if w.chance(150) {
 		nodes = w.nodes
 	}
@@ -47,14 +48,17 @@ func (fl *faults) hangOne() {
 
 // watchDisk does what a node's watch does, from the begin of a hang until the disk is sound.
 func (n *node) watchDisk(life int, judge *disks.Judge, began, until int64) {
-	w, h := n.w, &n.hang
+	w := n.w
+	h := &n.hang
 	if h.hangs && (w.now >= until || w.calm || !n.lives(life)) {
 		for _, do := range h.held {
 			w.after(w.between(1, millisecond), do)
 		}
-		h.hangs, h.held = false, nil
+		h.hangs = false
+		h.held = nil
 	}
-	now, state := (w.now-began)/millisecond, disks.Sound
+	now := (w.now - began) / millisecond
+	state := disks.Sound
 	if n.lives(life) {
 		reading := disks.Reading{Synced: true}
 		if h.hangs {
@@ -66,10 +70,12 @@ func (n *node) watchDisk(life int, judge *disks.Judge, began, until int64) {
 	if disks.Withdraws(state|was, n.diskVoters()) && !disks.Needed(state|was, n.holdings()) {
 		state |= disks.Withdrawn
 	}
-	if h.state = state; (state | was).Is(disks.Withdrawn) {
+	h.state = state
+	if (state | was).Is(disks.Withdrawn) {
 		n.withdraw(state.Is(disks.Withdrawn))
 	}
-	if h.watched = h.hangs || state != disks.Sound; h.watched {
+	h.watched = h.hangs || state != disks.Sound
+	if h.watched {
 		w.after(disks.ReadEveryMS*millisecond, func() { n.watchDisk(life, judge, began, until) })
 	}
 }
@@ -104,7 +110,8 @@ func (n *node) withdraw(on bool) {
 	n.w.reach(markWithdrawn)
 	for _, l := range n.w.links {
 		if l.ends[0] == n || l.ends[1] == n {
-			if l.cut = [2]bool{on, on}; on && l.up {
+			l.cut = [2]bool{on, on}
+			if on && l.up {
 				l.reset()
 			}
 		}

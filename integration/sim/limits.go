@@ -62,7 +62,8 @@ func (h *host) settings(c *catalog.Stream) replication.Settings {
 // limitOne sets a limit, changes a policy, or trims.
 func (op *operators) limitOne() {
 	w := op.w
-	n, s := w.anyNode(), w.anyStream()
+	n := w.anyNode()
+	s := w.anyStream()
 	if !n.up || n.dead || !n.entered {
 		return
 	}
@@ -152,7 +153,8 @@ func (op *operators) dryRun(n *node, s *stream, query replication.RetentionQuery
 	if !ok || !c.Led() {
 		return
 	}
-	leader, life := w.node(c.Leader.Node), n.life
+	leader := w.node(c.Leader.Node)
+	life := n.life
 	replica, _, _ := leader.replica(s)
 	if replica == nil || leader != n && !w.reaches(n, leader) {
 		return

@@ -30,7 +30,8 @@ const heartbeat = 300 * millisecond
 // link returns the one between two nodes, nil for one and the same. Each node has
 // links to those before it, in their order.
 func (w *World) link(a, b *node) *link {
-	low, high := min(a.index, b.index), max(a.index, b.index)
+	low := min(a.index, b.index)
+	high := max(a.index, b.index)
 	if low == high {
 		return nil
 	}
@@ -156,11 +157,13 @@ func (l *link) reset() {
 	w := l.w
 	w.stats.Resets++
 	was := l.up
-	l.up, l.doomed = false, false
+	l.up = false
+	l.doomed = false
 	l.number++
 	number := l.number
 	for i := range l.ends {
-		n, peer := l.ends[i], l.ends[1-i]
+		n := l.ends[i]
+		peer := l.ends[1-i]
 		if n.up {
 			n.unlinked(l, peer, goneTimeout)
 		}
@@ -193,9 +196,12 @@ func (l *link) connect(number int) {
 		w.after(50*millisecond, func() { l.connect(number) })
 		return
 	}
-	l.up, l.doomed = true, false
+	l.up = true
+	l.doomed = false
 	for i := range l.ends {
-		n, peer, life := l.ends[i], l.ends[1-i], l.ends[i].life
+		n := l.ends[i]
+		peer := l.ends[1-i]
+		life := l.ends[i].life
 		// A node learns of the new connection only after it has learnt that the old one
 		// broke.
 		w.after(max(l.heard[i]+1-w.now, 0)+w.between(0, 2*millisecond), func() {

@@ -123,17 +123,26 @@ func (n *node) turn() {
 func (n *node) start() {
 	w := n.w
 	n.life++
-	n.up, n.dead, n.turning, n.fuse.changes = true, false, false, 0
-	n.ready, n.offsetSender = nil, &offsetSender{n: n, life: n.life, asked: map[chunk.Incarnation]askedLeader{}}
-	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
-	n.entered, n.joined, n.carrying = false, false, false
-	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
+	n.up = true
+	n.dead = false
+	n.turning = false
+	n.fuse.changes = 0
+	n.ready = nil
+	n.offsetSender = &offsetSender{n: n, life: n.life, asked: map[chunk.Incarnation]askedLeader{}}
+	n.clocks = map[protocol.NodeID]reading{}
+	n.began = w.now
+	n.entered = false
+	n.joined = false
+	n.carrying = false
+	n.gone = map[protocol.NodeID]bool{}
+	n.linked = map[protocol.NodeID]bool{}
 	n.wishes = planner.NewProposals(n.id)
 	life := n.life
 	w.log("start", "%s life %d", n.id, n.life)
 	w.stats.Starts++
 	n.mem.Observe(n.burn)
-	n.disk, n.rules = vfstest.NewFaulty(n.mem), nil
+	n.disk = vfstest.NewFaulty(n.mem)
+	n.rules = nil
 	syncer := vfs.NewInlineSyncer()
 	syncer.Defer(func(sync func()) {
 		n.afterDisk(w.between(20, w.opts.syncMax), func() {
@@ -155,7 +164,8 @@ func (n *node) start() {
 		return
 	}
 	n.store = store
-	if n.checkpoint(life); n.dead {
+	n.checkpoint(life)
+	if n.dead {
 		n.die()
 		return
 	}
@@ -199,7 +209,8 @@ func (n *node) burn(_ vfstest.Op, name string) {
 	if n.fuse.changes == 0 || n.dead || !strings.Contains(name, n.fuse.file) {
 		return
 	}
-	if n.fuse.changes--; n.fuse.changes == 0 {
+	n.fuse.changes--
+	if n.fuse.changes == 0 {
 		if strings.Contains(name, "MANIFEST") {
 			n.w.reach(markTornSwap)
 		}
@@ -239,8 +250,14 @@ func (n *node) crash() {
 // down ends a life and schedules the next.
 func (n *node) down() {
 	w := n.w
-	n.up, n.dead, n.fuse.changes = false, false, 0
-	n.repl, n.store, n.scrubber, n.ready, n.server = nil, nil, nil, nil, nil
+	n.up = false
+	n.dead = false
+	n.fuse.changes = 0
+	n.repl = nil
+	n.store = nil
+	n.scrubber = nil
+	n.ready = nil
+	n.server = nil
 	for _, l := range w.links {
 		if l.ends[0] == n || l.ends[1] == n {
 			l.reset()

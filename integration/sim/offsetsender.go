@@ -87,7 +87,8 @@ func (sender *offsetSender) send() {
 	}
 	sender.ticking = true
 	sender.n.w.after(offsetSenderEvery, func() {
-		if sender.ticking = false; sender.n.lives(sender.life) {
+		sender.ticking = false
+		if sender.n.lives(sender.life) {
 			sender.send()
 		}
 	})
@@ -97,12 +98,16 @@ var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 
 // carry takes a batch to its leader, and the receipt back. A broken link loses either.
 func (sender *offsetSender) carry(p *tracking.Batch) {
-	n, w := sender.n, sender.n.w
+	n := sender.n
+	w := sender.n.w
 	to := w.node(protocol.NodeID(p.To.Node))
 	sender.turnTo(w.streamOf(p.Stream), p.To.Epoch)
-	from, intact, delay := "", func() bool { return n.lives(sender.life) }, func() int64 { return w.between(1, 100) }
+	from := ""
+	intact := func() bool { return n.lives(sender.life) }
+	delay := func() int64 { return w.between(1, 100) }
 	if l := w.link(n, to); l != nil {
-		number, wasUp := l.number, l.up
+		number := l.number
+		wasUp := l.up
 		from = string(n.id)
 		intact = func() bool { return wasUp && l.number == number && !l.doomed }
 		delay = func() int64 { return w.between(w.opts.delayMin, w.opts.delayMax) }

@@ -107,7 +107,8 @@ func (op *operators) maySpare(replicas int) bool {
 }
 
 func (op *operators) handOverOne() {
-	s, to := op.w.anyStream(), op.w.anyNode().id
+	s := op.w.anyStream()
+	to := op.w.anyNode().id
 	op.operate(func(*node) catalog.Body {
 		op.w.log("transfer", "s%d to %s", s.index, to)
 		return &catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: s.inc, To: to}}}
@@ -154,7 +155,8 @@ func (op *operators) leaveOne() {
 	if len(w.nodes) < 4 || leader == nil || !w.raft.leads(leader) || w.faults.corruptible != nil {
 		return
 	}
-	view, out := leader.view, 0
+	view := leader.view
+	out := 0
 	for m := range view.Nodes() {
 		if m.Leaving {
 			return // one after the other
@@ -181,7 +183,8 @@ func (op *operators) removed(n *node) {
 	}
 	op.empty(n)
 	if op.w.vanished(n.id) {
-		op.w.faults.vanished, op.replacing = nil, false
+		op.w.faults.vanished = nil
+		op.replacing = false
 		n.start()
 	}
 }
@@ -344,7 +347,8 @@ func (op *operators) made(s *stream, replicas int) {
 	if s.made {
 		return
 	}
-	s.made, s.want = true, replicas
+	s.made = true
+	s.want = replicas
 	for _, old := range op.w.streams {
 		if old != s && old.name == s.name {
 			op.w.reach(markRecreated)

@@ -88,8 +88,10 @@ func (w *World) draw() {
 	if w.chance(30) {
 		o.length *= 4
 	}
-	o.pace, o.retainEvery = 1, 500*time.Millisecond
-	o.delayMin, o.delayMax = 100*microsecond, w.between(500*microsecond, 20*millisecond)
+	o.pace = 1
+	o.retainEvery = 500 * time.Millisecond
+	o.delayMin = 100 * microsecond
+	o.delayMax = w.between(500*microsecond, 20*millisecond)
 	o.syncMax = w.between(200*microsecond, 10*millisecond)
 	o.metaMax = w.between(millisecond, 50*millisecond)
 	o.snapshotEvery = int(w.between(2, 30))

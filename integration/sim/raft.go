@@ -90,7 +90,8 @@ func (w *World) reaches(a, b *node) bool {
 
 // majority tells whether a node reaches a majority of those that vote.
 func (r *raft) majority(n *node) bool {
-	voters, reached := 0, 0
+	voters := 0
+	reached := 0
 	for m := range r.truth.Nodes() {
 		voters++
 		if other := r.w.node(m.ID); !other.meta.emptied && r.w.reaches(n, other) {
@@ -150,7 +151,9 @@ func (r *raft) elect() {
 	}
 	n := able[r.w.rng.IntN(len(able))]
 	r.term++
-	r.leader, r.life, r.alone = n, n.life, r.w.now
+	r.leader = n
+	r.life = n.life
+	r.alone = r.w.now
 	r.w.stats.MetaLeaders++
 	r.w.log("meta", "%s leads in term %d", n.id, r.term)
 	taken := r.taken
@@ -269,7 +272,8 @@ func (n *node) load(snapshot []byte, index int) {
 		n.w.violate("catalog", "%s does not restore a snapshot: %v", n.id, err)
 		return
 	}
-	n.server.state, n.server.applied = state, index
+	n.server.state = state
+	n.server.applied = index
 	n.w.checker.checkState(n)
 }
 
@@ -277,7 +281,8 @@ func (n *node) load(snapshot []byte, index int) {
 func (n *node) restore(snapshot []byte, index int) {
 	before := n.server.state
 	n.load(snapshot, index)
-	n.meta.snapshot, n.meta.index = snapshot, index
+	n.meta.snapshot = snapshot
+	n.meta.index = index
 	n.view = n.server.state
 	n.changed(catalog.Diff(before, n.view))
 }
@@ -298,7 +303,8 @@ func (n *node) applyUpTo(index int) {
 	}
 	n.view = n.server.state
 	if n.server.applied-n.meta.index >= n.w.opts.snapshotEvery {
-		n.meta.snapshot, n.meta.index = n.server.state.Encode(), n.server.applied
+		n.meta.snapshot = n.server.state.Encode()
+		n.meta.index = n.server.applied
 	}
 	n.changed(all)
 }
@@ -363,9 +369,11 @@ func (ck *checker) checkChange(body catalog.Body, was, is *catalog.Stream) {
 	if was == nil || is == nil {
 		return
 	}
-	voted, votes := was.Voters(), is.Voters()
+	voted := was.Voters()
+	votes := is.Voters()
 	changed := !slices.EqualFunc(was.Replicas, is.Replicas, func(a, b catalog.Replica) bool {
-		a.Leaving, b.Leaving = false, false
+		a.Leaving = false
+		b.Leaving = false
 		return a == b
 	})
 	moved := 0

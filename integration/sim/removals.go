@@ -24,7 +24,8 @@ func (ck *checker) checkRemovals(before, after *catalog.State) {
 // checkRemoval checks that a majority of the remaining voters has the last committed chunk that
 // goes with a replica (I33). A voter counts as having it if a fault may have destroyed its copy.
 func (ck *checker) checkRemoval(s *stream, c *catalog.Stream, gone protocol.NodeID) {
-	w, g := ck.w, &s.ghost
+	w := ck.w
+	g := &s.ghost
 	holds := func(id protocol.NodeID, at chunk.LSN) bool {
 		_, log, _ := w.node(id).replica(s)
 		return log != nil && log.LogStart().LSN > at || ck.holds(id, s, g.at[at-1].tail.Epoch, at)
@@ -37,7 +38,8 @@ func (ck *checker) checkRemoval(s *stream, c *catalog.Stream, gone protocol.Node
 		return
 	}
 	w.reach(markCopyGoes)
-	voters, holders := 0, 0
+	voters := 0
+	holders := 0
 	for _, r := range c.Replicas {
 		if !r.Voter {
 			continue

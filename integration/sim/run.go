@@ -34,7 +34,9 @@ func Run(seed uint64, stretch int64, trace bool) Result {
 
 func newWorld(seed uint64, stretch int64) *World {
 	w := &World{seed: seed, stretch: stretch, rng: rand.New(rand.NewPCG(seed, 0x5eed))}
-	w.load, w.operators, w.checker = workload{w: w}, operators{w: w}, checker{w: w}
+	w.load = workload{w: w}
+	w.operators = operators{w: w}
+	w.checker = checker{w: w}
 	w.faults = faults{w: w, wiped: -100 * second}
 	return w
 }
@@ -73,7 +75,8 @@ func (w *World) live() {
 func (w *World) build() {
 	o := &w.opts
 	w.log("world", "seed %d: %d nodes, %d streams of %d replicas, %d publishers, %d consumers", w.seed, o.nodes, o.streams, o.replicas, o.publishers, o.consumers)
-	w.meta, w.raft = &metadata{w: w}, newRaft(w)
+	w.meta = &metadata{w: w}
+	w.raft = newRaft(w)
 	w.found(&catalog.RaiseVersion{To: catalog.Version})
 	w.found(&catalog.CreateVHost{Name: "/"})
 	for i := range o.nodes {
@@ -138,7 +141,8 @@ func (w *World) settle() {
 	why := ""
 	for w.failure == nil && w.now < end {
 		w.run(w.now+calmLook, nil)
-		if why = w.checker.unsettled(); why == "" && w.isQuiet() {
+		why = w.checker.unsettled()
+		if why == "" && w.isQuiet() {
 			if w.ages != nil {
 				w.ages.grow()
 			}
@@ -158,7 +162,8 @@ const quiet = 300 * millisecond
 
 // isQuiet reports whether another sweep of the coordinator changes nothing (L3).
 func (w *World) isQuiet() bool {
-	elections, grants := w.stats.Elections, w.stats.Grants
+	elections := w.stats.Elections
+	grants := w.stats.Grants
 	w.wakeUp()
 	w.run(w.now+quiet, nil)
 	return w.failure != nil || w.stats.Elections == elections && w.stats.Grants == grants && w.checker.unsettled() == ""

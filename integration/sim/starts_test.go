@@ -79,7 +79,8 @@ func (s startOrder) live(seed uint64) error {
 	last := len(s.order) - 1
 	before := w.stats.Confirmed
 	startInOrder(w, s.order[:last], startsApart)
-	if w.run(w.now+10*startsApart, func() bool { return w.stats.Confirmed > before }); w.stats.Confirmed == before {
+	w.run(w.now+10*startsApart, func() bool { return w.stats.Confirmed > before })
+	if w.stats.Confirmed == before {
 		w.violate("L1", "a majority confirms no message")
 	}
 	if !s.unseen {

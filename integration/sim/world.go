@@ -75,8 +75,10 @@ func (q *eventQueue) push(e event) {
 
 func (q *eventQueue) pop() event {
 	h := *q
-	first, last := h[0], len(h)-1
-	h[0], h[last] = h[last], event{}
+	first := h[0]
+	last := len(h) - 1
+	h[0] = h[last]
+	h[last] = event{}
 	h = h[:last]
 	*q = h
 	for i := 0; ; {
@@ -204,7 +206,8 @@ type published struct {
 func nodeID(i int) protocol.NodeID { return protocol.NodeID(fmt.Sprint("n", i+1)) }
 
 func (c *Counts) add(d *Counts) {
-	sum, by := reflect.ValueOf(c).Elem(), reflect.ValueOf(d).Elem()
+	sum := reflect.ValueOf(c).Elem()
+	by := reflect.ValueOf(d).Elem()
 	for i := range sum.NumField() {
 		sum.Field(i).SetInt(sum.Field(i).Int() + by.Field(i).Int())
 	}

@@ -60,7 +60,8 @@ func (j *Judge) Observe(now int64, r Reading) State {
 	// so a gap between two Readings counts only in part.
 	gap := now - j.readAt
 	counted := min(gap, j.StallAfterMS/probeDivisor)
-	j.waited, j.readAt = min(r.WaitingMS, j.waited+counted), now
+	j.waited = min(r.WaitingMS, j.waited+counted)
+	j.readAt = now
 	j.agreedAt += gap - counted
 	if r.Synced {
 		j.judgeSpeed(now, r.FastestMS >= SlowSyncMS)
@@ -83,11 +84,15 @@ func (j *Judge) judgeStall(now int64, r Reading) {
 	switch {
 	case j.waited >= j.StallAfterMS:
 		if !j.stalled {
-			j.stalled, j.probation = true, j.nextProbation(now)
+			j.stalled = true
+			j.probation = j.nextProbation(now)
 		}
 	case j.stalled:
 		if r.Synced && r.FastestMS < j.StallAfterMS {
-			j.stalled, j.answeredAt, j.trustedAt, j.agreedAt = false, now, now+j.probation, now
+			j.stalled = false
+			j.answeredAt = now
+			j.trustedAt = now + j.probation
+			j.agreedAt = now
 		}
 	case now < j.trustedAt && j.waited >= j.StallAfterMS/2: // half a stall is not answering well
 		j.trustedAt = now + j.probation
@@ -105,7 +110,8 @@ func (j *Judge) nextProbation(now int64) int64 {
 // for a while.
 func (j *Judge) judgeSpeed(now int64, slow bool) {
 	if slow == j.slow || now-j.agreedAt >= slowFactor*j.StallAfterMS && !j.stalled {
-		j.slow, j.agreedAt = slow, now
+		j.slow = slow
+		j.agreedAt = now
 	}
 }
 

@@ -26,10 +26,12 @@ func (m *model) run(ms int64) {
 		if age := m.now - m.began; m.began > 0 && (m.hangs || age < m.syncMS) {
 			r.WaitingMS = age
 		} else if m.began > 0 {
-			r, m.began = Reading{Synced: true, FastestMS: max(age-ReadEveryMS, m.syncMS)}, 0
+			r = Reading{Synced: true, FastestMS: max(age-ReadEveryMS, m.syncMS)}
+			m.began = 0
 		}
 		if s := m.judge.Observe(m.now, r); s != m.state {
-			m.state, m.trace = s, append(m.trace, fmt.Sprintf("%.1f %s", float64(m.now)/1000, s))
+			m.state = s
+			m.trace = append(m.trace, fmt.Sprintf("%.1f %s", float64(m.now)/1000, s))
 		}
 		if m.began == 0 && m.judge.WantsProbe() {
 			m.began = m.now

@@ -71,7 +71,10 @@ func (r *Reader) Rest() []byte { return r.rest }
 func (r *Reader) More() bool { return len(r.rest) > 0 }
 
 // Fail marks the message as malformed.
-func (r *Reader) Fail() { r.rest, r.failed = nil, true }
+func (r *Reader) Fail() {
+	r.rest = nil
+	r.failed = true
+}
 
 // Require fails unless ok is true.
 func (r *Reader) Require(ok bool) {

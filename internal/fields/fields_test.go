@@ -31,7 +31,8 @@ func TestReader_aFailureLasts(t *testing.T) {
 	} {
 		r := NewReader([]byte{1, 2, 3})
 		fail(&r)
-		if r.Require(true); r.More() || r.U8() != 0 || !r.Failed() || r.Done() {
+		r.Require(true)
+		if r.More() || r.U8() != 0 || !r.Failed() || r.Done() {
 			t.Errorf("after %s the reader is %+v", name, r)
 		}
 	}

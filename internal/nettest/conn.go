@@ -123,7 +123,8 @@ func (p *pipe) write(b []byte) (written int, err error) {
 		}
 		n, _ := p.buffer.Write(b[written:min(len(b), written+BufferBytes-p.buffer.Len())])
 		p.changed.Broadcast()
-		if written += n; written == len(b) {
+		written += n
+		if written == len(b) {
 			return written, nil
 		}
 	}

@@ -73,7 +73,8 @@ func (n *Network) Dial(addr string) (*Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(at), Err: syscall.ECONNREFUSED}
 	}
 	from := net.TCPAddrFromAddrPort(n.freePort(netip.AddrFrom4([4]byte{127, 0, 0, 1})))
-	up, down := newPipe(), newPipe()
+	up := newPipe()
+	down := newPipe()
 	l.waiting = append(l.waiting, &Conn{in: up, out: down, local: l.Addr(), remote: from})
 	l.changed.Signal()
 	return &Conn{in: down, out: up, local: from, remote: l.Addr()}, nil
@@ -153,7 +154,8 @@ func (l *Listener) Close() error {
 	for _, c := range l.waiting {
 		_ = c.Close()
 	}
-	l.closed, l.waiting = true, nil
+	l.closed = true
+	l.waiting = nil
 	l.changed.Broadcast()
 	return nil
 }

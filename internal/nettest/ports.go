@@ -69,7 +69,8 @@ func (p *portPool) claim() error {
 	for first := max(portsFrom, p.end); first < portsTo; first += portsPerBlock {
 		if l, err := net.Listen("tcp", loopback(first)); err == nil {
 			p.claims = append(p.claims, l)
-			p.next, p.end = first+1, first+portsPerBlock
+			p.next = first + 1
+			p.end = first + portsPerBlock
 			return nil
 		}
 	}

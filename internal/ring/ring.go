@@ -38,7 +38,8 @@ func (q *Queue[T]) grow() {
 	larger := make([]T, max(capacityMin, 2*q.n))
 	moved := copy(larger, q.items[q.head:])
 	copy(larger[moved:], q.items[:q.head])
-	q.items, q.head = larger, 0
+	q.items = larger
+	q.head = 0
 }
 
 // Pop removes and returns the oldest item. The queue must not be empty.

@@ -35,7 +35,8 @@ func TestQueue(t *testing.T) {
 			q.Clear()
 			want = nil
 		default:
-			if q.Release(); len(want) == 0 && q.Cap() > 0 {
+			q.Release()
+			if len(want) == 0 && q.Cap() > 0 {
 				t.Fatalf("step %d: an empty queue keeps its memory", step)
 			}
 		}

@@ -58,7 +58,8 @@ func ReadLine(r io.Reader) (string, error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", err
 		}
-		if raw = append(raw, part...); len(raw) > SecretBytesMax {
+		raw = append(raw, part...)
+		if len(raw) > SecretBytesMax {
 			return "", ErrTooLarge
 		}
 		if err == nil && len(raw)%2 == 1 && order(raw) == binary.LittleEndian {

@@ -80,7 +80,8 @@ func ExplainJSON(text []byte, err error) error {
 		return err
 	}
 	at := min(max(int(syntax.Offset)-1, 0), len(text))
-	before, rest := bytes.TrimSpace(text[:at]), text[at:]
+	before := bytes.TrimSpace(text[:at])
+	rest := text[at:]
 	starts := func(texts ...string) bool {
 		return slices.ContainsFunc(texts, func(s string) bool { return bytes.HasPrefix(rest, []byte(s)) })
 	}

@@ -5,13 +5,15 @@ import "strings"
 // Nearest returns the candidate that is closest to word and at most edits away, or "". Case and the
 // choice between - and _ are no edits.
 func Nearest(word string, candidates []string, edits int) string {
-	best, found := edits+1, ""
+	best := edits + 1
+	found := ""
 	for _, c := range candidates {
 		if len(word) > len(c)+edits {
 			continue
 		}
 		if d := editDistance(plainName(word), plainName(c)); d < best {
-			best, found = d, c
+			best = d
+			found = c
 		}
 	}
 	return found

@@ -59,7 +59,8 @@ func CleanPEM(raw []byte) ([]byte, error) {
 }
 
 func blocksOf(text string) (clean []byte, _ error) {
-	markers, done := pemMarker.FindAllStringSubmatchIndex(text, -1), 0
+	markers := pemMarker.FindAllStringSubmatchIndex(text, -1)
+	done := 0
 	for i, begin := range markers {
 		kind := text[begin[4]:begin[5]]
 		if text[begin[2]:begin[3]] != "BEGIN" || !endsInIndent(text[done:begin[0]]) {

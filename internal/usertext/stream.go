@@ -44,7 +44,8 @@ const markBytesMax = 4
 // fill reads once, and converts what it can.
 func (r *reader) fill() {
 	n, err := r.source.Read(r.raw[len(r.raw):cap(r.raw)])
-	r.raw, r.failure = r.raw[:len(r.raw)+n], err
+	r.raw = r.raw[:len(r.raw)+n]
+	r.failure = err
 	if !r.known {
 		if len(r.raw) < markBytesMax && err == nil && !bytes.Contains(r.raw, []byte{'\n'}) {
 			return
@@ -87,12 +88,15 @@ func hasZeroUnit(raw []byte) bool {
 func (r *reader) convert() {
 	rest := r.raw
 	for len(rest) >= 2 {
-		char, size := rune(r.order.Uint16(rest)), 2
+		char := rune(r.order.Uint16(rest))
+		size := 2
 		if utf16.IsSurrogate(char) {
-			if size = 4; len(rest) < size {
+			size = 4
+			if len(rest) < size {
 				break
 			}
-			if char = utf16.DecodeRune(char, rune(r.order.Uint16(rest[2:]))); char == utf8.RuneError {
+			char = utf16.DecodeRune(char, rune(r.order.Uint16(rest[2:])))
+			if char == utf8.RuneError {
 				r.failure = errBadUTF16
 				return
 			}
@@ -100,7 +104,8 @@ func (r *reader) convert() {
 		r.text.WriteRune(char)
 		rest = rest[size:]
 	}
-	if r.raw = append(r.raw[:0], rest...); len(rest) > 0 && errors.Is(r.failure, io.EOF) {
+	r.raw = append(r.raw[:0], rest...)
+	if len(rest) > 0 && errors.Is(r.failure, io.EOF) {
 		r.failure = errBadUTF16
 	}
 }

@@ -54,7 +54,8 @@ func Duration(text string) (d time.Duration, ok bool) {
 		if next < 0 {
 			next = len(rest)
 		}
-		unit, rest = strings.TrimSpace(rest[:next]), rest[next:]
+		unit = strings.TrimSpace(rest[:next])
+		rest = rest[next:]
 		if alone && unit == "" && rest == "" {
 			unit = "s"
 		}
@@ -132,14 +133,17 @@ func Whole(text string) (n int64, ok bool) {
 // a comma needs double quotes.
 func List(text string) (items []string) {
 	r := csv.NewReader(strings.NewReader(text))
-	r.LazyQuotes, r.TrimLeadingSpace, r.FieldsPerRecord = true, true, -1
+	r.LazyQuotes = true
+	r.TrimLeadingSpace = true
+	r.FieldsPerRecord = -1
 	lines, err := r.ReadAll()
 	if err != nil { // an open quote
 		lines = [][]string{strings.Split(text, ",")}
 	}
 	for _, line := range lines {
 		for _, item := range line {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				items = append(items, item)
 			}
 		}

@@ -155,7 +155,9 @@ func (t Tracking) Pacing() tracking.Pacing {
 // operators from this machine only.
 func Server() Config {
 	c := Config{Broker: broker.Defaults()}
-	c.Broker.AdvertisedHost, c.Broker.AdvertisedPort = "", 0 // set once the ports are known
+	// These are set once the ports are known.
+	c.Broker.AdvertisedHost = ""
+	c.Broker.AdvertisedPort = 0
 	for _, s := range c.settings() {
 		s.reset()
 	}
@@ -172,7 +174,8 @@ func Dev() Config {
 	c.StreamTLSAddr = "localhost:5551"
 	c.ManagementAddr = "localhost:15672"
 	// A developer's full laptop should not stop the first message.
-	c.Disk.FreeMin, c.Disk.FreeMinPercent = 256<<20, 0
+	c.Disk.FreeMin = 256 << 20
+	c.Disk.FreeMinPercent = 0
 	c.Disk.FreeMinDefault = c.Disk.FreeMin
 	c.AdvertisedHost = "localhost"
 	c.NodeName = "dev"

@@ -60,11 +60,14 @@ func TestLoad_everySettingFromEverySource(t *testing.T) {
 		literal, text := `"localhost:1"`, "localhost:1"
 		switch s.field.(type) {
 		case *int, *int64, *uint32:
-			literal, text = "1", "1"
+			literal = "1"
+			text = "1"
 		case *time.Duration:
-			literal, text = `"1s"`, "1s"
+			literal = `"1s"`
+			text = "1s"
 		case *[]string:
-			literal, text = `["localhost:1"]`, "localhost:1"
+			literal = `["localhost:1"]`
+			text = "localhost:1"
 		}
 		section, name, nested := strings.Cut(s.key, ".")
 		toml := section + " = " + literal + "\n"
@@ -163,8 +166,12 @@ func TestLoad_fileProblems(t *testing.T) {
 
 func TestValidate_saysEveryProblem(t *testing.T) {
 	c := Server()
-	c.DataDir, c.StreamAddr, c.AdvertisedPort = "", "5552", 70000
-	c.LogLevel, c.NodeName, c.BootstrapExpect = "loud", "a/b", 300
+	c.DataDir = ""
+	c.StreamAddr = "5552"
+	c.AdvertisedPort = 70000
+	c.LogLevel = "loud"
+	c.NodeName = "a/b"
+	c.BootstrapExpect = 300
 	c.Join = []string{"n2"}
 	c.HTTPHosts = []string{"http://broker.example.com:7080"}
 	err := c.Validate()

@@ -51,7 +51,8 @@ func readFile(path string) (source, error) {
 
 func (f *tomlFile) read() error {
 	f.parser.Reset(f.text)
-	table, empty := "", false
+	table := ""
+	empty := false
 	leave := func() {
 		if empty && !slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, table+".") }) {
 			f.refuse(table)
@@ -67,7 +68,8 @@ func (f *tomlFile) read() error {
 			continue
 		}
 		leave()
-		table, empty = f.key(e), true
+		table = f.key(e)
+		empty = true
 		if before, twice := f.tables[table]; twice {
 			return fmt.Errorf("%s: the table [%s] is there already, in line %d", f.place(), table, before)
 		}
@@ -161,7 +163,8 @@ func (f *tomlFile) syntaxError(err error) error {
 	line, _, _ := bytes.Cut(f.text[bytes.LastIndexByte(f.text[:f.at], '\n')+1:], []byte{'\n'})
 	shown := fmt.Sprintf("%+q", line[:min(len(line), keyBytesMax)])
 	if lower := strings.ToLower(string(line)); strings.Count(lower, "password") > strings.Count(lower, "password_file") {
-		err, shown = errors.New("check the quotes"), "the line is hidden, because it may hold a password" // err may quote it too
+		err = errors.New("check the quotes")
+		shown = "the line is hidden, because it may hold a password" // err may quote it too
 	}
 	if bytes.ContainsAny(line, lookalikes) {
 		err = fmt.Errorf("%w, perhaps for a no-break space or a curly quote", err)

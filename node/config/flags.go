@@ -37,7 +37,8 @@ func (s setting) newFlag() *Flag {
 	case *string:
 		f.kind = "string"
 	case *[]string:
-		f.kind, f.standard = "strings", strings.Join(*v, ",")
+		f.kind = "strings"
+		f.standard = strings.Join(*v, ",")
 	case *time.Duration:
 		f.kind = "duration"
 	default:
@@ -67,7 +68,8 @@ func (f *Flag) String() string {
 }
 
 func readFlags(flags *pflag.FlagSet) source {
-	typed, byFlag := source{}, settingsBy(setting.flag)
+	typed := source{}
+	byFlag := settingsBy(setting.flag)
 	flags.Visit(func(f *pflag.Flag) {
 		if value, ok := f.Value.(*Flag); ok {
 			if s, ok := byFlag[f.Name]; ok {

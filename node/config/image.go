@@ -27,7 +27,8 @@ var rabbitKeys = map[string]string{
 // readImage fills the lowest layer from RabbitMQ's variables. It does nothing outside the image,
 // where they may be meant for a real RabbitMQ.
 func (l *layers) readImage(environ []string) (image Image) {
-	kind, rabbit := "", source{}
+	kind := ""
+	rabbit := source{}
 	for _, line := range environ {
 		switch name, value, _ := strings.Cut(line, "="); {
 		case value == "":

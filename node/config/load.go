@@ -131,7 +131,8 @@ func apart(err error) (all []error) {
 // others for a service of that name. An empty variable counts as not set, because scripts
 // and Compose files pass unset values that way.
 func readEnvironment(environ []string) (variables, defaults source, _ error) {
-	variables, defaults = source{}, source{}
+	variables = source{}
+	defaults = source{}
 	byName := settingsBy(setting.env)
 	var unknown complaints
 	for _, line := range environ {
@@ -139,9 +140,11 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 		if !strings.HasPrefix(name, envPrefix) {
 			continue
 		}
-		into, prefix := variables, envPrefix
+		into := variables
+		prefix := envPrefix
 		if strings.HasPrefix(name, defaultPrefix) {
-			into, prefix = defaults, defaultPrefix
+			into = defaults
+			prefix = defaultPrefix
 		}
 		s, ok := byName[envPrefix+strings.TrimPrefix(name, prefix)]
 		empty := strings.Trim(value, ", \t\r\n\"'") == "" // includes "$A,$B" with both unset

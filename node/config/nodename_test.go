@@ -7,7 +7,10 @@ import (
 
 func TestExpandNodeName(t *testing.T) {
 	c := Server()
-	c.NodeName, c.AdvertisedHost, c.AdvertisedTLSHost, c.NodeAdvertised = "n$1", "{{ .NodeName }}.example.com", "plain", "{{.NodeName}}:7081"
+	c.NodeName = "n$1"
+	c.AdvertisedHost = "{{ .NodeName }}.example.com"
+	c.AdvertisedTLSHost = "plain"
+	c.NodeAdvertised = "{{.NodeName}}:7081"
 	if err := c.Validate(); err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,11 @@ func (s setting) put(g given) error {
 	ok := !g.list
 	switch field := s.field.(type) {
 	case *[]string:
-		*field, ok = items(g), true
+		*field = items(g)
+		ok = true
 	case *string:
-		if *field = text; !s.secret {
+		*field = text
+		if !s.secret {
 			*field = s.usual(text)
 		}
 	case *int:
@@ -29,7 +31,8 @@ func (s setting) put(g given) error {
 		ok = ok && whole(field, s.number, text)
 	case *time.Duration:
 		d, is := usertext.Duration(s.usual(text))
-		*field, ok = d, ok && is
+		*field = d
+		ok = ok && is
 	}
 	if s.secret {
 		text = hidden
@@ -65,7 +68,8 @@ func (s setting) number(text string) (int64, bool) {
 // it.
 func whole[N int | int64 | uint32](field *N, read func(string) (int64, bool), text string) bool {
 	n, ok := read(text)
-	if *field = N(n); int64(*field) != n {
+	*field = N(n)
+	if int64(*field) != n {
 		*field = N(min(n, math.MaxInt32))
 	}
 	return ok

@@ -52,7 +52,8 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []plan
 		if err != nil {
 			return nil, fmt.Errorf("answer of node %s: %w", node, err)
 		}
-		all, requests = append(all, list...), requests[n:]
+		all = append(all, list...)
+		requests = requests[n:]
 	}
 	return all, nil
 }
@@ -91,7 +92,8 @@ func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []planne
 	}
 	var all []error
 	for len(list) > 0 {
-		n, bytes := 1, planner.InstallBytes(&list[0])
+		n := 1
+		bytes := planner.InstallBytes(&list[0])
 		for n < len(list) && n < planner.FrameStreams && bytes < planner.FrameBytes {
 			bytes += planner.InstallBytes(&list[n])
 			n++
@@ -104,7 +106,8 @@ func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []planne
 		if err != nil {
 			return nil, fmt.Errorf("answer of node %s: %w", node, err)
 		}
-		all, list = append(all, outcomes...), list[n:]
+		all = append(all, outcomes...)
+		list = list[n:]
 	}
 	return all, nil
 }

@@ -58,7 +58,8 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings := Settings(s.InForce(), &c.Tracking)
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
-			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
+			settings.Restoring = s.Restoring()
+			settings.Restored = s.Origin.Finished
 			settings.Mirror = s.Mirrored()
 			settings.Gaps = s.Gaps
 			if s.Saved() {
@@ -196,7 +197,8 @@ func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.S
 	var out link.StreamView
 	if replica, ok := h.local.Replicas.Replica(stream); ok {
 		at := replica.ElectionState()
-		out.Epoch, out.Leads = at.Promise, at.Leads
+		out.Epoch = at.Promise
+		out.Leads = at.Leads
 	}
 	_, s := h.fate(stream) // the leader of a deleted stream still commits its stored offsets
 	if s == nil {
@@ -205,7 +207,8 @@ func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.S
 	out.Known = true
 	_, out.Replica = s.Replica(from)
 	if out.Epoch <= s.Epoch {
-		out.Epoch, out.Leader = s.Epoch, s.Leader.Node
+		out.Epoch = s.Epoch
+		out.Leader = s.Leader.Node
 	}
 	return out
 }

@@ -16,7 +16,8 @@ func TestCountdown_continuesAfterARestart(t *testing.T) {
 	writes := 0
 	for ; d.LeftMillis > 0 && now < 2*day; now += time.Second {
 		if now == restartAt {
-			c, started = countdown{}, now
+			c = countdown{}
+			started = now
 		}
 		for _, due := range c.advance([]*catalog.Deleted{d}, now-started) {
 			d.LeftMillis = due.LeftMillis

@@ -45,7 +45,8 @@ func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
 	if err := l.noteSpent(s); err != nil {
 		return how, err
 	}
-	switch how = s.Residence(l.Node, l.onDisk(s.Incarnation)); how {
+	how = s.Residence(l.Node, l.onDisk(s.Incarnation))
+	switch how {
 	case catalog.OpenFiles, catalog.MakeEmpty:
 		_, err = l.Replicas.Open(stream, how == catalog.MakeEmpty)
 	case catalog.JoinEmpty:

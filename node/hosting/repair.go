@@ -128,7 +128,8 @@ func (r *Repairer) run(ctx context.Context) {
 func (r *Repairer) due(now time.Time) (due map[chunk.Incarnation]*repairAttempt, rest time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	due, rest = map[chunk.Incarnation]*repairAttempt{}, repairRetryMax
+	due = map[chunk.Incarnation]*repairAttempt{}
+	rest = repairRetryMax
 	for stream, p := range r.damaged {
 		if r.running[stream] {
 			continue // finish wakes the loop
@@ -140,7 +141,8 @@ func (r *Repairer) due(now time.Time) (due map[chunk.Incarnation]*repairAttempt,
 		if len(r.running) == repairsMax {
 			continue // finish wakes the loop
 		}
-		due[stream], r.running[stream] = p, true
+		due[stream] = p
+		r.running[stream] = true
 	}
 	return due, rest
 }
@@ -153,7 +155,8 @@ func (r *Repairer) finish(stream chunk.Incarnation, try *repairAttempt, repaired
 	delete(r.running, stream)
 	switch {
 	case !repaired:
-		try.at, try.wait = time.Now().Add(try.wait), min(2*try.wait, repairRetryMax)
+		try.at = time.Now().Add(try.wait)
+		try.wait = min(2*try.wait, repairRetryMax)
 	case r.damaged[stream] == try:
 		delete(r.damaged, stream)
 	}
@@ -197,7 +200,8 @@ func (r *Repairer) Repair(ctx context.Context, replica *replication.Replica) (Re
 	}
 	stillOpen := r.closeDamagedSegment(ctx, s, replica)
 	files, err := replica.Repair(ctx, from)
-	done.Repaired, done.Damaged = append(done.Repaired, files...), describeDamage(replica.Damage())
+	done.Repaired = append(done.Repaired, files...)
+	done.Damaged = describeDamage(replica.Damage())
 	if stillOpen != nil && len(done.Damaged) > 0 {
 		done.Damaged[len(done.Damaged)-1] += "; its repair waits for the leader to close the segment: " + stillOpen.Error()
 	}

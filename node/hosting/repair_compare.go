@@ -35,7 +35,8 @@ const (
 
 // Run compares all replicas at intervals until ctx ends.
 func (c *Comparer) Run(ctx context.Context, config RepairConfig) {
-	c.config, c.logged = config, map[difference]bool{}
+	c.config = config
+	c.logged = map[difference]bool{}
 	tick := time.NewTicker(compareEvery)
 	defer tick.Stop()
 	for {

@@ -159,7 +159,8 @@ func sign(t, parent *x509.Certificate, by *ecdsa.PrivateKey) (Pair, error) {
 		return Pair{}, err
 	}
 	if parent == nil {
-		parent, by = t, key
+		parent = t
+		by = key
 	}
 	if t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
 		return Pair{}, err
@@ -264,7 +265,8 @@ func ParseAuthorities(authorities []byte) (*x509.CertPool, error) {
 func ParseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
+		block, text = pem.Decode(text)
+		if block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {

@@ -55,7 +55,8 @@ func (kept) Release() {}
 func benchPair(b *testing.B, secured bool) (*Links, *sink) {
 	w := newTCPTown(b)
 	var of [2]Security
-	of[0], of[1] = withSecret(1), withSecret(1)
+	of[0] = withSecret(1)
+	of[1] = withSecret(1)
 	if secured {
 		ca, err := NewAuthority("c1", time.Now(), time.Hour)
 		if err != nil {

@@ -43,7 +43,8 @@ func (b *bundle) join(c *peerConn) {
 		return
 	}
 	b.conns[slot] = newConn(b, c, slot == len(b.conns)-1)
-	if b.count++; b.count == len(b.conns) {
+	b.count++
+	if b.count == len(b.conns) {
 		close(b.full)
 	}
 }

@@ -149,13 +149,15 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 	var b payloadSizes
 	*f = Frame{}
 	c := cursor{fields.NewReader(p)}
-	kind, flags := c.U8(), c.U8()
+	kind := c.U8()
+	flags := c.U8()
 	m := &f.Message
 	m.Kind = messageKinds[kind]
 	if m.Kind == 0 || flags&^flagsOf[kind] != 0 {
 		return b, fmt.Errorf("kind %#02x with flags %#02x: %w", kind, flags, ErrFrame)
 	}
-	m.First, m.NonVoting = flags&flagFirst != 0, flags&flagNonVoting != 0
+	m.First = flags&flagFirst != 0
+	m.NonVoting = flags&flagNonVoting != 0
 	m.NoReaders = flags&flagNoReaders != 0
 	f.Stream = chunk.Incarnation(c.U64())
 	m.Epoch = chunk.Epoch(c.U64())
@@ -169,7 +171,8 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 		m.Start = c.start()
 	case protocol.MsgChunk:
 		m.Commit = chunk.LSN(c.U64())
-		b.head, b.data = c.length(chunk.HeadLengthMax), c.length(chunk.DataLengthMax)
+		b.head = c.length(chunk.HeadLengthMax)
+		b.data = c.length(chunk.DataLengthMax)
 		c.Require(b.head >= chunk.HeadLengthMin)
 		if m.First {
 			m.Tail = c.tail()
@@ -247,10 +250,12 @@ func decodeControl(p []byte) (control, error) {
 	switch r.kind {
 	case kindHeartbeat:
 	case kindCredit:
-		r.stream, r.bytes = chunk.Incarnation(c.U64()), c.U32()
+		r.stream = chunk.Incarnation(c.U64())
+		r.bytes = c.U32()
 		c.Require(r.bytes > 0)
 	case kindRequest, kindResponse:
-		r.id, r.method = c.U64(), c.U16()
+		r.id = c.U64()
+		r.method = c.U16()
 		if r.kind == kindRequest {
 			r.timeout = c.U32()
 			c.Require(r.timeout > 0)

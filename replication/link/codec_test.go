@@ -23,7 +23,8 @@ var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 // samples has a frame of each kind, fields all different.
 func samples() map[string]*Frame {
 	base := func(m protocol.Message) *Frame {
-		m.Epoch, m.Session = 0x0102, 0x0304
+		m.Epoch = 0x0102
+		m.Session = 0x0304
 		return &Frame{Stream: 0x0123456789abcdef, Message: m}
 	}
 	compacted := &protocol.CompactedRange{
@@ -159,7 +160,9 @@ func TestCodec_roundTrip(t *testing.T) {
 		if b != (payloadSizes{len(f.Head), len(f.Data), len(f.Pending)}) {
 			t.Errorf("%s: beside %+v", name, b)
 		}
-		got.Head, got.Data, got.Pending = f.Head, f.Data, f.Pending
+		got.Head = f.Head
+		got.Data = f.Data
+		got.Pending = f.Pending
 		if !reflect.DeepEqual(&got, f) {
 			t.Errorf("%s:\n got %+v\nwant %+v", name, got, *f)
 		}
@@ -311,7 +314,9 @@ func FuzzFrame(f *testing.F) {
 		if b.head > 1<<20 || b.data > 1<<20 {
 			return
 		}
-		fr.Head, fr.Data, fr.Pending = make([]byte, b.head), make([]byte, b.data), make([]byte, b.pending)
+		fr.Head = make([]byte, b.head)
+		fr.Data = make([]byte, b.data)
+		fr.Pending = make([]byte, b.pending)
 		if again := encoded(t, &fr)[lengthBytes:]; !bytes.Equal(again, p) {
 			t.Fatalf("%x became %x", p, again)
 		}

@@ -46,7 +46,8 @@ const lineBytes, markBytes = 24, 9
 // compactedRange reads a protocol.Gap, which describes chunks that compaction has dropped. It must be
 // the last field. It checks the counts against the remaining bytes before it allocates.
 func (c *cursor) compactedRange() *protocol.CompactedRange {
-	lines, segments := uint64(c.U32()), uint64(c.U32())
+	lines := uint64(c.U32())
+	segments := uint64(c.U32())
 	if c.Failed() || lines*lineBytes+segments*markBytes != uint64(len(c.Rest())) {
 		c.Fail()
 		return nil

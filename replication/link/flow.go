@@ -53,7 +53,8 @@ func (f *flow) taken(s chunk.Incarnation, n int) (give int) {
 	in.waiting -= n
 	in.owed += n
 	if in.owed >= f.window/2 {
-		give, in.owed = in.owed, 0
+		give = in.owed
+		in.owed = 0
 		return give
 	}
 	if !in.listed {

@@ -286,7 +286,11 @@ func TestForm_proofsOfAnotherConnection(t *testing.T) {
 			proof func(second, binding []byte) []byte
 			want  error
 		}{
-			{"nothing wrong", func(second, binding []byte) []byte { before, said = good(second, binding), second; return before }, nil},
+			{"nothing wrong", func(second, binding []byte) []byte {
+				before = good(second, binding)
+				said = second
+				return before
+			}, nil},
 			{"the proof of before", func(_, _ []byte) []byte { return before }, ErrUnproven},
 			{"for the challenge of before", func(_, binding []byte) []byte { return good(said, binding) }, ErrUnproven},
 			{"without the connection", func(second, _ []byte) []byte { return good(second, nil) }, ErrUnproven},

@@ -49,7 +49,9 @@ func (f *Frame) Release() {
 		f.Held.Release()
 	}
 	f.ReturnCredit()
-	f.Head, f.Data, f.Held = nil, nil, nil
+	f.Head = nil
+	f.Data = nil
+	f.Held = nil
 }
 
 // FromLeader reports whether a message is one that a leader sends.

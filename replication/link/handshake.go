@@ -67,7 +67,8 @@ func (m *Mux) credentials() (c credentials, err error) {
 	if c.cert != nil && c.roots == nil {
 		return c, fmt.Errorf("%w: a certificate needs the authority that issued the other nodes' certificates", ErrAuthority)
 	}
-	if c.cluster = m.belongs(); c.cluster == "" && c.cert != nil {
+	c.cluster = m.belongs()
+	if c.cluster == "" && c.cert != nil {
 		c.cluster, err = clusterIn(c.cert, m.config.Node)
 	}
 	return c, err
@@ -146,7 +147,10 @@ func (m *Mux) dialHandshake(ctx context.Context, conn net.Conn, h hello) (*peerC
 	if err != nil {
 		return nil, err
 	}
-	h.min, h.max, h.cluster, h.from = versionMin, versionMax, m.belongs(), m.config.Node
+	h.min = versionMin
+	h.max = versionMax
+	h.cluster = m.belongs()
+	h.from = m.config.Node
 	_, _ = rand.Read(h.nonce[:]) // it never fails
 	over, under, binding, err := m.dialed(ctx, conn, &cred, &h)
 	if err != nil {

@@ -94,9 +94,15 @@ func readHello(r io.Reader) (h hello, raw []byte, err error) {
 		return h, nil, err
 	}
 	c := cursor{fields.NewReader(raw[6:])}
-	h.min, h.max, h.slot, h.slots, h.bundle = c.U8(), c.U8(), c.U8(), c.U8(), c.U64()
+	h.min = c.U8()
+	h.max = c.U8()
+	h.slot = c.U8()
+	h.slots = c.U8()
+	h.bundle = c.U64()
 	copy(h.nonce[:], c.Bytes(nonceBytes))
-	h.cluster, h.from, h.to = c.Text(), protocol.NodeID(c.text()), protocol.NodeID(c.Text())
+	h.cluster = c.Text()
+	h.from = protocol.NodeID(c.text())
+	h.to = protocol.NodeID(c.Text())
 	oneShot := h.purpose == PurposeOneShot
 	c.Require(oneShot == (h.to == "") && (oneShot || h.cluster != ""))
 	c.Require(h.slot < h.slots && h.slots <= slotsMax && h.min <= h.max)
@@ -138,7 +144,9 @@ func readAnswer(r io.Reader) (a answer, raw []byte, err error) {
 		return a, nil, err
 	}
 	c := cursor{fields.NewReader(raw)}
-	a.code, a.version, a.bundle = c.U8(), c.U8(), c.U64()
+	a.code = c.U8()
+	a.version = c.U8()
+	a.bundle = c.U64()
 	copy(a.value[:], c.Bytes(len(a.value)))
 	if a.code != 0 {
 		return a, nil, fmt.Errorf("refused by the other side: %w", refusal(a.code))

@@ -53,7 +53,8 @@ type counted struct {
 func (c *counted) add(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.n += n; c.n < 0 {
+	c.n += n
+	if c.n < 0 {
 		panic("released too often")
 	}
 }
@@ -262,7 +263,8 @@ func (w *town) host(t *testing.T, name protocol.NodeID, s Security, change func(
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.mux, h.links = m, New(m, c, h)
+	h.mux = m
+	h.links = New(m, c, h)
 	t.Cleanup(func() {
 		h.links.Close()
 		_ = m.Close()

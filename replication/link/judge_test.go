@@ -33,17 +33,33 @@ func TestJudge(t *testing.T) {
 		{"a deposed leader's hello, to be refused by the protocol", led, "b", protocol.MsgHello, 4, nil},
 		{"a deposed leader's check", led, "b", protocol.MsgCheck, 4, nil},
 		{"hello during an election", with(led, func(s *StreamView) { s.Leader = "" }), "b", protocol.MsgHello, 5, nil},
-		{"of a node without a replica", with(led, func(s *StreamView) { s.Leader, s.Replica = "", false }), "b", protocol.MsgHello, 5, ErrNotReplica},
+		{"of a node without a replica", with(led, func(s *StreamView) {
+			s.Leader = ""
+			s.Replica = false
+		}), "b", protocol.MsgHello, 5, ErrNotReplica},
 		{"a leader that was removed leads on", with(led, func(s *StreamView) { s.Replica = false }), "a", protocol.MsgChunk, 5, nil},
 		{"another incarnation", StreamView{}, "a", protocol.MsgChunk, 5, ErrUnknownStream},
-		{"a chunk to who leads", with(led, func(s *StreamView) { s.Leader, s.Leads = "", 5 }), "b", protocol.MsgChunk, 5, ErrNotLeader},
-		{"a hello to who leads", with(led, func(s *StreamView) { s.Leader, s.Leads = "", 5 }), "b", protocol.MsgHello, 5, ErrNotLeader},
-		{"a hello of the next leader to who led", with(led, func(s *StreamView) { s.Epoch, s.Leader, s.Leads = 6, "", 5 }), "b", protocol.MsgHello, 6, nil},
+		{"a chunk to who leads", with(led, func(s *StreamView) {
+			s.Leader = ""
+			s.Leads = 5
+		}), "b", protocol.MsgChunk, 5, ErrNotLeader},
+		{"a hello to who leads", with(led, func(s *StreamView) {
+			s.Leader = ""
+			s.Leads = 5
+		}), "b", protocol.MsgHello, 5, ErrNotLeader},
+		{"a hello of the next leader to who led", with(led, func(s *StreamView) {
+			s.Epoch = 6
+			s.Leader = ""
+			s.Leads = 5
+		}), "b", protocol.MsgHello, 6, nil},
 		{"an ack to the leader", with(led, func(s *StreamView) { s.Leads = 5 }), "b", protocol.MsgAck, 5, nil},
 		{"an ack to a follower", led, "b", protocol.MsgAck, 5, ErrDirection},
 		{"an ack of no epoch to a follower", led, "b", protocol.MsgAck, 0, ErrDirection},
 		{"an ack of another epoch", with(led, func(s *StreamView) { s.Leads = 5 }), "b", protocol.MsgAck, 4, ErrDirection},
-		{"an ack of a node without a replica", with(led, func(s *StreamView) { s.Leads, s.Replica = 5, false }), "b", protocol.MsgAck, 5, ErrNotReplica},
+		{"an ack of a node without a replica", with(led, func(s *StreamView) {
+			s.Leads = 5
+			s.Replica = false
+		}), "b", protocol.MsgAck, 5, ErrNotReplica},
 	}
 	for _, r := range rows {
 		err := Judge(r.s, r.from, &Frame{Message: protocol.Message{Kind: r.kind, Epoch: r.e}})

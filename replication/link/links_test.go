@@ -16,7 +16,8 @@ import (
 
 func pair(t *testing.T, change func(*MuxConfig, *Config)) (a, b *host) {
 	w := newTown(t)
-	a, b = w.host(t, "a", withSecret(1), change), w.host(t, "b", withSecret(1), change)
+	a = w.host(t, "a", withSecret(1), change)
+	b = w.host(t, "b", withSecret(1), change)
 	a.links.Connect("b")
 	a.waitEvent("up b", 1)
 	b.waitEvent("up a", 1)
@@ -182,7 +183,9 @@ func TestLinks_movedNode(t *testing.T) {
 func TestLinks_slowStreamIsDroppedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := pair(t, func(_ *MuxConfig, c *Config) {
-			c.Connections, c.WindowBytes, c.StreamQueueBytes = 1, 64<<10, 128<<10
+			c.Connections = 1
+			c.WindowBytes = 64 << 10
+			c.StreamQueueBytes = 128 << 10
 		})
 		b.mu.Lock()
 		b.keep = true

@@ -136,7 +136,8 @@ func (m *Mux) Raft() *Layer {
 // Belong sets the node's cluster. A change breaks all links, including those that are not up yet.
 func (m *Mux) Belong(cluster string) {
 	m.mu.Lock()
-	changed, links := m.config.Cluster != cluster, m.links
+	changed := m.config.Cluster != cluster
+	links := m.links
 	m.config.Cluster = cluster
 	m.mu.Unlock()
 	if changed && links != nil {
@@ -227,10 +228,12 @@ func (m *Mux) enter(conn net.Conn) *greeting {
 	g := &greeting{conn: conn, host: hostOf(conn.RemoteAddr())}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	oldest, same := -1, 0
+	oldest := -1
+	same := 0
 	for i, o := range m.open {
 		if g.host != "" && o.host == g.host {
-			if same++; oldest < 0 {
+			same++
+			if oldest < 0 {
 				oldest = i
 			}
 		}

@@ -108,7 +108,8 @@ func TestMux_whoIsThere(t *testing.T) {
 	for i, r := range slices.Concat(rows, rows) {
 		form := form{"here", near}
 		if i >= len(rows) {
-			form.name, form.near = "elsewhere", far
+			form.name = "elsewhere"
+			form.near = far
 		}
 		t.Run(r.name+", "+form.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -276,8 +277,11 @@ func recordedHandshakeIsRefused(t *testing.T, secured func(protocol.NodeID) Secu
 	said := closed(t, c)
 	if errors.Is(want, errAny) { // TLS has ended it, before any word of ours
 		b.wait("a refusal", func() bool { return len(b.refused) > 0 })
-	} else if b.waitRefused(want); len(said) > 2*answerBytes {
-		t.Fatalf("%d bytes were said to a recording", len(said))
+	} else {
+		b.waitRefused(want)
+		if len(said) > 2*answerBytes {
+			t.Fatalf("%d bytes were said to a recording", len(said))
+		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -526,7 +530,9 @@ func TestLinks_overTCP(t *testing.T) {
 func linksOverTCP(t *testing.T, as, bs Security, near func(net.Conn) bool) {
 	w := newTCPTown(t)
 	change := func(m *MuxConfig, c *Config) {
-		m.near, m.TLSTimeout, c.HeartbeatTimeout = near, waitTimeout, waitTimeout
+		m.near = near
+		m.TLSTimeout = waitTimeout
+		c.HeartbeatTimeout = waitTimeout
 	}
 	a, b := w.host(t, "a", as, change), w.host(t, "b", bs, change)
 	a.links.Connect("b")

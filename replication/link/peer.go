@@ -60,7 +60,8 @@ func (p *peer) run() {
 	backoff := time.Duration(0)
 	for p.links.ctx.Err() == nil {
 		p.mu.Lock()
-		b, wanted := p.bundle, p.wanted
+		b := p.bundle
+		wanted := p.wanted
 		p.mu.Unlock()
 		switch {
 		case b != nil:

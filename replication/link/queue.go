@@ -53,8 +53,10 @@ func (i *item) bytes() int { return i.size + len(i.large) + len(i.head) + len(i.
 const freeLines, freeLineItems = 1024, 16
 
 func (q *queue) init(c *Config) {
-	q.window, q.bytesMax = c.WindowBytes, c.QueueBytes
-	q.lineBytes, q.lineSize = c.StreamQueueBytes, c.StreamQueueFrames
+	q.window = c.WindowBytes
+	q.bytesMax = c.QueueBytes
+	q.lineBytes = c.StreamQueueBytes
+	q.lineSize = c.StreamQueueFrames
 	q.lines = map[chunk.Incarnation]*line{}
 }
 
@@ -77,11 +79,15 @@ func (q *queue) push(f *Frame) bool {
 		q.dropLine(l)
 		return false
 	}
-	it.size, it.cost = len(fields), cost
+	it.size = len(fields)
+	it.cost = cost
 	if len(fields) > headerSpace || len(f.Pending) > 0 {
-		it.large, it.size = append(fields[:len(fields):len(fields)], f.Pending...), 0
+		it.large = append(fields[:len(fields):len(fields)], f.Pending...)
+		it.size = 0
 	}
-	it.head, it.data, it.held = f.Head, f.Data, f.Held
+	it.head = f.Head
+	it.data = f.Data
+	it.held = f.Held
 	if f.Held != nil {
 		f.Held.Retain()
 	}
@@ -97,11 +103,13 @@ func (q *queue) line(s chunk.Incarnation) *line {
 		return l
 	}
 	if n := len(q.free); n > 0 {
-		l, q.free = q.free[n-1], q.free[:n-1]
+		l = q.free[n-1]
+		q.free = q.free[:n-1]
 	} else {
 		l = &line{}
 	}
-	l.stream, l.credit = s, q.window
+	l.stream = s
+	l.credit = q.window
 	q.lines[s] = l
 	return l
 }
@@ -150,7 +158,8 @@ func (q *queue) batch(b []item) []item {
 	for run := 0; bytes < batchBytes && len(b) < batchItems; {
 		from := &q.urgent
 		if from.Len() == 0 || run >= urgentRun && q.bulk.Len() > 0 {
-			from, run = &q.bulk, 0
+			from = &q.bulk
+			run = 0
 		}
 		if from.Len() == 0 {
 			break
@@ -242,5 +251,7 @@ func (q *queue) drop() {
 		q.clear(l)
 	}
 	q.clear(&q.plain)
-	q.lines, q.free, q.down = map[chunk.Incarnation]*line{}, nil, nil
+	q.lines = map[chunk.Incarnation]*line{}
+	q.free = nil
+	q.down = nil
 }

@@ -98,7 +98,8 @@ func (c *conn) take(fields []byte, skip int, f *Frame) error {
 
 // deliver asks the handler to admit a frame, then reads its payload and passes it on.
 func (c *conn) deliver(f *Frame, b payloadSizes) error {
-	peer, handler := c.b.peer.node, c.b.peer.links.handler
+	peer := c.b.peer.node
+	handler := c.b.peer.links.handler
 	cost := b.head + b.data + b.pending
 	if c.reader.Buffered() < cost {
 		c.in.allow(cost)

@@ -25,12 +25,16 @@ func rogue(t *testing.T, w *town, to *host, security *security) (stream, request
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.slot, h.bundle = 1, first.bundle
+	h.slot = 1
+	h.bundle = first.bundle
 	second, err := m.dial(t.Context(), h, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = first.Close(), second.Close() })
+	t.Cleanup(func() {
+		_ = first.Close()
+		_ = second.Close()
+	})
 	return first, second
 }
 
@@ -43,7 +47,10 @@ func frameOf(fields ...byte) []byte {
 func TestRead_badFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)
-		b := w.host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) { c.WindowBytes, c.Requests = 64<<10, 4 })
+		b := w.host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) {
+			c.WindowBytes = 64 << 10
+			c.Requests = 4
+		})
 		b.serve = func(protocol.NodeID, *Request) {}
 		a := w.host(t, "a", withSecret(1), nil)
 		a.links.Connect("b")

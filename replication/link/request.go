@@ -54,7 +54,8 @@ func (r *Request) ReplyHeld(status uint16, body []byte, held Held) {
 	delete(c.asks.serving, r.id)
 	c.asks.served -= r.bytes
 	if len(body) > bodyMax || c.queue.plain.bytes+len(body) > 2*c.b.peer.links.config.RequestBytes {
-		status, body = statusBacklog, nil
+		status = statusBacklog
+		body = nil
 	}
 	c.queue.pushPlain(&control{kind: kindResponse, id: r.id, method: status, body: len(body)}, body, held)
 	c.poke()
@@ -81,7 +82,9 @@ type ask struct {
 }
 
 func (a *asks) init() {
-	a.waiting, a.serving, a.capacity = map[uint64]*ask{}, map[uint64]*Request{}, make(chan struct{})
+	a.waiting = map[uint64]*ask{}
+	a.serving = map[uint64]*Request{}
+	a.capacity = make(chan struct{})
 }
 
 // Ask sends a request without waiting. Requests to one node arrive in the order sent. done
@@ -290,7 +293,8 @@ func (c *conn) expire(now time.Time) {
 func (c *conn) failAsks(err error) {
 	c.mu.Lock()
 	waiting := c.asks.waiting
-	c.asks.waiting, c.asks.serving = map[uint64]*ask{}, map[uint64]*Request{}
+	c.asks.waiting = map[uint64]*ask{}
+	c.asks.serving = map[uint64]*Request{}
 	close(c.asks.capacity)
 	c.asks.capacity = make(chan struct{})
 	c.mu.Unlock()

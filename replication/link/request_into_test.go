@@ -26,7 +26,8 @@ func TestRequests_inPooledMemory(t *testing.T) {
 			if got := <-came; !bytes.Equal(got, answer) || (&got[0] == &into[0]) != (capacity >= len(answer)) {
 				t.Errorf("with a capacity of %d bytes, %d arrived", capacity, len(got))
 			}
-			if synctest.Wait(); held.count() != 0 {
+			synctest.Wait()
+			if held.count() != 0 {
 				t.Errorf("the link keeps %d references", held.count())
 			}
 		}

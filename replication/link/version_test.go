@@ -28,7 +28,9 @@ func dialAs(t *testing.T, to *host, newest byte) (streams net.Conn, version byte
 		third := proof(secretOf(1), labelDialer, first, second, nil)
 		welcome, _ := exchange(c, third[:])
 		if h.slot == 0 {
-			streams, version, h.bundle = c, challenge.version, welcome.bundle
+			streams = c
+			version = challenge.version
+			h.bundle = welcome.bundle
 		}
 	}
 	to.waitEvent("up other", 1)
@@ -42,7 +44,8 @@ func TestVersion_decidesWhetherAnAckHasItsFlag(t *testing.T) {
 			golden       string
 		}{{1, 1, "ack"}, {2, 2, "ack-no-readers"}, {200, versionMax, "ack-no-readers"}} {
 			b := newTown(t).host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) {
-				c.HeartbeatEvery, c.HeartbeatTimeout = waitTimeout, 4*waitTimeout
+				c.HeartbeatEvery = waitTimeout
+				c.HeartbeatTimeout = 4 * waitTimeout
 			})
 			c, version := dialAs(t, b, row.newest)
 			b.links.Send("other", samples()["ack-no-readers"])

@@ -23,7 +23,8 @@ type mark struct {
 func (b *backlog) push(c *Chunk) {
 	if b.marks.Len() == 0 || c.LSN != b.first+chunk.LSN(b.marks.Len()) {
 		b.marks.Clear()
-		b.bytes, b.first = 0, c.LSN
+		b.bytes = 0
+		b.first = c.LSN
 	}
 	b.marks.Push(mark{c.Next(), c.Bytes})
 	b.bytes += int64(c.Bytes)
@@ -34,7 +35,8 @@ func (b *backlog) push(c *Chunk) {
 func (b *backlog) release(n chunk.LSN) (next chunk.Offset, ok bool) {
 	for b.marks.Len() > 0 && b.first <= n {
 		m := b.marks.Pop()
-		next, ok = m.next, true
+		next = m.next
+		ok = true
 		b.bytes -= int64(m.bytes)
 		b.first++
 	}

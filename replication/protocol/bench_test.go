@@ -76,7 +76,8 @@ func follow(tb testing.TB) *Replica {
 		tb.Fatal(err)
 	}
 	hear := func(m Message) {
-		m.Epoch, m.Session = 1, 1
+		m.Epoch = 1
+		m.Session = 1
 		r.Step(0, Input{Kind: InMessage, Peer: "b", Message: &m}, nil)
 	}
 	hear(Message{Kind: MsgHello, Stream: 1})

@@ -147,7 +147,8 @@ func (w *world) found(a args) {
 // elect fences the named nodes for a new epoch and chooses.
 func (w *world) elect(who, prefer string) {
 	w.epoch++
-	w.chosen, w.settled = nil, false
+	w.chosen = nil
+	w.settled = false
 	var reports []Report
 	w.merged = update{}
 	for _, id := range who {
@@ -266,7 +267,8 @@ func (w *world) inject(p, q *peer, a args) {
 	k.m.Commit, _ = p.r.Commit()
 	if n := a.num("chunk", 0); n > 0 {
 		k.e = *p.d.at(chunk.LSN(n))
-		k.m.Kind, k.m.Chunk = MsgChunk, k.e.c
+		k.m.Kind = MsgChunk
+		k.m.Chunk = k.e.c
 	}
 	w.receive(p.id, q, k)
 }
@@ -320,10 +322,12 @@ func (w *world) store(p *peer) {
 func (w *world) roll(p *peer, a args) {
 	e := entry{seq: p.mem.seq, seqLSN: p.mem.lsn, off: p.mem.off}
 	if n := a.num("queued", 0); n > 0 && !w.wr.snapExact {
-		e.seq, e.seqLSN = n, p.d.tail()+1 // ahead of the data it describes
+		e.seq = n
+		e.seqLSN = p.d.tail() + 1 // ahead of the data it describes
 	}
 	if p.pend.off != 0 {
-		e.off, e.ver = p.pend.off, p.pend.ver
+		e.off = p.pend.off
+		e.ver = p.pend.ver
 	}
 	e.c = Chunk{Type: chunk.Snapshot, Flags: chunk.FlagSegmentStart | chunk.FlagSnapshotFirst | chunk.FlagSnapshotLast}
 	if a.has("parts") {
@@ -331,7 +335,8 @@ func (w *world) roll(p *peer, a args) {
 		first.c.Flags &^= chunk.FlagSnapshotLast
 		first.part = true
 		w.append(p, first)
-		e.c.Flags, e.split = chunk.FlagSnapshotLast, true
+		e.c.Flags = chunk.FlagSnapshotLast
+		e.split = true
 		if a.has("half") {
 			return
 		}

@@ -83,7 +83,9 @@ func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer .
 	}
 	switch {
 	case clean >= c.Quorum(), c.Paired && clean == 1 && len(d.Missing) == 0:
-		d.Kind, d.Node, d.Run = Elected, best.Node, best.Run
+		d.Kind = Elected
+		d.Node = best.Node
+		d.Run = best.Run
 		d.Mark = chunk.Tail{}
 	case len(d.Missing) > 0:
 		d.Kind = Wait

@@ -31,7 +31,11 @@ func with(r Report, f func(*Report)) Report { f(&r); return r }
 func TestSelectLeader(t *testing.T) {
 	nonVoting := func(r *Report) { r.NonVoting = true }
 	damaged := func(e chunk.Epoch, n chunk.LSN) func(*Report) {
-		return func(r *Report) { r.Damaged, r.NonVoting, r.Mark = true, true, chunk.Tail{Epoch: e, LSN: n} }
+		return func(r *Report) {
+			r.Damaged = true
+			r.NonVoting = true
+			r.Mark = chunk.Tail{Epoch: e, LSN: n}
+		}
 	}
 	for _, c := range []struct {
 		name    string
@@ -93,7 +97,10 @@ func TestSelectLeader(t *testing.T) {
 // non-voting members too (A6, F5).
 func TestSelectLeader_leavesAnInheritance(t *testing.T) {
 	give := func(start chunk.LSN, p string) func(*Report) {
-		return func(r *Report) { r.LogStart, r.Pending = start, []byte(p) }
+		return func(r *Report) {
+			r.LogStart = start
+			r.Pending = []byte(p)
+		}
 	}
 	d := SelectLeader(9, []Report{
 		with(report("a", 2, 3), give(5, "x")), with(report("b", 2, 3), give(9, "")), with(report("c", 1, 3), give(7, "z")),

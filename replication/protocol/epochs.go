@@ -154,7 +154,8 @@ type search struct {
 func (s *search) step(t *EpochTable, le chunk.Epoch, end chunk.LSN) {
 	n := min(s.at.LSN, end)
 	if le >= s.at.Epoch || n == 0 {
-		s.at.LSN, s.done = n, true
+		s.at.LSN = n
+		s.done = true
 		return
 	}
 	_, ownEnd := t.End(le, s.at.LSN)

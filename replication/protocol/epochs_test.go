@@ -170,7 +170,8 @@ func tableOfBytes(b []byte) EpochTable {
 	var e chunk.Epoch
 	var n chunk.LSN
 	for i := 0; i+1 < len(b); i += 2 {
-		e, n = e+1+chunk.Epoch(b[i]%4), n+1+chunk.LSN(b[i+1]%8)
+		e = e + 1 + chunk.Epoch(b[i]%4)
+		n = n + 1 + chunk.LSN(b[i+1]%8)
 		t.add(EpochLine{Epoch: e, LSN: n})
 	}
 	return t

@@ -62,7 +62,8 @@ func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	}
 	if r.journal.NonVoting { // an elected sole voter counts again
 		m, _ := a.Replicas.Find(r.self)
-		r.journal.NonVoting, r.journal.Registration = false, m.Registration
+		r.journal.NonVoting = false
+		r.journal.Registration = m.Registration
 		out = r.persist(out)
 	}
 	r.reported = Report{}
@@ -119,7 +120,8 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 		r.spent = max(r.spent, m.Registration)
 		out = r.askRegistration(out)
 	case r.journal.NonVoting && m.Counts() && m.Registration == r.journal.Registration:
-		r.journal.NonVoting, r.journal.Mark = false, chunk.Tail{}
+		r.journal.NonVoting = false
+		r.journal.Mark = chunk.Tail{}
 		out = r.persist(out)
 	}
 	return out
@@ -151,7 +153,8 @@ func (r *Replica) registered(in *Input, out []Output) []Output {
 	if !r.fresh(in.Registration) {
 		return out
 	}
-	r.journal.Registration, r.journal.NonVoting = in.Registration, true
+	r.journal.Registration = in.Registration
+	r.journal.NonVoting = true
 	if in.Epoch > r.journal.Promise {
 		r.journal.Promise = in.Epoch
 		out = r.follower.leave(ReasonPromised, r.stepDown(out))
@@ -170,7 +173,8 @@ func (r *Replica) setNonVoting(mark chunk.Tail) {
 	if r.journal.Registration != Unregistered {
 		r.spent = max(r.spent, r.journal.Registration)
 	}
-	r.journal.NonVoting, r.journal.Registration = true, Unregistered
+	r.journal.NonVoting = true
+	r.journal.Registration = Unregistered
 	if mark.Compare(r.journal.Mark) > 0 {
 		r.journal.Mark = mark
 	}

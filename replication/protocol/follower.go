@@ -98,7 +98,10 @@ func (f *Follower) hello(from NodeID, m *Message, out []Output) []Output {
 		out = f.leave(ReasonPromised, out)
 	}
 	f.endSession()
-	f.phase, f.leader, f.epoch, f.session = followPromising, from, m.Epoch, m.Session
+	f.phase = followPromising
+	f.leader = from
+	f.epoch = m.Epoch
+	f.session = m.Session
 	return f.promised(out)
 }
 
@@ -133,7 +136,8 @@ func (f *Follower) welcome(out []Output) []Output {
 }
 
 func (f *Follower) post(m Message, out []Output) []Output {
-	m.Epoch, m.Session = f.epoch, f.session
+	m.Epoch = f.epoch
+	m.Session = f.session
 	return append(out, Output{Kind: OutSend, Peer: f.leader, Message: m})
 }
 

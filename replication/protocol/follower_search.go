@@ -19,7 +19,8 @@ func (f *Follower) found(m *Message, out []Output) []Output {
 		f.stopReason = ReasonTruncateCommitted // committed chunks are never truncated (B6)
 		return out
 	case n < f.tail:
-		f.phase, f.busy = followTruncating, true
+		f.phase = followTruncating
+		f.busy = true
 		return append(out, Output{Kind: OutTruncate, LSN: n})
 	}
 	return f.join(out)
@@ -31,7 +32,9 @@ func (f *Follower) startOver(out []Output) []Output {
 		f.stopReason = ReasonResetCommitted
 		return out
 	}
-	f.phase, f.busy, f.resetTo = followTruncating, true, f.leaderStart
+	f.phase = followTruncating
+	f.busy = true
+	f.resetTo = f.leaderStart
 	return append(out, Output{Kind: OutReset, LSN: f.leaderStart.LSN, Start: f.leaderStart})
 }
 
@@ -47,7 +50,9 @@ func (f *Follower) truncationDone(out []Output) []Output {
 
 // join ends the search and starts accepting chunks.
 func (f *Follower) join(out []Output) []Output {
-	f.phase, f.first, f.acked = followStreaming, true, 0
+	f.phase = followStreaming
+	f.first = true
+	f.acked = 0
 	out = f.post(Message{Kind: MsgJoined, LSN: f.tail}, out)
 	out = f.sync(out)
 	return f.ack(out)

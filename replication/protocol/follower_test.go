@@ -28,14 +28,19 @@ func user(n chunk.LSN, o chunk.Offset) Chunk {
 func TestFollower_takesOnlyWhatContinuesItsLog(t *testing.T) {
 	good := Message{Kind: MsgChunk, Chunk: user(2, 0)}
 	for name, spoil := range map[string]func(*Message){
-		"an LSN again":            func(m *Message) { m.Chunk.LSN = 1 },
-		"an LSN left out":         func(m *Message) { m.Chunk.LSN = 3 },
-		"another base offset":     func(m *Message) { m.Chunk.Offset = 1 },
-		"another digest":          func(m *Message) { m.Chunk.Before = 1 },
-		"an epoch above":          func(m *Message) { m.Chunk.Epoch = 2 },
-		"an epoch below":          func(m *Message) { m.Chunk.Epoch = 0 },
-		"a gap that is none":      func(m *Message) { m.Compacted = &CompactedRange{} },
-		"a gap after another end": func(m *Message) { m.Compacted, m.Chunk.LSN, m.First, m.Tail.LSN = &CompactedRange{}, 3, true, 2 },
+		"an LSN again":        func(m *Message) { m.Chunk.LSN = 1 },
+		"an LSN left out":     func(m *Message) { m.Chunk.LSN = 3 },
+		"another base offset": func(m *Message) { m.Chunk.Offset = 1 },
+		"another digest":      func(m *Message) { m.Chunk.Before = 1 },
+		"an epoch above":      func(m *Message) { m.Chunk.Epoch = 2 },
+		"an epoch below":      func(m *Message) { m.Chunk.Epoch = 0 },
+		"a gap that is none":  func(m *Message) { m.Compacted = &CompactedRange{} },
+		"a gap after another end": func(m *Message) {
+			m.Compacted = &CompactedRange{}
+			m.Chunk.LSN = 3
+			m.First = true
+			m.Tail.LSN = 2
+		},
 	} {
 		m := good
 		spoil(&m)
@@ -64,7 +69,9 @@ func TestFollower_firstChunkNamesTheOneBefore(t *testing.T) {
 		d.step(Input{Kind: InDurable, LSN: 1})
 		d.step(hear(Message{Kind: MsgHello, Stream: 1, Session: 2}))
 		d.want(hear(Message{Kind: MsgFound, Session: 2, Tail: chunk.Tail{Epoch: 1, LSN: 5}}), "joined>b ack>b")
-		c.m.Kind, c.m.Session, c.m.Chunk = MsgChunk, 2, user(2, 0)
+		c.m.Kind = MsgChunk
+		c.m.Session = 2
+		c.m.Chunk = user(2, 0)
 		d.step(hear(c.m))
 		if got := d.out[0].Kind == OutWrite; got != (c.want == "write") {
 			t.Errorf("%s: %v", name, kinds(d.out))
@@ -80,7 +87,8 @@ func TestFollower_hearsOnlyItsSession(t *testing.T) {
 		m := Message{Kind: k, Chunk: user(2, 0), Commit: 9}
 		m.Session = 2
 		d.want(hear(m), "")
-		m.Session, m.Epoch = 1, 2
+		m.Session = 1
+		m.Epoch = 2
 		d.want(hear(m), "")
 		m.Epoch = 1
 		d.want(Input{Kind: InMessage, Peer: "c", Message: &m}, "")

@@ -177,7 +177,8 @@ func (l *Leader) countsItself() bool {
 
 // post sends a message of p's session.
 func (l *Leader) post(p *Progress, m Message, out []Output) []Output {
-	m.Epoch, m.Session = l.epoch, p.session
+	m.Epoch = l.epoch
+	m.Session = p.session
 	return append(out, Output{Kind: OutSend, Peer: p.Member.Node, Message: m})
 }
 

@@ -12,7 +12,8 @@ func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 	if c.Version < l.adopted.Version || c.Version == l.adopted.Version && l.adopted.Members != nil {
 		return out
 	}
-	l.adopted, l.settled = c, false
+	l.adopted = c
+	l.settled = false
 	l.me, l.member = c.Find(l.self)
 	l.count.Quorum = c.Quorum()
 	l.peers = slices.DeleteFunc(l.peers, func(p Progress) bool {
@@ -24,7 +25,8 @@ func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 			continue
 		}
 		if p := l.peer(m.Node); p != nil {
-			p.Member, p.proposed = m, false
+			p.Member = m
+			p.proposed = false
 			continue
 		}
 		l.peers = append(l.peers, Progress{Member: m})
@@ -58,7 +60,8 @@ func (l *Leader) proposeChanges(now Tick, out []Output) []Output {
 		default:
 			continue
 		}
-		p.proposed, p.proposedAt = true, now
+		p.proposed = true
+		p.proposedAt = now
 	}
 	return out
 }
@@ -127,7 +130,8 @@ func (l *Leader) successor() NodeID {
 	for i := range l.peers {
 		p := &l.peers[i]
 		if p.phase == phaseStreaming && l.counts(p.Member, p.nonVoting, p.registration) && (best == "" || p.acked > far) {
-			best, far = p.Member.Node, p.acked
+			best = p.Member.Node
+			far = p.acked
 		}
 	}
 	return best
@@ -150,7 +154,8 @@ func (l *Leader) advanceHandover(now Tick, out []Output) []Output {
 	}
 	p := l.peer(t.target)
 	if !t.held && p != nil && p.phase == phaseStreaming && p.acked >= t.had {
-		t.held, t.heldSince = true, now
+		t.held = true
+		t.heldSince = now
 		out = append(out, Output{Kind: OutFlush, Peer: t.target, ID: t.id})
 	}
 	if t.flushed && !t.told && l.commit == l.tail && p != nil && p.phase == phaseStreaming && p.acked == l.tail {

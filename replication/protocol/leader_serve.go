@@ -21,7 +21,9 @@ func (l *Leader) share(p *Progress, now Tick, out []Output) []Output {
 		return out
 	}
 	m := Message{Kind: MsgPending, First: !p.pendingSet, ID: p.pendingTo}
-	p.pendingSet, p.pendingAt, p.pendingTo = true, now, l.version
+	p.pendingSet = true
+	p.pendingAt = now
+	p.pendingTo = l.version
 	return l.post(p, m, out)
 }
 
@@ -67,7 +69,8 @@ func (l *Leader) ask(out []Output) []Output {
 // ready.
 func (l *Leader) answer(out []Output) []Output {
 	if l.asking && l.confirmed() {
-		l.asking, l.checked = false, l.round
+		l.asking = false
+		l.checked = l.round
 	}
 	kept := l.queries[:0]
 	for _, q := range l.queries {

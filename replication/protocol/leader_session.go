@@ -28,7 +28,8 @@ func (l *Leader) drop(p *Progress, to phase, now Tick) {
 
 // message handles a follower's message. It ignores other epochs and sessions.
 func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
-	m, p := in.Message, l.peer(in.Peer)
+	m := in.Message
+	p := l.peer(in.Peer)
 	switch {
 	case m.Epoch < l.epoch && m.Kind == MsgCheck:
 		return append(out, l.refusal(in.Peer, m, ReasonPromised)) // the sender does not know yet that it is deposed
@@ -68,14 +69,17 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Output {
 	switch {
 	case p.phase == phaseHello:
-		p.phase, p.since = phaseSearching, now
+		p.phase = phaseSearching
+		p.since = now
 	case p.phase < phaseHello || p.run != m.Run:
 		return out
 	case m.Registration > p.registration:
 		// The replica may have been removed meanwhile, and a link drops the acks of such a node.
 		return l.hello(p, now, out)
 	}
-	p.run, p.registration, p.nonVoting = m.Run, m.Registration, m.NonVoting
+	p.run = m.Run
+	p.registration = m.Registration
+	p.nonVoting = m.NonVoting
 	return l.recount(now, out)
 }
 
@@ -87,8 +91,10 @@ func (l *Leader) joined(p *Progress, n chunk.LSN, now Tick, out []Output) []Outp
 	if n > l.tail || n+1 < l.start.LSN {
 		return l.hello(p, now, out) // retention moved meanwhile
 	}
-	p.phase, p.since = phaseStreaming, now
-	p.next, p.first = n+1, true
+	p.phase = phaseStreaming
+	p.since = now
+	p.next = n + 1
+	p.first = true
 	out = l.sendCommit(p, now, out)
 	out = l.pump(p, now, out)
 	out = l.share(p, now, out)
@@ -117,7 +123,8 @@ func (l *Leader) pump(p *Progress, now Tick, out []Output) []Output {
 	case p.next < l.start.LSN:
 		return l.hello(p, now, out) // retention has deleted the next chunk (C4)
 	}
-	p.reading, p.readFrom = true, p.next
+	p.reading = true
+	p.readFrom = p.next
 	return append(out, Output{Kind: OutRead, Peer: p.Member.Node, ID: uint64(p.session), LSN: p.next, Limit: l.tail,
 		Bytes: l.windowBytes(p) - p.flight.bytes})
 }
@@ -177,12 +184,19 @@ func (l *Leader) readEnd(now Tick, in *Input, out []Output) []Output {
 func (l *Leader) send(p *Progress, c *Chunk, compacted *CompactedRange, now Tick, out []Output) []Output {
 	out = append(out, Output{Kind: OutSend, Peer: p.Member.Node, LSN: c.LSN})
 	m := &out[len(out)-1].Message
-	m.Kind, m.Epoch, m.Session, m.Chunk, m.Compacted, m.Commit = MsgChunk, l.epoch, p.session, *c, compacted, l.commit
+	m.Kind = MsgChunk
+	m.Epoch = l.epoch
+	m.Session = p.session
+	m.Chunk = *c
+	m.Compacted = compacted
+	m.Commit = l.commit
 	if p.first || compacted != nil {
-		m.First, m.Tail = true, l.tailOf(p.next-1)
+		m.First = true
+		m.Tail = l.tailOf(p.next - 1)
 		p.first = false
 	}
-	p.commitSent, p.commitAt = l.commit, now
+	p.commitSent = l.commit
+	p.commitAt = now
 	p.next = c.LSN + 1
 	p.flight.add(c.LSN, c.Bytes)
 	if !p.pendingSet {
@@ -219,7 +233,8 @@ func (l *Leader) deadline() (Tick, bool) {
 	any := false
 	note := func(t Tick) {
 		if !any || t < at {
-			at, any = t, true
+			at = t
+			any = true
 		}
 	}
 	for i := range l.peers {

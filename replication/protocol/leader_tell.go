@@ -29,7 +29,9 @@ func (l *Leader) busy() bool { return l.streak.length() >= l.limits.CommitDelay 
 func (p *Progress) commitDue(delay Tick) Tick { return p.commitAt + delay }
 
 func (l *Leader) sendCommit(p *Progress, now Tick, out []Output) []Output {
-	p.commitSent, p.commitAt, p.startSent = l.commit, now, l.start.LSN
+	p.commitSent = l.commit
+	p.commitAt = now
+	p.startSent = l.start.LSN
 	return l.post(p, Message{Kind: MsgCommit, Commit: l.commit, Start: LogStart{LSN: l.start.LSN}}, out)
 }
 

@@ -371,11 +371,14 @@ func TestLeader_transferHoldsForNoSluggard(t *testing.T) {
 // TestLeader_badChunkPanics: the driver's bugs do not reach the log.
 func TestLeader_badChunkPanics(t *testing.T) {
 	for name, spoil := range map[string]func(*Chunk){
-		"LSN":            func(c *Chunk) { c.LSN++ },
-		"epoch":          func(c *Chunk) { c.Epoch++ },
-		"offset":         func(c *Chunk) { c.Offset++ },
-		"digest":         func(c *Chunk) { c.Before++ },
-		"second barrier": func(c *Chunk) { c.Type, c.Flags = chunk.Delta, chunk.FlagEpochStart },
+		"LSN":    func(c *Chunk) { c.LSN++ },
+		"epoch":  func(c *Chunk) { c.Epoch++ },
+		"offset": func(c *Chunk) { c.Offset++ },
+		"digest": func(c *Chunk) { c.Before++ },
+		"second barrier": func(c *Chunk) {
+			c.Type = chunk.Delta
+			c.Flags = chunk.FlagEpochStart
+		},
 	} {
 		d, _ := leading(t, Limits{}, voters("a"))
 		in := d.next(10)

@@ -128,7 +128,9 @@ func (l *local) promise(e chunk.Epoch, out []Output) []Output {
 // write records a checked chunk and asks the driver to write it.
 func (l *local) write(c *Chunk, out []Output) []Output {
 	l.table.add(EpochLine{c.Epoch, c.LSN, c.Offset})
-	l.tail, l.next, l.digest = c.LSN, c.Next(), c.After
+	l.tail = c.LSN
+	l.next = c.Next()
+	l.digest = c.After
 	l.backlog.push(c)
 	if c.Type == chunk.Snapshot && c.has(chunk.FlagSnapshotLast) {
 		l.lastSnapshot = c.LSN
@@ -160,7 +162,8 @@ func (l *local) synchronised(in *Input, out []Output) []Output {
 // advance moves the known commit up to n; it never moves down (invariant I8 in
 // integration/INVARIANTS.md).
 func (l *local) advance(n chunk.LSN, out []Output) []Output {
-	if n = min(n, l.tail); n <= l.commit {
+	n = min(n, l.tail)
+	if n <= l.commit {
 		return out
 	}
 	before := l.persistable()
@@ -207,14 +210,17 @@ func (l *local) moved(s LogStart, out []Output) []Output {
 func (l *local) truncate(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 	l.table.truncate(n)
 	l.backlog.truncate(n)
-	l.tail, l.next, l.digest = n, next, d
+	l.tail = n
+	l.next = next
+	l.digest = d
 	l.durable = min(l.durable, n)
 	l.commit = min(l.commit, n)
 	if l.lastSnapshot > n {
 		l.lastSnapshot = 0
 	}
 	l.generation++
-	l.syncing, l.busy = false, false
+	l.syncing = false
+	l.busy = false
 }
 
 // restarted records a finished reset, which empties the log and starts it where the leader's
@@ -223,9 +229,13 @@ func (l *local) restarted(out []Output) []Output {
 	s := l.resetTo
 	l.truncate(0, 0, 0)
 	l.table.reset(s)
-	l.start, l.startWanted = s, s.LSN
-	l.tail, l.durable = s.LSN-1, s.LSN-1
-	l.next, l.digest, l.commitOffset = s.Offset, s.Digest, s.Offset
+	l.start = s
+	l.startWanted = s.LSN
+	l.tail = s.LSN - 1
+	l.durable = s.LSN - 1
+	l.next = s.Offset
+	l.digest = s.Digest
+	l.commitOffset = s.Offset
 	l.commit = l.tail
 	return append(out, Output{Kind: OutCommit, LSN: l.commit, Offset: l.commitOffset})
 }

@@ -71,7 +71,10 @@ func (w *world) propose(x Proposal) {
 		if current && ok && m.Learner && m.Registration == x.Registration && w.settled {
 			w.settled = false
 			w.config.Paired = false
-			w.member(x.Node, func(m *Member) { m.Learner, m.NonVoting = false, false })
+			w.member(x.Node, func(m *Member) {
+				m.Learner = false
+				m.NonVoting = false
+			})
 			w.say("meta: %s is a voter, version %d", x.Node, w.config.Version)
 			return
 		}

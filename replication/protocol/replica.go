@@ -77,7 +77,8 @@ func New(self NodeID, run RunID, limits Limits, from Recovered) (*Replica, error
 	if r.commit == r.tail {
 		r.commitOffset = r.next
 	}
-	r.leader.local, r.follower.local = &r.local, &r.local
+	r.leader.local = &r.local
+	r.follower.local = &r.local
 	return r, nil
 }
 

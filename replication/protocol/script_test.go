@@ -65,7 +65,8 @@ func parseScript(name, text string) script {
 			}
 		case l == "":
 			if len(s.steps) == 0 && len(comment) > 0 && s.head == nil {
-				s.head, comment = comment, nil
+				s.head = comment
+				comment = nil
 			}
 		default:
 			st := scriptStep{comment: comment, line: l}

@@ -48,7 +48,9 @@ func TestReplica_alone(t *testing.T) {
 	add := func(c Chunk, want string) []Output {
 		t.Helper()
 		c.LSN, c.Offset, c.Before = r.Next()
-		c.Epoch, c.After, c.Bytes = 1, c.Before, 100
+		c.Epoch = 1
+		c.After = c.Before
+		c.Bytes = 100
 		if c.Type == chunk.User {
 			c.After++
 		}

@@ -72,7 +72,8 @@ func (k *walker) walk(steps int) (why string) {
 	}()
 	voters, others := "abc", "de"
 	if k.rng.IntN(3) == 0 {
-		voters, others = "abcde", "f"
+		voters = "abcde"
+		others = "f"
 	}
 	sync := "manual"
 	if k.rng.IntN(3) == 0 {
@@ -80,7 +81,8 @@ func (k *walker) walk(steps int) (why string) {
 	}
 	k.do("new voters=%s others=%s sync=%s", voters, others, sync)
 	for range steps {
-		if k.step(); len(k.w.fails) > 0 {
+		k.step()
+		if len(k.w.fails) > 0 {
 			return k.w.fails[0]
 		}
 	}
@@ -192,7 +194,8 @@ func (k *walker) publish(l *peer) {
 		return
 	}
 	if at := fmt.Sprint(l.id, lead.Epoch()); at != k.own {
-		k.own, k.next = at, k.first
+		k.own = at
+		k.next = k.first
 		for k.w.confirmed[k.next] {
 			k.next++
 		}
@@ -210,7 +213,10 @@ func (k *walker) ask(l *peer) {
 // reborn handles a publisher that has restarted and queried its sequence (F3). It does not
 // know which of its earlier messages were stored.
 func (k *walker) reborn(p *peer) {
-	k.first, k.base, k.own, k.asked = k.sent+1, p.answer, "", 0
+	k.first = k.sent + 1
+	k.base = p.answer
+	k.own = ""
+	k.asked = 0
 }
 
 func (k *walker) elect() {

@@ -91,7 +91,8 @@ func (t *track) apply(e *entry, n chunk.LSN, w worldRules) {
 		t.ok = false
 	default:
 		if e.seq > 0 {
-			t.seq, t.lsn = e.seq, n
+			t.seq = e.seq
+			t.lsn = n
 		}
 		if e.off > 0 {
 			t.off = e.off
@@ -131,7 +132,8 @@ func (d *disk) put(e entry) {
 	}
 	d.log = append(d.log, e)
 	d.line(EpochLine{e.c.Epoch, e.c.LSN, e.c.Offset})
-	d.next, d.digest = e.c.Next(), e.c.After
+	d.next = e.c.Next()
+	d.digest = e.c.After
 	if e.c.has(chunk.FlagSegmentStart) {
 		d.segs[e.c.LSN] = true
 	}
@@ -147,7 +149,8 @@ func (d *disk) truncate(n chunk.LSN) {
 	for d.tail() > n {
 		e := d.at(d.tail())
 		if !e.gap {
-			d.next, d.digest = e.c.Offset, e.c.Before
+			d.next = e.c.Offset
+			d.digest = e.c.Before
 		}
 		delete(d.segs, d.tail())
 		d.log = d.log[:len(d.log)-1]
@@ -164,7 +167,10 @@ func (d *disk) reset(s LogStart) {
 	if s.LSN > 1 {
 		d.lines = []EpochLine{s.Line}
 	}
-	d.start, d.durable, d.next, d.digest = s, s.LSN-1, s.Offset, s.Digest
+	d.start = s
+	d.durable = s.LSN - 1
+	d.next = s.Offset
+	d.digest = s.Digest
 	d.segs = map[chunk.LSN]bool{}
 }
 
@@ -174,7 +180,8 @@ func (d *disk) startAt(n chunk.LSN) LogStart {
 	s := LogStart{LSN: n, Offset: d.next, Line: t.Line(n - 1), Digest: d.digest}
 	for l := n; l <= d.tail(); l++ {
 		if e := d.at(l); !e.gap {
-			s.Offset, s.Digest = e.c.Offset, e.c.Before
+			s.Offset = e.c.Offset
+			s.Digest = e.c.Before
 			break
 		}
 	}
@@ -277,7 +284,9 @@ func (d *disk) compact(commit chunk.LSN, w worldRules) int {
 			}
 			n++
 			if e := d.at(k); e.c.Type == chunk.User {
-				e.stripped, e.seq, e.off = true, 0, 0
+				e.stripped = true
+				e.seq = 0
+				e.off = 0
 			} else {
 				*e = entry{gap: true}
 			}

@@ -238,7 +238,8 @@ func (w *world) do(p *peer, o *Output) {
 	case OutWrite:
 		w.write(p, o)
 	case OutSync:
-		p.syncs, p.syncID = true, o.ID
+		p.syncs = true
+		p.syncID = o.ID
 	case OutTruncate:
 		w.truncate(p, o.LSN)
 		later(Input{Kind: InTruncated, LSN: o.LSN, Offset: p.d.next, Digest: p.d.digest})
@@ -291,7 +292,8 @@ func (w *world) told(p *peer, o *Output) {
 	case OutRefuse:
 		w.say("%s: refuses, %v", p.id, o.Reason)
 	case OutAnswer:
-		p.answer, p.answered = w.asked[o.ID-1], o.ID
+		p.answer = w.asked[o.ID-1]
+		p.answered = o.ID
 		w.say("%s: answers sequence %d", p.id, p.answer)
 	}
 	if p.pass != nil {
@@ -330,7 +332,9 @@ func (w *world) append(p *peer, e entry) {
 		return
 	}
 	e.c.LSN, e.c.Offset, e.c.Before = p.r.Next()
-	e.c.Epoch, e.c.After, e.c.Bytes = l.Epoch(), e.c.Before, 100
+	e.c.Epoch = l.Epoch()
+	e.c.After = e.c.Before
+	e.c.Bytes = 100
 	if e.c.Type == chunk.User {
 		e.c.Records = 1
 		e.c.After = e.c.Before*31 + chunk.Digest(e.c.Epoch)<<16 + chunk.Digest(e.msg)

@@ -128,7 +128,8 @@ func TestRestamp(t *testing.T) {
 			t.Fatalf("byte %d changed", i)
 		}
 	}
-	if Restamp(testIncarnation, head, 43); !bytes.Equal(head, raw[:n]) {
+	Restamp(testIncarnation, head, 43)
+	if !bytes.Equal(head, raw[:n]) {
 		t.Fatal("stamping back does not restore the head")
 	}
 }

@@ -34,7 +34,9 @@ func Peek(b []byte) (headLength, dataLength int, err error) {
 // they are within the limits.
 func lengths(b []byte) (head, data int, ok bool) {
 	be := binary.BigEndian
-	d, trailer, filter := be.Uint32(b[32:]), be.Uint32(b[36:]), int(b[40])
+	d := be.Uint32(b[32:])
+	trailer := be.Uint32(b[36:])
+	filter := int(b[40])
 	ok = d <= DataLengthMax && trailer <= TrailerLengthMax && (filter == 0 || filter >= FilterLengthMin)
 	return HeadLengthMin + filter + int(trailer), int(d), ok
 }

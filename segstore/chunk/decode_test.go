@@ -30,9 +30,19 @@ func TestVerify_namesTheCheck(t *testing.T) {
 		{"hole", "hole-shared", func(b []byte) { b[55] ^= 1 }, false, ErrHeadCRC},
 		{"empty hole", "hole-shared", func(b []byte) { b[55] = 0 }, true, ErrMalformed},
 		{"hole from below offset 0", "hole-shared", func(b []byte) { b[48] = 1 }, true, ErrMalformed},
-		{"hole without a size", "user", func(b []byte) { b[3], b[7] = 2, 0x40 }, true, ErrMalformed},
-		{"delta after a hole", "delta", func(b []byte) { b[3], b[7] = 2, 0x40; be.PutUint64(b[48:], 1) }, true, ErrMalformed},
-		{"one entry is shared", "sub-batch", func(b []byte) { b[3], b[7] = 2, 0x80 }, true, ErrMalformed},
+		{"hole without a size", "user", func(b []byte) {
+			b[3] = 2
+			b[7] = 0x40
+		}, true, ErrMalformed},
+		{"delta after a hole", "delta", func(b []byte) {
+			b[3] = 2
+			b[7] = 0x40
+			be.PutUint64(b[48:], 1)
+		}, true, ErrMalformed},
+		{"one entry is shared", "sub-batch", func(b []byte) {
+			b[3] = 2
+			b[7] = 0x80
+		}, true, ErrMalformed},
 		{"version 2 by a flip", "user", func(b []byte) { b[3] = 2 }, false, ErrHeadCRC},
 		{"data length beyond the limit", "user", func(b []byte) { be.PutUint32(b[32:], DataLengthMax+1) }, true, ErrLength},
 		{"trailer length beyond the limit", "delta", func(b []byte) { be.PutUint32(b[36:], TrailerLengthMax+1) }, true, ErrLength},

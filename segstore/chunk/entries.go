@@ -147,8 +147,10 @@ func (it *Entries) Next() bool {
 		it.err = fmt.Errorf("%w: more records than %d in chunk %d", ErrEntries, it.records, it.lsn)
 		return false
 	}
-	it.start, it.end = it.end, it.end+length
-	it.first, it.offset = it.offset, it.offset+Offset(records)
+	it.start = it.end
+	it.end += length
+	it.first = it.offset
+	it.offset += Offset(records)
 	it.records -= records
 	it.entries--
 	return true

@@ -68,8 +68,11 @@ func TestGoldens(t *testing.T) {
 			}
 			want := g.want
 			want.DigestBefore = digest
-			want.DataLength, want.TrailerLength, want.FilterLength = h.DataLength, h.TrailerLength, h.FilterLength
-			want.HeadCRC, want.DataCRC = h.HeadCRC, h.DataCRC
+			want.DataLength = h.DataLength
+			want.TrailerLength = h.TrailerLength
+			want.FilterLength = h.FilterLength
+			want.HeadCRC = h.HeadCRC
+			want.DataCRC = h.DataCRC
 			if h != want {
 				t.Fatalf("got  %+v\nwant %+v", h, want)
 			}
@@ -83,7 +86,8 @@ func TestGoldens(t *testing.T) {
 			if !bytes.Equal(again, raw) {
 				t.Fatalf("built again:\n%x\n%x", again, raw)
 			}
-			next, digest = h.Next(), h.DigestAfter()
+			next = h.Next()
+			digest = h.DigestAfter()
 		})
 	}
 }

@@ -233,14 +233,16 @@ func ClientHeaderOf(head []byte) []byte { return head[len(head)-ClientHeaderLeng
 func (h *Header) putHead(head []byte) {
 	be := binary.BigEndian
 	be.PutUint32(head[0:], magic|uint32(h.version()))
-	head[4], head[5] = byte(h.Type), 0
+	head[4] = byte(h.Type)
+	head[5] = 0
 	be.PutUint16(head[6:], uint16(h.Flags))
 	be.PutUint64(head[8:], uint64(h.LSN))
 	be.PutUint64(head[16:], uint64(h.SyncedLSN))
 	be.PutUint64(head[24:], uint64(h.DigestBefore))
 	be.PutUint32(head[32:], h.DataLength)
 	be.PutUint32(head[36:], h.TrailerLength+uint32(h.holeLength()))
-	head[40], head[41] = h.FilterLength, h.FilterAlgorithm
+	head[40] = h.FilterLength
+	head[41] = h.FilterAlgorithm
 	be.PutUint16(head[42:], 0)
 	if h.Has(FlagAfterHole) {
 		be.PutUint64(head[StorageHeaderLength+int(h.FilterLength):], uint64(h.Hole))
@@ -251,7 +253,8 @@ func (h *Header) putHead(head []byte) {
 // PutClient writes the client header into the first ClientHeaderLength bytes of c.
 func (h *Header) PutClient(c []byte) {
 	be := binary.BigEndian
-	c[0], c[1] = clientMagic, byte(h.Type)
+	c[0] = clientMagic
+	c[1] = byte(h.Type)
 	be.PutUint16(c[2:], h.Entries)
 	be.PutUint32(c[4:], h.Records)
 	be.PutUint64(c[8:], uint64(h.Timestamp))

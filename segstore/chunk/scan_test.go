@@ -68,7 +68,8 @@ func TestScan_inWindows(t *testing.T) {
 			} else if from+size >= len(file) {
 				break
 			}
-			if from += at; at == 0 {
+			from += at
+			if at == 0 {
 				t.Fatalf("windows of %d: no progress at %d", size, from)
 			}
 		}

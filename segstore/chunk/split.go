@@ -26,7 +26,8 @@ func (c *Content) split(joins func(end int, subBatch bool) bool) (part, rest Con
 	part.Entries = 0
 	for entries := c.entries(); entries.Next(); part.Entries++ {
 		if part.Entries > 0 && !joins(entries.end, entries.isSubBatch()) {
-			part.Records, part.Data = uint32(entries.first-c.BaseOffset), c.Data[:entries.start]
+			part.Records = uint32(entries.first - c.BaseOffset)
+			part.Data = c.Data[:entries.start]
 			return part, c.after(&part)
 		}
 	}
@@ -46,9 +47,14 @@ func (c *Content) after(part *Content) Content {
 func (h *Header) Part(part *Content) (Header, []byte) {
 	p := *h
 	p.Flags &^= flagsExtended
-	p.Hole, p.TrailerLength, p.HeadCRC = 0, 0, 0
-	p.BaseOffset, p.Entries, p.Records = part.BaseOffset, part.Entries, part.Records
-	p.DataLength, p.DataCRC = uint32(len(part.Data)), crc32.ChecksumIEEE(part.Data)
+	p.Hole = 0
+	p.TrailerLength = 0
+	p.HeadCRC = 0
+	p.BaseOffset = part.BaseOffset
+	p.Entries = part.Entries
+	p.Records = part.Records
+	p.DataLength = uint32(len(part.Data))
+	p.DataCRC = crc32.ChecksumIEEE(part.Data)
 	head := make([]byte, p.HeadLength())
 	copy(p.FilterOf(head), part.Filter)
 	p.PutClient(ClientHeaderOf(head))

@@ -11,9 +11,11 @@ import (
 func contentOf(kinds string) Content {
 	c := Content{BaseOffset: 12, Hole: 2, Timestamp: 7, Entries: uint16(len(kinds)), Filter: bytes.Repeat([]byte{1}, FilterLengthMin)}
 	for _, kind := range kinds {
-		switch c.Records++; kind {
+		c.Records++
+		switch kind {
 		case 's':
-			c.Data, c.Records = AppendSubBatch(c.Data, CompressionGzip, 3, 9, []byte("zip")), c.Records+2
+			c.Data = AppendSubBatch(c.Data, CompressionGzip, 3, 9, []byte("zip"))
+			c.Records += 2
 		case 'p':
 			c.Data = AppendSimple(c.Data, []byte("x"))
 		default:
@@ -33,7 +35,9 @@ func parts(t testing.TB, whole Content, split func(*Content) (Content, Content))
 		if err := part.Check(); err != nil || part.Start() != next || part.Timestamp != whole.Timestamp || !bytes.Equal(part.Filter, whole.Filter) {
 			t.Fatalf("the part at %d should start at %d: %v", part.Start(), next, err)
 		}
-		data, next, records = append(data, part.Data...), part.Next(), append(records, part.Records)
+		data = append(data, part.Data...)
+		next = part.Next()
+		records = append(records, part.Records)
 	}
 	if !bytes.Equal(data, whole.Data) || next != whole.Next() {
 		t.Fatal("the parts are not the whole")
@@ -99,7 +103,8 @@ func FuzzSplit(f *testing.F) {
 			parts(t, c, (*Content).CutUnshared)
 		}
 		for part := c; c.Entries > 0; {
-			if part, c = c.CutUnshared(); part.Check() == nil && part.Shared() {
+			part, c = c.CutUnshared()
+			if part.Check() == nil && part.Shared() {
 				t.Fatal("a part is shared")
 			}
 		}

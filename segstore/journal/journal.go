@@ -88,7 +88,8 @@ type Options struct {
 // or missing, the replicas' promises (the lowest epochs that they accept) are unknown. Open then
 // creates a journal that marks every stream as non-voting, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
-	fsys, streams := o.FS, o.Streams
+	fsys := o.FS
+	streams := o.Streams
 	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, prepare: o.Prepare, format: Format1}
 	if err := fsys.MkdirAll(j.dir, segfile.DirPerm); err != nil {
 		return nil, err
@@ -152,10 +153,12 @@ func (j *Journal) writeOver(name string, good []byte) error {
 func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	j.id, j.made = chunk.Incarnation(binary.BigEndian.Uint64(id[:])), true
+	j.id = chunk.Incarnation(binary.BigEndian.Uint64(id[:]))
+	j.made = true
 	j.states = make(map[chunk.Incarnation]StreamState)
 	for inc := range streams {
-		j.states[inc], j.lost = StreamState{NonVoting: NonVotingJournalLost}, lost
+		j.states[inc] = StreamState{NonVoting: NonVotingJournalLost}
+		j.lost = lost
 	}
 	return j.rewrite()
 }
@@ -210,7 +213,10 @@ func progress(mark, commit chunk.LSN) func(*StreamState) {
 // Lower takes the durable mark back to n, and the known commit with it: before a truncation (C3),
 // and after a failed sync.
 func (j *Journal) Lower(inc chunk.Incarnation, n chunk.LSN, done func(error)) {
-	j.Change(inc, func(s *StreamState) { s.Mark, s.Commit = min(s.Mark, n), min(s.Commit, n) }, done)
+	j.Change(inc, func(s *StreamState) {
+		s.Mark = min(s.Mark, n)
+		s.Commit = min(s.Commit, n)
+	}, done)
 }
 
 // SetNonVoting records why the replica counts towards no majority. Voting ends that (D2).
@@ -254,7 +260,8 @@ func (j *Journal) change(inc chunk.Incarnation, change func(*StreamState)) error
 	j.states[inc] = s
 	err := j.write(AppendState(nil, j.id, inc, j.file.synced, &s))
 	if err != nil {
-		if j.states[inc] = was; !known {
+		j.states[inc] = was
+		if !known {
 			delete(j.states, inc)
 		}
 	}
@@ -276,7 +283,8 @@ func (j *Journal) Remove(inc chunk.Incarnation, done func(error)) {
 // sync requests a sync, unless the write before it has failed or everything is durable. The caller
 // holds mu, and sync releases it.
 func (j *Journal) sync(written error, done func(error)) {
-	f, end := j.file, j.size
+	f := j.file
+	end := j.size
 	if written != nil || f.synced == end {
 		j.mu.Unlock()
 		answer(done, written)
@@ -306,7 +314,8 @@ func (j *Journal) replace(f *file) error {
 	}
 	gone := f.Found()
 	err := j.rewrite()
-	if j.suspect = err != nil; err == nil && errors.Is(gone, vfs.ErrGone) {
+	j.suspect = err != nil
+	if err == nil && errors.Is(gone, vfs.ErrGone) {
 		j.restored(f.Name())
 	}
 	return err
@@ -419,7 +428,8 @@ func (j *Journal) Stats() Stats {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s := j.stats
-	s.Streams, s.Bytes = len(j.states), j.size
+	s.Streams = len(j.states)
+	s.Bytes = j.size
 	return s
 }
 

@@ -24,7 +24,10 @@ func (l *logBuilder) header(t chunk.Type, flags chunk.Flags, trailer uint32) chu
 		Timestamp: l.time, TrailerLength: trailer, HeadCRC: uint32(l.lsn) * 0x9e3779b9,
 	}
 	if t == chunk.User {
-		h.Entries, h.Records, h.DataLength, h.DataCRC = 2, 2, 100, uint32(l.lsn)
+		h.Entries = 2
+		h.Records = 2
+		h.DataLength = 100
+		h.DataCRC = uint32(l.lsn)
 	}
 	l.lsn++
 	l.offset = h.Next()

@@ -74,7 +74,8 @@ func DecodeFooter(inc chunk.Incarnation, b []byte) (Summary, error) {
 		return Summary{}, ErrNoFooter
 	}
 	be := binary.BigEndian
-	body, tail := b[:len(b)-FooterTailLength], b[len(b)-FooterTailLength:]
+	body := b[:len(b)-FooterTailLength]
+	tail := b[len(b)-FooterTailLength:]
 	if frameCRC(inc, tail[4:], body) != be.Uint32(tail) {
 		return Summary{}, fmt.Errorf("%w: bad CRC", ErrNoFooter)
 	}

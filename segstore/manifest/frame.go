@@ -126,7 +126,8 @@ func flippedOnce(inc chunk.Incarnation, b []byte) (at int, ok bool) {
 	if len(b) < frameHeaderLength {
 		return 0, false
 	}
-	length, body := b[:4], b[frameHeaderLength:]
+	length := b[:4]
+	body := b[frameHeaderLength:]
 	stored := binary.BigEndian.Uint32(b[4:])
 	if wrong := binary.BigEndian.Uint32(length) ^ uint32(len(body)); wrong != 0 {
 		right := binary.BigEndian.AppendUint32(nil, uint32(len(body)))

@@ -124,7 +124,8 @@ func (h *history) truncate() {
 		}
 	}
 	above := func(l EpochLine) bool { return l.LSN > h.tail }
-	h.lines, h.active = slices.DeleteFunc(h.lines, above), slices.DeleteFunc(h.active, above)
+	h.lines = slices.DeleteFunc(h.lines, above)
+	h.active = slices.DeleteFunc(h.active, above)
 	h.apply(Record{Kind: KindTruncate, LSN: h.tail})
 	h.apply(Record{Kind: KindTruncateDone, LSN: h.tail})
 }
@@ -134,5 +135,6 @@ func (h *history) reset() {
 	h.tail += 3
 	line := EpochLine{Epoch: chunk.Epoch(1 + h.random.IntN(10)), LSN: h.tail - 1}
 	h.apply(Record{Kind: KindStart, Start: Start{LSN: h.tail + 1, Line: line}})
-	h.lines, h.active = []EpochLine{line}, nil
+	h.lines = []EpochLine{line}
+	h.active = nil
 }

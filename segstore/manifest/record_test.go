@@ -15,11 +15,22 @@ func sampleRecords() []Record {
 	l.elect(&b)
 	c := l.sealed(1)
 	merged := a
-	merged.Generation, merged.LastLSN, merged.LastEpoch = 1, b.LastLSN, b.LastEpoch
-	merged.NextOffset, merged.DigestAfter, merged.LastTimestamp = b.NextOffset, b.DigestAfter, b.LastTimestamp
-	merged.UserChunks, merged.Entries, merged.Records, merged.UserBytes = 5, 10, 10, a.UserBytes+b.UserBytes
-	merged.TrailerBytes, merged.DeltaBytes, merged.DeltaChunks = 0, 0, 0
-	merged.Size, merged.LastUser, merged.DroppedLSN = merged.UserBytes+5*48, 4*196, b.LastLSN
+	merged.Generation = 1
+	merged.LastLSN = b.LastLSN
+	merged.LastEpoch = b.LastEpoch
+	merged.NextOffset = b.NextOffset
+	merged.DigestAfter = b.DigestAfter
+	merged.LastTimestamp = b.LastTimestamp
+	merged.UserChunks = 5
+	merged.Entries = 10
+	merged.Records = 10
+	merged.UserBytes = a.UserBytes + b.UserBytes
+	merged.TrailerBytes = 0
+	merged.DeltaBytes = 0
+	merged.DeltaChunks = 0
+	merged.Size = merged.UserBytes + 5*48
+	merged.LastUser = 4 * 196
+	merged.DroppedLSN = b.LastLSN
 	merged.Lines = append(append([]EpochLine(nil), a.Lines...), b.Lines...)
 	return []Record{
 		sealedRecord(a), sealedRecord(b), sealedRecord(c),

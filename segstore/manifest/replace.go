@@ -11,7 +11,8 @@ import (
 // their range, epoch table entries and DroppedLSN, but no chunks. Call Keep or Drop for each
 // old chunk, in order.
 func Replacing(old []Summary, generation uint32) Summary {
-	first, last := &old[0], &old[len(old)-1]
+	first := &old[0]
+	last := &old[len(old)-1]
 	s := Summary{
 		Incarnation: first.Incarnation, Generation: generation, UnitStart: first.UnitStart,
 		FirstLSN: first.FirstLSN, LastLSN: last.LastLSN, FirstEpoch: first.FirstEpoch, LastEpoch: last.LastEpoch,
@@ -38,7 +39,8 @@ func (s *Summary) Replaces(old []Summary) error {
 	if len(old) == 0 {
 		return fmt.Errorf("%w: %s replaces nothing", ErrContradiction, s.Name())
 	}
-	first, last := &old[0], &old[len(old)-1]
+	first := &old[0]
+	last := &old[len(old)-1]
 	var sum Summary
 	var lines []EpochLine
 	crosses := false

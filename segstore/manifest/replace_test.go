@@ -17,7 +17,8 @@ func compacted(old []Summary, headers ...chunk.Header) Summary {
 			continue
 		}
 		if h.TrailerLength > 0 {
-			h.TrailerLength, h.Flags = 0, h.Flags|chunk.FlagStripped
+			h.TrailerLength = 0
+			h.Flags |= chunk.FlagStripped
 		}
 		s.Keep(&h)
 	}
@@ -93,15 +94,18 @@ func TestReplacing_footerAlone(t *testing.T) {
 
 func TestReplaces_refuses(t *testing.T) {
 	for name, spoil := range map[string]func(s *Summary, old []Summary){
-		"a chunk is missing":  func(s *Summary, _ []Summary) { s.UserChunks-- },
-		"fewer records":       func(s *Summary, _ []Summary) { s.Records-- },
-		"other bytes":         func(s *Summary, _ []Summary) { s.UserBytes++ },
-		"a filter is gone":    func(s *Summary, old []Summary) { old[0].FilterBytes++ },
-		"other digest":        func(s *Summary, _ []Summary) { s.DigestAfter++ },
-		"other offsets":       func(s *Summary, _ []Summary) { s.NextOffset++ },
-		"ends elsewhere":      func(s *Summary, _ []Summary) { s.LastLSN-- },
-		"a line is gone":      func(s *Summary, _ []Summary) { s.Lines = s.Lines[1:] },
-		"dropped forgotten":   func(s *Summary, old []Summary) { s.DroppedLSN, old[1].DroppedLSN = 0, 1 },
+		"a chunk is missing": func(s *Summary, _ []Summary) { s.UserChunks-- },
+		"fewer records":      func(s *Summary, _ []Summary) { s.Records-- },
+		"other bytes":        func(s *Summary, _ []Summary) { s.UserBytes++ },
+		"a filter is gone":   func(s *Summary, old []Summary) { old[0].FilterBytes++ },
+		"other digest":       func(s *Summary, _ []Summary) { s.DigestAfter++ },
+		"other offsets":      func(s *Summary, _ []Summary) { s.NextOffset++ },
+		"ends elsewhere":     func(s *Summary, _ []Summary) { s.LastLSN-- },
+		"a line is gone":     func(s *Summary, _ []Summary) { s.Lines = s.Lines[1:] },
+		"dropped forgotten": func(s *Summary, old []Summary) {
+			s.DroppedLSN = 0
+			old[1].DroppedLSN = 1
+		},
 		"crosses a unit":      func(_ *Summary, old []Summary) { old[1].UnitStart = true },
 		"opens a unit":        func(s *Summary, _ []Summary) { s.UnitStart = true },
 		"the same generation": func(s *Summary, _ []Summary) { s.Generation = 0 },

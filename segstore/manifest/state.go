@@ -64,7 +64,8 @@ func (s *State) Apply(r *Record) error {
 		if !s.TruncationOpen || s.TruncateAfter != r.LSN {
 			return fmt.Errorf("%w: cut to %d done without its beginning", ErrContradiction, r.LSN)
 		}
-		s.TruncateAfter, s.TruncationOpen = 0, false
+		s.TruncateAfter = 0
+		s.TruncationOpen = false
 		return nil
 	case KindUnit:
 		lsn, _, _, _ := s.End()
@@ -205,7 +206,8 @@ func (s *State) truncate(n chunk.LSN) {
 	}
 	s.Segments = slices.DeleteFunc(slices.Clone(s.Segments), func(seg Summary) bool { return seg.LastLSN >= n })
 	s.Lines = slices.DeleteFunc(slices.Clone(s.Lines), func(l EpochLine) bool { return l.LSN > n })
-	s.TruncateAfter, s.TruncationOpen = n, true
+	s.TruncateAfter = n
+	s.TruncationOpen = true
 }
 
 // Records returns the fewest records that give this state. It omits the obsolete names, so
@@ -229,7 +231,8 @@ func (s *State) Records() []Record {
 	lines := s.Lines
 	takeBelow := func(lsn chunk.LSN) (taken []EpochLine) {
 		n := sort.Search(len(lines), func(i int) bool { return lines[i].LSN >= lsn })
-		taken, lines = lines[:n], lines[n:]
+		taken = lines[:n]
+		lines = lines[n:]
 		return taken
 	}
 	needsRecord := func(l EpochLine) bool { return !inSegments[l] && l != s.Start.Line }

@@ -182,7 +182,8 @@ func sameState(a, b *State) bool {
 func TestState_unitStart(t *testing.T) {
 	l := newLog()
 	a, b := l.sealed(2), l.sealed(3)
-	a.UnitStart, b.UnitStart = false, true
+	a.UnitStart = false
+	b.UnitStart = true
 	begin := sealedRecord(a)
 	unit := Record{Kind: KindUnit, LSN: b.FirstLSN}
 	if _, err := Fold(testIncarnation, []Record{begin, {Kind: KindUnit, LSN: b.FirstLSN + 1}}); !errors.Is(err, ErrContradiction) {

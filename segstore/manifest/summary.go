@@ -100,7 +100,9 @@ func (s *Summary) Add(h *chunk.Header, before chunk.Epoch) {
 	if h.Epoch != before {
 		s.Lines = append(s.Lines, EpochLine{Epoch: h.Epoch, LSN: h.LSN, Offset: h.Start()})
 	}
-	s.LastLSN, s.LastEpoch, s.NextOffset = h.LSN, h.Epoch, h.Next()
+	s.LastLSN = h.LSN
+	s.LastEpoch = h.Epoch
+	s.NextOffset = h.Next()
 	s.count(h)
 }
 

@@ -79,7 +79,10 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 	if problem != nil {
 		in.Problems = append(in.Problems, problem)
 	}
-	in.Start, in.Lines, in.TruncationOpen, in.TruncateAfter = state.Start, state.Lines, state.TruncationOpen, state.TruncateAfter
+	in.Start = state.Start
+	in.Lines = state.Lines
+	in.TruncationOpen = state.TruncationOpen
+	in.TruncateAfter = state.TruncateAfter
 	sizes := map[string]int64{}
 	for _, e := range listed {
 		if e.IsRegular() {
@@ -88,8 +91,10 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 	}
 	used := map[string]bool{segfile.ManifestName: true, segfile.CheckpointName: true}
 	add := func(sum manifest.Summary, sealed bool, problems []error) {
-		file, index := segfile.SegmentFile(sum.Name()), segfile.IndexFile(sum.Name())
-		used[file], used[index] = true, true
+		file := segfile.SegmentFile(sum.Name())
+		index := segfile.IndexFile(sum.Name())
+		used[file] = true
+		used[index] = true
 		size, exists := sizes[file]
 		if !exists {
 			problems = append(problems, errors.New("file is missing"))

@@ -20,7 +20,8 @@ func Unreplayed(fsys vfs.FS, dataDir string) (map[chunk.Incarnation]int64, error
 	if err != nil {
 		return nil, err
 	}
-	folders, missing := map[chunk.Incarnation]string{}, map[chunk.Incarnation]int64{}
+	folders := map[chunk.Incarnation]string{}
+	missing := map[chunk.Incarnation]int64{}
 	for _, d := range dirs {
 		folders[d.Incarnation] = d.Dir
 	}

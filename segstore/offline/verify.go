@@ -48,12 +48,14 @@ type verification struct {
 func (v *verification) damaged(at int64, cause error) *segfile.DamageError {
 	d := &segfile.DamageError{File: v.file, Position: at, Segment: v.segment, First: v.segment.FirstLSN, Cause: cause}
 	if v.last.LSN != 0 {
-		d.First, d.Offset = v.last.LSN+1, v.last.Next()
+		d.First = v.last.LSN + 1
+		d.Offset = v.last.Next()
 	} else if v.want != nil {
 		d.Offset = v.want.BaseOffset
 	}
 	if v.want != nil {
-		d.Last, d.Next = v.want.LastLSN, v.want.NextOffset
+		d.Last = v.want.LastLSN
+		d.Next = v.want.NextOffset
 	}
 	v.problems = append(v.problems, d)
 	return d
@@ -64,7 +66,8 @@ func (v *verification) bad(at int64, what string) {
 }
 
 func (v *verification) visit(d *DumpedChunk) error {
-	h, want := &d.Header, v.want
+	h := &d.Header
+	want := v.want
 	switch {
 	case d.Footer != nil:
 		v.sealed = true
@@ -114,7 +117,8 @@ func (v *verification) checkOrder(at int64, h *chunk.Header) {
 	last := &v.last
 	switch {
 	case v.open != nil:
-		v.open.Last, v.open.Next = h.LSN-1, h.Start()
+		v.open.Last = h.LSN - 1
+		v.open.Next = h.Start()
 		v.open = nil
 	case last.LSN != 0 && (h.LSN <= last.LSN || h.Start() != last.Next() || h.DigestBefore != last.DigestAfter() ||
 		h.Timestamp < last.Timestamp || h.Epoch < last.Epoch):
@@ -124,7 +128,8 @@ func (v *verification) checkOrder(at int64, h *chunk.Header) {
 
 // end compares the file's totals with its summary.
 func (v *verification) end() {
-	want, sum := v.want, &v.sum
+	want := v.want
+	sum := &v.sum
 	if want == nil || len(v.problems) > 0 {
 		return
 	}
@@ -135,7 +140,10 @@ func (v *verification) end() {
 	if want.DroppedLSN != 0 {
 		// A follower of a compacted leader never got some chunks (rule C5 in
 		// replication/PROTOCOL.md), so its file cannot show these.
-		sum.FirstLSN, sum.UnitStart, sum.Lines, sum.DroppedLSN = want.FirstLSN, want.UnitStart, want.Lines, want.DroppedLSN
+		sum.FirstLSN = want.FirstLSN
+		sum.UnitStart = want.UnitStart
+		sum.Lines = want.Lines
+		sum.DroppedLSN = want.DroppedLSN
 	}
 	if want.Generation == 0 && !segfile.SameSummary(sum, want) {
 		whole("chunks differ from MANIFEST's summary")
@@ -172,7 +180,8 @@ func VerifyDir(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Verification, e
 	}
 	for i := range in.Segments {
 		s := &in.Segments[i]
-		if add(path.Base(s.File), s.Problems); len(s.Problems) > 0 && s.FileBytes == 0 {
+		add(path.Base(s.File), s.Problems)
+		if len(s.Problems) > 0 && s.FileBytes == 0 {
 			continue
 		}
 		var want *manifest.Summary

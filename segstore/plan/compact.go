@@ -170,16 +170,19 @@ func pressing(tracking, bound int64) bool { return tracking > bound/boundQuarter
 // the newest snapshot, or the largest possible next one if that is smaller.
 func HeldTracking(sealed []manifest.Summary, active *manifest.Summary, next int64) (tracking, most int64) {
 	var user, newest int64
-	s, complete := active, 0
+	s := active
+	complete := 0
 	for i := len(sealed); ; s = &sealed[i] {
 		user += s.UserBytes
 		tracking += s.TrackingBytes()
 		if s.Snapshot.Last.LSN != 0 {
-			if complete++; complete == 1 {
+			complete++
+			if complete == 1 {
 				newest = snapshotOf(s)
 			}
 		}
-		if i--; i < 0 || complete == 2 {
+		i--
+		if i < 0 || complete == 2 {
 			return tracking, bound(user, min(newest, next))
 		}
 	}
@@ -229,7 +232,8 @@ func bestDrop(in *CompactInput, n int) (best Compaction) {
 	from, to := nextRun(in, n, func(s *manifest.Summary) bool { return true })
 	for i := range n {
 		s := &in.Segments[i]
-		drop, keep := droppable(s), kept(s)
+		drop := droppable(s)
+		keep := kept(s)
 		if drop == 0 || !in.readable(i) || !in.hasFreeSpace(keep) {
 			continue
 		}

@@ -40,14 +40,17 @@ func (h *history) add(parts ...part) *history {
 			SequenceBytes: manifest.SequenceBytes{Trailer: p.sequences},
 		}
 		if p.user > 0 {
-			s.UserChunks, s.Records = 1, 1
-			s.FirstTimestamp, s.LastTimestamp = h.clock, h.clock
+			s.UserChunks = 1
+			s.Records = 1
+			s.FirstTimestamp = h.clock
+			s.LastTimestamp = h.clock
 		}
 		if p.deltas > 0 {
 			s.DeltaChunks = 1
 		}
 		if h.lsn > 1 && !p.noSnapshot {
-			s.SnapshotChunks, s.SnapshotBytes = 1, max(p.snapshot, 100)
+			s.SnapshotChunks = 1
+			s.SnapshotBytes = max(p.snapshot, 100)
 			s.Snapshot.First = manifest.ChunkPosition{LSN: h.lsn}
 			if !p.incomplete {
 				s.Snapshot.Last = s.Snapshot.First
@@ -55,7 +58,8 @@ func (h *history) add(parts ...part) *history {
 		}
 		h.lsn += 10
 		h.offset += chunk.Offset(s.Records)
-		s.LastLSN, s.NextOffset = h.lsn-1, h.offset
+		s.LastLSN = h.lsn - 1
+		s.NextOffset = h.offset
 		s.Size = 48*int64(s.UserChunks) + s.UserBytes + s.TrailerBytes + s.DeltaBytes + s.SnapshotBytes
 		h.segments = append(h.segments, s)
 	}
@@ -206,7 +210,8 @@ func TestCompact_anyLog(t *testing.T) {
 				t.Fatalf("seed %d: %s: %s", seed, c, broken)
 			}
 			in.carryOut(c)
-			if work++; work > 1000 {
+			work++
+			if work > 1000 {
 				t.Fatalf("seed %d: no end: %s", seed, c)
 			}
 		}
@@ -243,7 +248,8 @@ func randomInput(r *rand.Rand) *CompactInput {
 	}
 	for i := range h.segments {
 		if s := &h.segments[i]; s.UserBytes == 0 {
-			s.TrailerBytes, s.Size = 0, s.DeltaBytes+s.SnapshotBytes
+			s.TrailerBytes = 0
+			s.Size = s.DeltaBytes + s.SnapshotBytes
 		}
 	}
 	in := h.input()

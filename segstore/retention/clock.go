@@ -100,7 +100,8 @@ func (s *suspicion) note(holds bool, monotonic int64, c *Clocks) (newer Clocks) 
 	if !s.holds {
 		s.since = monotonic
 	}
-	if s.holds = holds; !holds {
+	s.holds = holds
+	if !holds {
 		return Clocks{}
 	}
 	return c.within(monotonic - s.since)
@@ -139,13 +140,18 @@ func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, ne
 // kept time was moved.
 func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
-		k.begun, k.since, k.at, k.most, k.time = true, monotonic, monotonic, wall, wall
+		k.begun = true
+		k.since = monotonic
+		k.at = monotonic
+		k.most = wall
+		k.time = wall
 	}
 	monotonic = max(monotonic, k.at)
 	asked := c.majority()
 	k.lone = c.Members == 1
 	if !k.settled {
-		if change = k.settle(wall, monotonic, &c); !k.settled {
+		change = k.settle(wall, monotonic, &c)
+		if !k.settled {
 			return TimeGoesOn, 0
 		}
 	}
@@ -158,7 +164,8 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	by = int64(most-k.most) - (monotonic - k.at)
 	switch {
 	case moved != 0:
-		change, by = TimeOutvoted, moved
+		change = TimeOutvoted
+		by = moved
 	case change == TimeGoesOn && k.asked && magnitude(by) > 2*ClockSlack:
 		change = TimeSet
 	}
@@ -172,7 +179,10 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	default:
 		k.adjust(s)
 	}
-	k.at, k.most, k.time, k.asked = monotonic, most, time, asked
+	k.at = monotonic
+	k.most = most
+	k.time = time
+	k.asked = asked
 	for _, o := range c.keepers() {
 		if o.Time < time-apartMax {
 			k.laggards.add(timelineOf(&o, monotonic))
@@ -221,8 +231,15 @@ func (k *Timekeeper) yield(wall chunk.Timestamp, monotonic int64, c *Clocks) (mo
 
 // take adopts another node's time and its history of shifts.
 func (k *Timekeeper) take(keeper *OtherClock, monotonic int64) {
-	k.settled, k.asked, k.at, k.most, k.time = true, false, monotonic, keeper.Time, keeper.Time
-	k.shifts, k.drift, k.jumped, k.outvoted = nil, Shift{}, suspicion{}, suspicion{}
+	k.settled = true
+	k.asked = false
+	k.at = monotonic
+	k.most = keeper.Time
+	k.time = keeper.Time
+	k.shifts = nil
+	k.drift = Shift{}
+	k.jumped = suspicion{}
+	k.outvoted = suspicion{}
 	for _, s := range timelineOf(keeper, monotonic).shifts {
 		k.push(s)
 	}
@@ -265,7 +282,10 @@ func (k *Timekeeper) Most(monotonic int64) (chunk.Timestamp, bool) {
 func (k *Timekeeper) Told(wall chunk.Timestamp, monotonic int64) OtherClock {
 	told := OtherClock{Wall: wall, Corrections: k.toTell(wall, monotonic), Dispute: k.Dispute()}
 	if k.settled {
-		told.Time, told.Slow, told.Alone, told.Outvoted = k.Now(monotonic), k.time > k.most, !k.asked, k.outvoted.holds
+		told.Time = k.Now(monotonic)
+		told.Slow = k.time > k.most
+		told.Alone = !k.asked
+		told.Outvoted = k.outvoted.holds
 		for _, s := range k.shifts {
 			told.Shifts = append(told.Shifts, Shift{monotonic - s.From, monotonic - s.To, s.By})
 		}
@@ -300,7 +320,8 @@ func (k *Timekeeper) adjust(s Shift) {
 	if k.drift.By == 0 {
 		k.drift.From = s.From
 	}
-	k.drift.To, k.drift.By = s.To, k.drift.By+s.By
+	k.drift.To = s.To
+	k.drift.By += s.By
 	if magnitude(k.drift.By) > ClockSlack {
 		k.push(k.drift)
 		k.drift = Shift{}
@@ -310,13 +331,15 @@ func (k *Timekeeper) adjust(s Shift) {
 func (k *Timekeeper) push(s Shift) {
 	if n := len(k.shifts); n > 0 {
 		if last := &k.shifts[n-1]; last.To == s.From && last.By < 0 && s.By < 0 { // time runs slow still
-			last.To, last.By = s.To, last.By+s.By
+			last.To = s.To
+			last.By += s.By
 			return
 		}
 	}
 	k.shifts = append(k.shifts, s)
 	if len(k.shifts) > shiftsMax {
-		first, second := k.shifts[0], &k.shifts[1]
+		first := k.shifts[0]
+		second := &k.shifts[1]
 		// The merged shift is a late jump without any slowdown, so no message expires early.
 		*second = Shift{second.To, second.To, max(first.By, 0) + max(second.By, 0)}
 		k.shifts = slices.Delete(k.shifts, 0, 1)

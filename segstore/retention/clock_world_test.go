@@ -56,7 +56,10 @@ func (w *clockWorld) look(n *clockNode) {
 }
 
 func (w *clockWorld) start(n *clockNode) {
-	n.keeper, n.up, n.began, n.looked = Timekeeper{}, true, w.real, w.real
+	n.keeper = Timekeeper{}
+	n.up = true
+	n.began = w.real
+	n.looked = w.real
 	w.look(n)
 }
 
@@ -106,7 +109,8 @@ func (w *clockWorld) upset() {
 	case 2:
 		if n.up && w.canSpare(n) {
 			w.say("n%d ends", i)
-			n.up, n.cut = false, false
+			n.up = false
+			n.cut = false
 		} else if !n.up {
 			w.say("n%d starts, set to %s", i, span(set))
 			n.set = set

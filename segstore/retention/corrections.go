@@ -54,7 +54,8 @@ func (l *Corrections) add(c Correction) {
 	list := append(slices.DeleteFunc(*l, c.covers), c)
 	slices.SortStableFunc(list, func(a, b Correction) int { return cmp.Compare(a.Until, b.Until) })
 	if len(list) > CorrectionsMax {
-		first, second := list[0], &list[1]
+		first := list[0]
+		second := &list[1]
 		second.Floor = min(first.Floor, second.Floor)
 		second.Stamp = min(second.Stamp, first.Stamp+chunk.Timestamp(second.Until-first.Until))
 		list = slices.Delete(list, 0, 1)

@@ -31,12 +31,14 @@ func PlanEviction(logs []Cached, bytes int64) []chunk.Offset {
 	}
 	var candidates []candidate
 	for i, log := range logs {
-		units, rest := sumUp(&RetainInput{Segments: log.Segments}), int64(0)
+		units := sumUp(&RetainInput{Segments: log.Segments})
+		rest := int64(0)
 		for k := range units {
 			rest += units[k].DiskBytes
 		}
 		for k, ready := 0, true; ready && k < len(units); k++ {
-			u, ended := &units[k], k < len(units)-1
+			u := &units[k]
+			ended := k < len(units)-1
 			ready = ended && u.NextOffset <= log.Saved
 			if ended || u.UserBytes >= endedBytesMin {
 				candidates = append(candidates, candidate{log: i, next: u.NextOffset, own: u.DiskBytes, rest: rest, ready: ready})

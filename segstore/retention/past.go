@@ -93,7 +93,8 @@ type Search func(from Mark, below chunk.Offset, passes Passes) (Mark, error)
 
 // Expiry returns where the limits want the stream to begin, and why. It ignores the policy's Trim and Floor.
 func (p *Past) Expiry(search Search) (first Mark, why Decision, err error) {
-	if why = p.judge(p.Last, p.Last); why != Stays {
+	why = p.judge(p.Last, p.Last)
+	if why != Stays {
 		return p.Last, why, nil
 	}
 	if p.judge(p.First, Mark{Offset: p.First.Offset + 1}) == Stays { // not even a message of any age would go

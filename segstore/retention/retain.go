@@ -122,7 +122,8 @@ func aboveFloor(in *RetainInput, segment int) bool {
 
 // unspared returns the number of units that a mirror may delete.
 func unspared(in *RetainInput, starts []int) int {
-	source, caps := in.Policy.Source, *in
+	source := in.Policy.Source
+	caps := *in
 	if !source.BytesCap {
 		caps.Policy.BytesMax = 0
 	}

@@ -73,7 +73,8 @@ func TestRetain(t *testing.T) {
 		{"an empty log", RetainInput{Policy: Policy{BytesMax: 1}}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			c.in.Commit, c.in.Durable = 1000, 1000
+			c.in.Commit = 1000
+			c.in.Durable = 1000
 			if got := Retain(&c.in); got != c.want {
 				t.Errorf("gives up %d segments, want %d", got, c.want)
 			}
@@ -144,8 +145,10 @@ func TestRetain_properties(t *testing.T) {
 		tracked := in
 		tracked.Segments = logOf(segs...)
 		for i := range tracked.Segments {
-			tracked.Segments[i].DeltaBytes, tracked.Segments[i].TrailerBytes = 1<<30, 1<<30
-			tracked.Segments[i].SnapshotBytes, tracked.Segments[i].Size = 1<<30, 1<<32
+			tracked.Segments[i].DeltaBytes = 1 << 30
+			tracked.Segments[i].TrailerBytes = 1 << 30
+			tracked.Segments[i].SnapshotBytes = 1 << 30
+			tracked.Segments[i].Size = 1 << 32
 		}
 		if m := Retain(&tracked); m != n {
 			t.Fatalf("%v: tracking changes what goes from %d to %d", segs, n, m)

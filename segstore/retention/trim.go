@@ -29,7 +29,8 @@ func TrimUnits(units []Unit, offset chunk.Offset, time chunk.Timestamp) (trim Tr
 		if u.NextOffset > offset || u.LastTimestamp >= time {
 			break
 		}
-		trim, n = Trim{u.NextOffset, max(trim.Newest, u.LastTimestamp)}, i+1
+		trim = Trim{u.NextOffset, max(trim.Newest, u.LastTimestamp)}
+		n = i + 1
 	}
 	return trim, n
 }

@@ -17,7 +17,8 @@ func trimmable() *RetainInput {
 	var next chunk.Offset
 	for i := range in.Segments {
 		s := &in.Segments[i]
-		s.BaseOffset, s.Records = next, uint64(s.UserBytes)
+		s.BaseOffset = next
+		s.Records = uint64(s.UserBytes)
 		next += chunk.Offset(s.Records)
 		s.NextOffset = next
 	}
@@ -61,7 +62,8 @@ func TestTrim_besideOtherRules(t *testing.T) {
 		{"a limit deletes less", Policy{Trim: Trim{30, 2000}, BytesMax: 20}, 50, 4},
 	} {
 		in := trimmable()
-		in.Policy, in.Commit = c.policy, c.commit
+		in.Policy = c.policy
+		in.Commit = c.commit
 		if got := Retain(in); got != c.segments {
 			t.Errorf("%s: %d segments go, want %d", c.name, got, c.segments)
 		}

@@ -155,9 +155,13 @@ func sumUp(in *RetainInput) []Unit {
 	units := make([]Unit, len(starts))
 	for i := range starts {
 		u := &units[i]
-		u.From, u.To = starts[i], unitEnd(in.Segments, starts, i)
-		first, last := &in.Segments[u.From], &in.Segments[u.To-1]
-		u.FirstLSN, u.FirstOffset, u.NextOffset = first.FirstLSN, first.BaseOffset, last.NextOffset
+		u.From = starts[i]
+		u.To = unitEnd(in.Segments, starts, i)
+		first := &in.Segments[u.From]
+		last := &in.Segments[u.To-1]
+		u.FirstLSN = first.FirstLSN
+		u.FirstOffset = first.BaseOffset
+		u.NextOffset = last.NextOffset
 		for k := u.From; k < u.To; k++ {
 			s := &in.Segments[k]
 			u.Records += s.Records

@@ -45,7 +45,10 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, monotonic int64, c *Clocks) Ti
 	}
 	k.answered = answered.majority()
 	k.settled = k.answered && k.dispute == 0 && (len(answered.Others)+1 >= c.Members || monotonic-k.heard >= ClocksWait)
-	k.at, k.most, k.time, k.asked = monotonic, most, most, c.majority()
+	k.at = monotonic
+	k.most = most
+	k.time = most
+	k.asked = c.majority()
 	return TimeBegins
 }
 

@@ -72,7 +72,8 @@ func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
 	c := &Checkpoint{
 		Last: chunk.Timestamp(be.Uint64(b)), LastAt: int64(be.Uint64(b[8:])), LastCRC: be.Uint32(b[16:]),
 	}
-	footer, n := int(be.Uint32(b[20:])), int(be.Uint32(b[24:]))
+	footer := int(be.Uint32(b[20:]))
+	n := int(be.Uint32(b[24:]))
 	b = b[checkpointFixed:]
 	if len(b) < footer {
 		return nil, errBadCheckpoint
@@ -81,10 +82,12 @@ func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
 	if c.Summary, err = manifest.DecodeFooter(inc, b[:footer]); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadCheckpoint, err)
 	}
-	b, withGaps := b[footer:], c.Summary.GapOffsets > 0
+	b = b[footer:]
+	withGaps := c.Summary.GapOffsets > 0
 	if len(b)/entryLength(withGaps) < n {
 		return nil, errBadCheckpoint
 	}
-	c.Index, c.Tracking = readEntries(b[:n*entryLength(withGaps)], withGaps), b[n*entryLength(withGaps):]
+	c.Index = readEntries(b[:n*entryLength(withGaps)], withGaps)
+	c.Tracking = b[n*entryLength(withGaps):]
 	return c, nil
 }

@@ -53,7 +53,8 @@ func (x *Sparse) Len() int { return int(x.n.Load()) }
 func (x *Sparse) At(i int) IndexEntry { return (*x.backing.Load())[i] }
 
 func (x *Sparse) Add(e IndexEntry) {
-	i, backing := x.Len(), x.backing.Load()
+	i := x.Len()
+	backing := x.backing.Load()
 	if backing == nil || i == len(*backing) {
 		larger := make([]IndexEntry, 2*i+1)
 		if backing != nil {
@@ -128,7 +129,8 @@ func EncodeIndex(inc chunk.Incarnation, x Index) []byte {
 	withGaps := hasGaps(x)
 	b := make([]byte, indexHeaderLength, indexHeaderLength+entryLength(withGaps)*x.Len())
 	b = appendEntries(b, x, withGaps)
-	if be.PutUint32(b[0:], indexMagic); withGaps {
+	be.PutUint32(b[0:], indexMagic)
+	if withGaps {
 		be.PutUint32(b[0:], gapsIndexMagic)
 	}
 	be.PutUint32(b[4:], uint32(x.Len()))
@@ -174,7 +176,8 @@ func DecodeIndex(inc chunk.Incarnation, b []byte, first, last chunk.LSN, size in
 	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic && be.Uint32(b) != gapsIndexMagic || be.Uint32(b[12:]) != 0 {
 		return nil, fmt.Errorf("%w: header", errBadIndex)
 	}
-	body, withGaps := b[indexHeaderLength:], be.Uint32(b) == gapsIndexMagic
+	body := b[indexHeaderLength:]
+	withGaps := be.Uint32(b) == gapsIndexMagic
 	if uint64(len(body)) != uint64(entryLength(withGaps))*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
 		return nil, fmt.Errorf("%w: length or CRC", errBadIndex)
 	}

@@ -106,7 +106,8 @@ func (w *Walker) need(n int) ([]byte, error) {
 		}
 		return nil, fmt.Errorf("%w: %d bytes at %d: %w", ErrRead, n, w.Position, err)
 	}
-	w.window, w.windowAt = w.buffer[:got], w.Position
+	w.window = w.buffer[:got]
+	w.windowAt = w.Position
 	return w.window, nil
 }
 
@@ -114,7 +115,8 @@ func (w *Walker) need(n int) ([]byte, error) {
 // whether there is one.
 func (w *Walker) Resume(from int64) (found bool) {
 	_ = ScanHeads(w.file, w.inc, from, w.limit, func(_ *chunk.Header, at int64) bool {
-		w.Position, found = at, true
+		w.Position = at
+		found = true
 		return false
 	})
 	return found

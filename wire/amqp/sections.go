@@ -45,7 +45,8 @@ func DecodeProperties(message []byte) (standard Properties, application map[stri
 			break
 		}
 		var value any
-		switch value, message = d.value(encoded, 0); section {
+		value, message = d.value(encoded, 0)
+		switch section {
 		case SectionProperties:
 			var m Message
 			d.require(m.set(section, value))

@@ -73,7 +73,8 @@ func (e *Encoder) Method(b []byte, channel uint16, m Method) []byte {
 	id := m.ID()
 	number(&e.codec, &id, 4)
 	m.fields(&e.codec)
-	b, e.codec.out = e.codec.out, nil
+	b = e.codec.out
+	e.codec.out = nil
 	return endFrame(b, start)
 }
 

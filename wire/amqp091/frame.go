@@ -69,7 +69,8 @@ func AppendFrame(b []byte, kind FrameType, channel uint16, payload []byte) []byt
 func AppendBody(b []byte, channel uint16, body []byte, frameMax uint32) []byte {
 	for len(body) > 0 {
 		n := min(len(body), int(frameMax)-Overhead)
-		b, body = AppendFrame(b, FrameBody, channel, body[:n]), body[n:]
+		b = AppendFrame(b, FrameBody, channel, body[:n])
+		body = body[n:]
 	}
 	return b
 }
@@ -101,7 +102,8 @@ type reader struct {
 
 func (r *reader) bytes(n uint64) []byte {
 	if n > uint64(len(r.rest)) {
-		r.rest, r.failed = nil, true
+		r.rest = nil
+		r.failed = true
 		return nil
 	}
 	taken := r.rest[:n:n]

@@ -56,17 +56,20 @@ func DecodeHeader(payload []byte, p *Properties) (bodySize uint64, err error) {
 	if flags&hasHeaders != 0 {
 		p.Headers = r.table()
 	}
-	if p.HasDeliveryMode = flags&hasDeliveryMode != 0; p.HasDeliveryMode {
+	p.HasDeliveryMode = flags&hasDeliveryMode != 0
+	if p.HasDeliveryMode {
 		p.DeliveryMode = uint8(r.number(1))
 	}
-	if p.HasPriority = flags&hasPriority != 0; p.HasPriority {
+	p.HasPriority = flags&hasPriority != 0
+	if p.HasPriority {
 		p.Priority = uint8(r.number(1))
 	}
 	short(hasCorrelationID, &p.CorrelationID)
 	short(hasReplyTo, &p.ReplyTo)
 	short(hasExpiration, &p.Expiration)
 	short(hasMessageID, &p.MessageID)
-	if p.HasTimestamp = flags&hasTimestamp != 0; p.HasTimestamp {
+	p.HasTimestamp = flags&hasTimestamp != 0
+	if p.HasTimestamp {
 		p.Timestamp = r.number(8)
 	}
 	short(hasType, &p.Type)
@@ -83,30 +86,36 @@ func DecodeHeader(payload []byte, p *Properties) (bodySize uint64, err error) {
 func AppendHeader(b []byte, channel uint16, bodySize uint64, p *Properties) []byte {
 	b, start := beginFrame(b, FrameHeader, channel)
 	b = binary.BigEndian.AppendUint64(append(b, 0, classBasic, 0, 0), bodySize)
-	flagsAt, flags := len(b), uint16(0)
+	flagsAt := len(b)
+	flags := uint16(0)
 	b = append(b, 0, 0)
 	short := func(flag uint16, field []byte) {
 		if field != nil {
-			b, flags = AppendName(b, field), flags|flag
+			b = AppendName(b, field)
+			flags |= flag
 		}
 	}
 	short(hasContentType, p.ContentType)
 	short(hasContentEncoding, p.ContentEncoding)
 	if p.Headers != nil {
-		b, flags = appendLong(b, p.Headers), flags|hasHeaders
+		b = appendLong(b, p.Headers)
+		flags |= hasHeaders
 	}
 	if p.HasDeliveryMode {
-		b, flags = append(b, p.DeliveryMode), flags|hasDeliveryMode
+		b = append(b, p.DeliveryMode)
+		flags |= hasDeliveryMode
 	}
 	if p.HasPriority {
-		b, flags = append(b, p.Priority), flags|hasPriority
+		b = append(b, p.Priority)
+		flags |= hasPriority
 	}
 	short(hasCorrelationID, p.CorrelationID)
 	short(hasReplyTo, p.ReplyTo)
 	short(hasExpiration, p.Expiration)
 	short(hasMessageID, p.MessageID)
 	if p.HasTimestamp {
-		b, flags = binary.BigEndian.AppendUint64(b, p.Timestamp), flags|hasTimestamp
+		b = binary.BigEndian.AppendUint64(b, p.Timestamp)
+		flags |= hasTimestamp
 	}
 	short(hasType, p.Type)
 	short(hasUserID, p.UserID)

@@ -127,14 +127,16 @@ func splitValue(b []byte) (value Value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return Value{}, nil, false
 	}
-	kind, b := Type(b[0]), b[1:]
+	kind := Type(b[0])
+	b = b[1:]
 	if kind == 'L' {
 		kind = Int64
 	}
 	width, known := kind.width()
 	size := uint64(width)
 	if width < 0 && len(b) >= 4 {
-		size, b = uint64(binary.BigEndian.Uint32(b)), b[4:]
+		size = uint64(binary.BigEndian.Uint32(b))
+		b = b[4:]
 	}
 	if !known || size > uint64(len(b)) {
 		return Value{}, nil, false

@@ -21,7 +21,8 @@ func unhex(t testing.TB, text string) (b []byte) {
 	for word := range strings.FieldsSeq(text) {
 		part, err := hex.DecodeString(word)
 		if word[0] == '"' {
-			part, err = []byte(strings.Trim(word, `"`)), nil
+			part = []byte(strings.Trim(word, `"`))
+			err = nil
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -84,7 +85,8 @@ func TestRead(t *testing.T) {
 		{"symbol, binary, char, uuid", `005374 c129 08 a101 "s" a301 "a" a101 "b" a001 "b" a101 "c" 73000000e9 a101 "u" ` + uuid,
 			`|s|"" s=S:a b=S:b c=S:é u=S:urn:uuid:00010203-0405-0607-0809-0a0b0c0d0eff`},
 	} {
-		if d.Read(unhex(t, c.message), "s", 7); show(&d) != c.want {
+		d.Read(unhex(t, c.message), "s", 7)
+		if show(&d) != c.want {
 			t.Errorf("%s:\n%s, want\n%s", c.name, show(&d), c.want)
 		}
 	}

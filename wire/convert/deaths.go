@@ -20,7 +20,8 @@ func (d *Delivery) putDeaths(name []byte, v amqp10.Value) {
 		d.putHeader(name, v)
 		return
 	}
-	start, deaths := 0, v.Items()
+	start := 0
+	deaths := v.Items()
 	d.headers, start = amqp091.BeginValue(amqp091.AppendName(d.headers, deathHeader), amqp091.Array)
 	for deaths.More() && d.goesOn() {
 		d.values--
@@ -35,7 +36,8 @@ func (d *Delivery) putDeath(pairs amqp10.Items) {
 	var start int
 	d.headers, start = amqp091.BeginValue(d.headers, amqp091.Nested)
 	for pairs.More() && d.goesOn() {
-		name, v := pairs.Next().Text(), pairs.Next()
+		name := pairs.Next().Text()
+		v := pairs.Next()
 		d.values--
 		switch millis, isNumber := v.Unsigned(); {
 		case string(name) == "last-time":

@@ -61,10 +61,12 @@ func beginCompound(dst []byte, code byte) ([]byte, compound) {
 
 // field counts the field of a section's list that was appended to dst.
 func (c *compound) field(dst []byte, present bool) []byte {
-	if c.count++; !present {
+	c.count++
+	if !present {
 		return append(dst, amqp10.Null)
 	}
-	c.kept, c.keptEnd = c.count, len(dst)
+	c.kept = c.count
+	c.keptEnd = len(dst)
 	return dst
 }
 
@@ -76,7 +78,8 @@ func (c *compound) endFields(dst []byte) []byte {
 
 // end fills in the size and the count, in the short form if they fit.
 func (c *compound) end(dst []byte) []byte {
-	head, content := dst[c.start:], dst[c.start+compoundHeadBytes:]
+	head := dst[c.start:]
+	content := dst[c.start+compoundHeadBytes:]
 	switch code := head[0] &^ amqp10.Wide; {
 	case c.count == 0 && code == amqp10.List:
 		return append(dst[:c.start], amqp10.EmptyList)
@@ -92,7 +95,8 @@ func (c *compound) end(dst []byte) []byte {
 func ttl(expiration []byte) (millis uint32, ok bool) {
 	var n uint64
 	for _, c := range expiration {
-		if n = 10*n + uint64(c-'0'); c < '0' || c > '9' || n > math.MaxUint32 {
+		n = 10*n + uint64(c-'0')
+		if c < '0' || c > '9' || n > math.MaxUint32 {
 			return 0, false
 		}
 	}
@@ -118,7 +122,8 @@ func appendHeader(dst []byte, p *amqp091.Properties) []byte {
 func appendAnnotations(dst, exchange, routingKey []byte, p *amqp091.Properties) []byte {
 	dst, pairs := beginCompound(appendDescriptor(dst, amqp10.SectionAnnotations), amqp10.Map)
 	put := func(key string, text []byte) {
-		dst, pairs.count = appendText(amqp10.AppendSized(dst, amqp10.Symbol, key), text), pairs.count+2
+		dst = appendText(amqp10.AppendSized(dst, amqp10.Symbol, key), text)
+		pairs.count += 2
 	}
 	put(keyExchange, exchange)
 	put(keyRoutingKey, routingKey)
@@ -135,7 +140,8 @@ func appendAnnotations(dst, exchange, routingKey []byte, p *amqp091.Properties) 
 	}
 	for name, value := range p.Headers.All() {
 		if hasPrefix(name, "x-") && !isHidden(name) && (string(name) != keyCopies || copies.Type != amqp091.Array) {
-			dst, pairs.count = appendValue(appendUTF8(dst, amqp10.Symbol, name), value), pairs.count+2
+			dst = appendValue(appendUTF8(dst, amqp10.Symbol, name), value)
+			pairs.count += 2
 		}
 	}
 	return pairs.end(dst)
@@ -167,7 +173,8 @@ func appendApplicationProperties(dst []byte, headers amqp091.Table) []byte {
 	dst, pairs := beginCompound(appendDescriptor(dst, amqp10.SectionApplicationProperties), amqp10.Map)
 	for name, value := range headers.All() {
 		if !hasPrefix(name, "x-") && value.Type != amqp091.Array && value.Type != amqp091.Nested {
-			dst, pairs.count = appendValue(appendUTF8(dst, amqp10.String, name), value), pairs.count+2
+			dst = appendValue(appendUTF8(dst, amqp10.String, name), value)
+			pairs.count += 2
 		}
 	}
 	if pairs.count == 0 {
@@ -200,13 +207,15 @@ func appendValue(dst []byte, v amqp091.Value) []byte {
 	case amqp091.Array:
 		dst, c = beginCompound(dst, amqp10.List)
 		for item := range v.Items() {
-			dst, c.count = appendValue(dst, item), c.count+1
+			dst = appendValue(dst, item)
+			c.count++
 		}
 		return c.end(dst)
 	case amqp091.Nested:
 		dst, c = beginCompound(dst, amqp10.Map)
 		for name, item := range v.Table().All() {
-			dst, c.count = appendValue(appendUTF8(dst, amqp10.Symbol, name), item), c.count+2
+			dst = appendValue(appendUTF8(dst, amqp10.Symbol, name), item)
+			c.count += 2
 		}
 		return c.end(dst)
 	}
@@ -216,7 +225,8 @@ func appendValue(dst []byte, v amqp091.Value) []byte {
 // decimalText writes a decimal in full, or with an exponent if it has many leading zeros.
 func decimalText(v amqp091.Value) string {
 	const placesMax = 16
-	scale, n := int(v.Data[0]), amqp10.Signed(v.Data[1:])
+	scale := int(v.Data[0])
+	n := amqp10.Signed(v.Data[1:])
 	text := strconv.FormatInt(n, 10)
 	switch {
 	case scale == 0:
@@ -274,11 +284,13 @@ func appendID(dst, id []byte) []byte {
 	if len(id) != len(uuidPrefix)+36 || !hasPrefix(id, uuidPrefix) {
 		return appendText(dst, id)
 	}
-	uuid, rest := append(dst, amqp10.UUID), id[len(uuidPrefix):]
+	uuid := append(dst, amqp10.UUID)
+	rest := id[len(uuidPrefix):]
 	for _, n := range uuidGroups {
 		var err error
 		uuid, err = hex.AppendDecode(uuid, rest[:2*n])
-		if rest = rest[2*n:]; err != nil || len(rest) > 0 && rest[0] != '-' {
+		rest = rest[2*n:]
+		if err != nil || len(rest) > 0 && rest[0] != '-' {
 			return appendText(dst, id)
 		}
 		rest = rest[min(len(rest), 1):]

@@ -65,7 +65,8 @@ func PropertiesOf(given map[string]json.RawMessage) (p amqp091.Properties, err e
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		var v any
 		d := json.NewDecoder(bytes.NewReader(given[name]))
-		if d.UseNumber(); d.Decode(&v) != nil || v == nil {
+		d.UseNumber()
+		if d.Decode(&v) != nil || v == nil {
 			continue
 		}
 		var n uint64
@@ -76,10 +77,12 @@ func PropertiesOf(given map[string]json.RawMessage) (p amqp091.Properties, err e
 			*texts[name] = append([]byte{}, text...)
 		case name == "delivery_mode":
 			n, err = wholeNumber(text, 8)
-			p.DeliveryMode, p.HasDeliveryMode = uint8(n), true
+			p.DeliveryMode = uint8(n)
+			p.HasDeliveryMode = true
 		case name == "priority":
 			n, err = wholeNumber(text, 8)
-			p.Priority, p.HasPriority = uint8(n), true
+			p.Priority = uint8(n)
+			p.HasPriority = true
 		case name == "timestamp":
 			p.Timestamp, err = wholeNumber(text, 63)
 			p.HasTimestamp = true

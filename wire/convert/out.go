@@ -82,7 +82,8 @@ func emptied(buffer []byte) []byte {
 // keep takes d.texts with something appended, and returns that. It is never nil.
 func (d *Delivery) keep(longer []byte) []byte {
 	text := longer[len(d.texts):len(longer):len(longer)]
-	if d.texts = longer; text == nil {
+	d.texts = longer
+	if text == nil {
 		return []byte{}
 	}
 	return text
@@ -161,12 +162,15 @@ func octet(v amqp10.Value) (uint8, bool) {
 func (d *Delivery) readHeader(fields amqp10.Items) {
 	p := &d.Properties
 	if durable, ok := fields.Next().Boolean(); durable {
-		p.DeliveryMode, p.HasDeliveryMode = persistent, true
+		p.DeliveryMode = persistent
+		p.HasDeliveryMode = true
 	} else if ok {
-		p.DeliveryMode, p.HasDeliveryMode = 1, true
+		p.DeliveryMode = 1
+		p.HasDeliveryMode = true
 	}
 	if priority, ok := octet(fields.Next()); ok {
-		p.Priority, p.HasPriority = priority, true
+		p.Priority = priority
+		p.HasPriority = true
 	}
 	if millis, ok := fields.Next().Unsigned(); ok {
 		p.Expiration = d.keep(strconv.AppendUint(d.texts, millis, 10))
@@ -175,7 +179,8 @@ func (d *Delivery) readHeader(fields amqp10.Items) {
 }
 
 func (d *Delivery) readProperties(fields amqp10.Items) {
-	if d.done(&fields); !fields.More() {
+	d.done(&fields)
+	if !fields.More() {
 		return
 	}
 	p := &d.Properties
@@ -191,7 +196,8 @@ func (d *Delivery) readProperties(fields amqp10.Items) {
 	p.ContentEncoding = short(fields.Next().Text())
 	fields.Next() // absolute-expiry-time
 	if created := fields.Next(); created.Code == amqp10.Timestamp {
-		p.Timestamp, p.HasTimestamp = seconds(created), true
+		p.Timestamp = seconds(created)
+		p.HasTimestamp = true
 	}
 	p.AppID = short(fields.Next().Text())
 	d.done(&fields)
@@ -220,7 +226,8 @@ func (d *Delivery) readID(v amqp10.Value, header string) []byte {
 func appendUUID(dst, uuid []byte) []byte {
 	dst = append(dst, uuidPrefix...)
 	for _, n := range uuidGroups {
-		dst, uuid = append(hex.AppendEncode(dst, uuid[:n]), '-'), uuid[n:]
+		dst = append(hex.AppendEncode(dst, uuid[:n]), '-')
+		uuid = uuid[n:]
 	}
 	return dst[:len(dst)-1]
 }
@@ -234,7 +241,8 @@ func (d *Delivery) readAddress(address []byte) []byte {
 	name := d.texts
 	for rest := address[len(queuePrefix):]; len(rest) > 0; {
 		if rest[0] != '%' {
-			name, rest = append(name, rest[0]), rest[1:]
+			name = append(name, rest[0])
+			rest = rest[1:]
 			continue
 		}
 		var err error
@@ -248,10 +256,12 @@ func (d *Delivery) readAddress(address []byte) []byte {
 
 func (d *Delivery) readBody(s *sections) {
 	if s.encodedBody != nil {
-		d.Body, d.Properties.Type = s.encodedBody, d.keep(append(d.texts, typeEncoded...))
+		d.Body = s.encodedBody
+		d.Properties.Type = d.keep(append(d.texts, typeEncoded...))
 		return
 	}
-	if d.Body = s.data; !hasData(s.moreData) {
+	d.Body = s.data
+	if !hasData(s.moreData) {
 		return
 	}
 	joined := append(d.texts, s.data...)
@@ -324,7 +334,9 @@ func (d *Delivery) putValue(v amqp10.Value, depth int) {
 }
 
 func (d *Delivery) putCompound(v amqp10.Value, depth int) {
-	kind, start, it := amqp091.Array, 0, v.Items()
+	kind := amqp091.Array
+	start := 0
+	it := v.Items()
 	if v.Is(amqp10.Map) {
 		kind = amqp091.Nested
 	}

@@ -22,16 +22,21 @@ func (s *sections) split(message []byte) bool {
 		isMap := v.Is(amqp10.Map) || v.Code == amqp10.Null
 		switch section {
 		case amqp10.SectionHeader:
-			s.header, ok = v, ok && isList
+			s.header = v
+			ok = ok && isList
 		case amqp10.SectionAnnotations:
-			s.annotations, ok = v, ok && isMap
+			s.annotations = v
+			ok = ok && isMap
 		case amqp10.SectionProperties:
-			s.properties, ok = v, ok && isList
+			s.properties = v
+			ok = ok && isList
 		case amqp10.SectionApplicationProperties:
-			s.application, ok = v, ok && isMap
+			s.application = v
+			ok = ok && isMap
 		case amqp10.SectionData:
 			if ok = ok && s.encodedBody == nil && (v.Is(amqp10.Binary) || v.Code == amqp10.Null); s.data == nil {
-				s.data, s.moreData = v.Content, rest
+				s.data = v.Content
+				s.moreData = rest
 			}
 		case amqp10.SectionSequence, amqp10.SectionValue:
 			if ok = ok && s.data == nil; s.encodedBody == nil {

@@ -124,7 +124,8 @@ func (h *header) decode(b []byte) (*Chunk, error) {
 	case len(b) > want:
 		return bad(ErrMalformed, "%d bytes follow the trailer", len(b)-want)
 	}
-	data, trailer := b[:h.DataLength:h.DataLength], b[h.DataLength:]
+	data := b[:h.DataLength:h.DataLength]
+	trailer := b[h.DataLength:]
 	if crc32.ChecksumIEEE(data) != h.DataCRC {
 		return bad(ErrMalformed, "the data does not match its checksum")
 	}
@@ -177,8 +178,10 @@ func (c *Chunk) readItems(b []byte, snapshot bool) bool {
 		if len(b) < 2 || b[0] > kindTimestamp {
 			return false
 		}
-		kind, numbers := b[0], 2+int(b[1])
-		end, hasID := numbers+8, snapshot && kind == kindSequence
+		kind := b[0]
+		numbers := 2 + int(b[1])
+		end := numbers + 8
+		hasID := snapshot && kind == kindSequence
 		if hasID {
 			end += 8
 		}

@@ -59,13 +59,16 @@ func (f *Fold) Add(c *Chunk) (Step, error) {
 			f.Raised++
 		}
 		step.Sequences = lastOfEach(slices.Concat(f.ahead, c.Sequences))
-		f.Timestamp, f.ahead = timestamp, nil
+		f.Timestamp = timestamp
+		f.ahead = nil
 	} else {
 		// RabbitMQ writes a snapshot and its chunk together. If another tracking chunk follows, that
 		// chunk was lost in a crash, and so its sequences count nothing.
 		f.ahead = c.Ahead
 	}
-	f.started, f.next, f.position = true, c.Next(), c.Next()
+	f.started = true
+	f.next = c.Next()
+	f.position = c.Next()
 	if len(f.ahead) > 0 {
 		f.position = c.BaseOffset
 	}
@@ -121,6 +124,7 @@ func (l *latest) set(items []Item) {
 		if l.index == nil {
 			l.index = map[string]int{}
 		}
-		l.index[item.Reference], l.items = len(l.items), append(l.items, item)
+		l.index[item.Reference] = len(l.items)
+		l.items = append(l.items, item)
 	}
 }

@@ -100,7 +100,8 @@ func TestFold_splitsWhatMillraceCannotHold(t *testing.T) {
 		if err := p.Check(); err != nil || p.BaseOffset != next {
 			t.Errorf("the part at %d should be at %d: %v", p.BaseOffset, next, err)
 		}
-		data, next = append(data, p.Data...), p.Next()
+		data = append(data, p.Data...)
+		next = p.Next()
 	}
 	if next != 14 || !bytes.Equal(data, slices.Concat(entries...)) {
 		t.Errorf("the parts end at %d with %d bytes", next, len(data))

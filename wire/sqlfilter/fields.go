@@ -124,7 +124,8 @@ func readMap(items amqp10.Items, keyType byte, columns map[string]int, row []val
 		if !wanted || !key.Is(keyType) || row[column].kind != kindNull {
 			continue
 		}
-		if row[column] = decode(item); row[column].kind != kindNull {
+		row[column] = decode(item)
+		if row[column].kind != kindNull {
 			missing--
 		}
 	}

@@ -32,7 +32,8 @@ func (n *node) results() kinds {
 	case n.operator == opNow:
 		return numbers
 	}
-	left, right := n.operands[0].results(), null
+	left := n.operands[0].results()
+	right := null
 	for _, operand := range n.operands[1:] {
 		right |= operand.results()
 	}

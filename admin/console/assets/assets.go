@@ -34,7 +34,8 @@ type site struct {
 
 // loadSite reads and writes only memory, so no step can fail.
 var loadSite = sync.OnceValue(func() site {
-	s, hash := site{files: map[string]file{}}, sha256.New()
+	s := site{files: map[string]file{}}
+	hash := sha256.New()
 	_ = fs.WalkDir(embedded, "files", func(name string, entry fs.DirEntry, _ error) error {
 		if !entry.IsDir() {
 			plain, _ := embedded.ReadFile(name)
@@ -63,16 +64,21 @@ func Owns(path string) bool { return path == "/" || strings.HasPrefix(path, "/pa
 
 // Serve sends a file.
 func Serve(w http.ResponseWriter, req *http.Request) {
-	s, name, caching := loadSite(), req.URL.Path, "no-cache"
+	s := loadSite()
+	name := req.URL.Path
+	caching := "no-cache"
 	if rest, ok := strings.CutPrefix(name, s.prefix()); ok {
-		name, caching = "/page/"+rest, "max-age=31536000, immutable"
+		name = "/page/" + rest
+		caching = "max-age=31536000, immutable"
 	}
 	f, ok := s.files[name]
 	if !ok {
 		http.NotFound(w, req)
 		return
 	}
-	h, body, tag := w.Header(), f.plain, `W/"`+s.version+`"`
+	h := w.Header()
+	body := f.plain
+	tag := `W/"` + s.version + `"`
 	h.Set("Cache-Control", caching)
 	h.Set("ETag", tag)
 	h.Set("Vary", "Accept-Encoding")

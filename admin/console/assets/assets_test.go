@@ -26,7 +26,8 @@ func TestServe_smallAndCached(t *testing.T) {
 			t.Errorf("%s has the type %q, and a second request gets %d", path, f.contentType, again.Code)
 		}
 	}
-	if t.Logf("the console has %d bytes with gzip", total); total > 120_000 {
+	t.Logf("the console has %d bytes with gzip", total)
+	if total > 120_000 {
 		t.Error("that is more than 120 kB")
 	}
 	if got := get("/page/lib", "Accept", "*/*").Code; got != http.StatusNotFound {

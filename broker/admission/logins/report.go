@@ -106,7 +106,9 @@ func (s *logLimiter) due(who string, now time.Time) (repeated, others int, due b
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lines == nil || now.Sub(s.since) >= logWindow {
-		s.since, s.last, s.lines = now, s.lines, map[string]*int{}
+		s.since = now
+		s.last = s.lines
+		s.lines = map[string]*int{}
 	}
 	if again := s.lines[who]; again != nil {
 		*again++
@@ -120,6 +122,7 @@ func (s *logLimiter) due(who string, now time.Time) (repeated, others int, due b
 	if before := s.last[who]; before != nil {
 		repeated = *before
 	}
-	others, s.left = s.left, 0
+	others = s.left
+	s.left = 0
 	return repeated, others, true
 }

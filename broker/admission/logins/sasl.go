@@ -72,7 +72,8 @@ func parseAMQPlain(data []byte) (user, password []byte, ok bool) {
 		if len(data) < 1+nameLength+5 || data[1+nameLength] != 'S' {
 			return nil, nil, false
 		}
-		name, rest := data[1:1+nameLength], data[2+nameLength:]
+		name := data[1 : 1+nameLength]
+		rest := data[2+nameLength:]
 		length := uint64(binary.BigEndian.Uint32(rest))
 		if uint64(len(rest)-4) < length {
 			return nil, nil, false
@@ -81,9 +82,11 @@ func parseAMQPlain(data []byte) (user, password []byte, ok bool) {
 		data = rest[4+length:]
 		switch string(name) {
 		case "LOGIN":
-			user, hasUser = value, true
+			user = value
+			hasUser = true
 		case "PASSWORD":
-			password, hasPassword = value, true
+			password = value
+			hasPassword = true
 		}
 	}
 	return user, password, hasUser && hasPassword

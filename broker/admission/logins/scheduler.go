@@ -94,7 +94,8 @@ func (t *scheduler) next(now time.Time) (c *check, again time.Duration) {
 			}
 		}
 		last := len(from.waiting) - 1
-		c, from.waiting = from.waiting[last], from.waiting[:last]
+		c = from.waiting[last]
+		from.waiting = from.waiting[:last]
 		t.order = append(t.order[:i], t.order[i+1:]...)
 		if last > 0 {
 			t.order = append(t.order, from)
@@ -113,12 +114,14 @@ func (t *scheduler) end(c *check, right bool, now time.Time) {
 	c.from.running--
 	if !right {
 		if now.Sub(c.from.since) >= guessWindow {
-			c.from.since, c.from.wrong = now, 0
+			c.from.since = now
+			c.from.wrong = 0
 		}
 		c.from.wrong++
 		c.from.rest = now.Add(slowedPause)
 	}
-	c.over, c.right = true, right
+	c.over = true
+	c.right = right
 	delete(t.checks, c.at)
 	close(c.done)
 	if c.from.idle(now) {

@@ -79,7 +79,8 @@ func (k *keyRing) loadAfter(ctx context.Context, last *keySet) *keySet {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	next := &keySet{number: k.begun.Add(1), replaced: make(chan struct{})}
-	if next.keys, next.err = k.load(ctx); next.err != nil {
+	next.keys, next.err = k.load(ctx)
+	if next.err != nil {
 		next.keys = last.keys
 	}
 	return next
@@ -88,7 +89,8 @@ func (k *keyRing) loadAfter(ctx context.Context, last *keySet) *keySet {
 // prove checks a signature. Only a load that began after the token arrived can show that the
 // signature is wrong, because the issuer may have made the key a moment ago.
 func (k *keyRing) prove(ctx context.Context, signed *jose.JSONWebSignature) error {
-	header, arrived := signed.Signatures[0].Header, k.begun.Load()
+	header := signed.Signatures[0].Header
+	arrived := k.begun.Load()
 	for {
 		set := k.current.Load()
 		switch {

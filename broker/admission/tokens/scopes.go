@@ -77,7 +77,8 @@ func (r *Rights) add(scope string, claims claims) bool {
 	}
 	var patterns [3]pattern
 	for i, part := range parts {
-		if patterns[i] = patternOf(part, claims); patterns[i] == nil {
+		patterns[i] = patternOf(part, claims)
+		if patterns[i] == nil {
 			return false
 		}
 	}

@@ -138,7 +138,8 @@ func TestFetchKeys(t *testing.T) {
 
 func TestConfig_Validate(t *testing.T) {
 	on := func(c Config) Config {
-		c.JWKS, c.ResourceServerID = "keys.json", "mq"
+		c.JWKS = "keys.json"
+		c.ResourceServerID = "mq"
 		return c
 	}
 	for problem, configs := range map[string][]Config{

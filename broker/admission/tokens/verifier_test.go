@@ -30,9 +30,11 @@ type world struct {
 
 func newWorld(t testing.TB, c Config) *world {
 	w := &world{issuer: tokentest.New(t), changes: make(chan error, 10)}
-	c.Issuer, c.ResourceServerID = w.issuer.URL, tokentest.Audience
+	c.Issuer = w.issuer.URL
+	c.ResourceServerID = tokentest.Audience
 	w.Verifier = newVerifier(c, func(ctx context.Context) (keyList, error) {
-		if w.loads.Add(1); w.hung.Load() {
+		w.loads.Add(1)
+		if w.hung.Load() {
 			<-ctx.Done()
 		}
 		if w.down.Load() || w.hung.Load() {
@@ -172,7 +174,8 @@ func TestVerify_unknownKeysCauseFewLoads(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		asked := time.Now()
-		if w.want(t, valid, nil); time.Since(asked) > 0 {
+		w.want(t, valid, nil)
+		if time.Since(asked) > 0 {
 			t.Error("a valid token has waited")
 		}
 		all.Wait()

@@ -121,7 +121,8 @@ func (f flaky) Get(ctx context.Context, key string, from, length int64) (io.Read
 
 func (f flaky) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[objects.Object, error] {
 	return func(yield func(objects.Object, error) bool) {
-		fault, listed := f.next(), 0
+		fault := f.next()
+		listed := 0
 		for o, err := range f.store.List(ctx, prefix, after, limit) {
 			if cut := fault == broken && listed == brokenKeys; cut || fault == refused {
 				break

@@ -33,7 +33,8 @@ const Secret = "not-to-be-shown"
 // NewServer starts a server that runs until the test ends.
 func NewServer(t testing.TB) *Server {
 	t.Helper()
-	backend, s := s3mem.New(), new(Server)
+	backend := s3mem.New()
+	s := new(Server)
 	if err := backend.CreateBucket("backups"); err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,8 @@ CLUSTER becomes the id of the cluster that is founded with such certificates.`,
 		if err != nil {
 			return terminal.Usage("%w", err)
 		}
-		cert, key := filepath.Join(out, caCertFile), filepath.Join(out, caKeyFile)
+		cert := filepath.Join(out, caCertFile)
+		key := filepath.Join(out, caKeyFile)
 		if err := writePair(cert, key, a.CertPEM, a.KeyPEM); err != nil {
 			return err
 		}

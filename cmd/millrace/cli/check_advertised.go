@@ -36,7 +36,8 @@ is unreachable, or a different node answers there.`,
 			if err != nil {
 				return err
 			}
-			port, settings := plainPort, (*tls.Config)(nil)
+			port := plainPort
+			settings := (*tls.Config)(nil)
 			if !cmd.Flags().Changed("tls") { // the password must not leave TLS unless the user says so
 				secure = strings.HasPrefix(p.Addr, "https://")
 			}
@@ -101,7 +102,8 @@ func (p *checkFlags) reach(ctx context.Context, addr, password string, settings 
 
 // judgeAdvertised reports the addresses that clients on this machine can't use.
 func judgeAdvertised(f *checkResult, port advertisedPort, members []admin.Member, reached []error) {
-	good, users := 0, map[string]int{}
+	good := 0
+	users := map[string]int{}
 	for _, m := range members {
 		users[m.Addresses[port.key]]++
 	}

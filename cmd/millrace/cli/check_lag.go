@@ -66,7 +66,9 @@ offset nor a subscription, all messages count as unread.`,
 }
 
 func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
-	most, oldest, ageless := uint64(0), time.Duration(0), 0
+	most := uint64(0)
+	oldest := time.Duration(0)
+	ageless := 0
 	var expired uint64
 	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
 	for _, l := range list {
@@ -74,14 +76,16 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 			continue
 		}
 		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Name}] = true
-		age, ageText := time.Duration(0), "age unknown"
+		age := time.Duration(0)
+		ageText := "age unknown"
 		if l.LagMS != nil {
 			age = time.Duration(*l.LagMS) * time.Millisecond
 			ageText = output.Period(age)
 		} else {
 			ageless++
 		}
-		most, oldest = max(most, *l.Lag), max(oldest, age)
+		most = max(most, *l.Lag)
+		oldest = max(oldest, age)
 		reaches := func(messages uint64, old time.Duration) bool {
 			return messages > 0 && *l.Lag >= messages || old > 0 && age >= old
 		}

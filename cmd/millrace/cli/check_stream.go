@@ -41,7 +41,8 @@ the result of its worst partition.`,
 
 // judgeSuper checks each partition, and adds up the measurements.
 func (q *vhostCall) judgeSuper(ctx context.Context, f *checkResult, super *admin.SuperStream) error {
-	partitions, inSync := partitionsOf(super), 0
+	partitions := partitionsOf(super)
+	inSync := 0
 	if len(partitions) == 0 {
 		f.because(checkCritical, "it has no partitions")
 	}

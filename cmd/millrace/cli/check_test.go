@@ -93,7 +93,8 @@ func TestChecks_levels(t *testing.T) {
 func TestFinding_worstCounts(t *testing.T) {
 	var f checkResult
 	for _, step := range [][2]int{{checkWarning, checkWarning}, {checkUnknown, checkUnknown}, {checkWarning, checkUnknown}, {checkCritical, checkCritical}, {checkUnknown, checkCritical}} {
-		if f.because(step[0], "x"); f.Level != step[1] {
+		f.because(step[0], "x")
+		if f.Level != step[1] {
 			t.Errorf("after %s it is %s, want %s", checkStates[step[0]], checkStates[f.Level], checkStates[step[1]])
 		}
 	}

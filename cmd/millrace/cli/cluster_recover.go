@@ -124,7 +124,8 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 // add plans how one stream continues.
 func (r *clusterRecovery) add(v *hosting.Survivor, noGap bool, now chunk.Timestamp) {
 	s := v.Stream
-	next, complete := max(v.Remains.Next, s.Origin.FirstOffset), s.CompleteAlone(v.Remains)
+	next := max(v.Remains.Next, s.Origin.FirstOffset)
+	complete := s.CompleteAlone(v.Remains)
 	// A sole replica that does not open loses nothing now. Its files return, or stream recover leaves the gap.
 	waits := v.Err != nil && len(s.Replicas) == 1
 	gaps := s.GapsAfterRecovery(next, complete || waits, noGap, now)

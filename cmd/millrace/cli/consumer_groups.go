@@ -70,13 +70,17 @@ another member. consumer list -o wide says why each is active or waits.`,
 func (l *apiCall) printGroups(groups []admin.Group) error {
 	out := output.NewListing(output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST")), output.Left("CLIENT"))
 	for _, g := range groups {
-		partition, active, node, client := "-", "-", "-", "-"
+		partition := "-"
+		active := "-"
+		node := "-"
+		client := "-"
 		if g.Partition != nil {
 			partition = strconv.Itoa(*g.Partition)
 		}
 		for _, m := range g.Members {
 			if m.Role == "active" && (m.Reach == "connected" || active == "-") {
-				active, node = m.Connection, m.Node
+				active = m.Connection
+				node = m.Node
 				client = cmp.Or(m.ConnectionName, "-")
 			}
 		}

@@ -96,7 +96,8 @@ func (q *vhostCall) readers(ctx context.Context, vhost, stream string) (list []r
 		return nil, nil, err
 	}
 	for _, key := range silent {
-		leaderless, shown[key] = append(leaderless, key.name), false
+		leaderless = append(leaderless, key.name)
+		shown[key] = false
 	}
 	for _, super := range supers {
 		if list, err = q.withUnstored(ctx, list, &super, func(s *admin.Stream) bool { return shown[streamKey{s.VHost, s.Name}] }); err != nil {
@@ -123,7 +124,8 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 		if whole || slices.ContainsFunc(super.Partitions, func(p admin.Partition) bool { return p.Stream.Name == name }) {
 			for _, p := range super.Partitions {
 				key := streamKey{super.VHost, p.Stream.Name}
-				shown[key], asked[key] = shown[key] || whole, true
+				shown[key] = shown[key] || whole
+				asked[key] = true
 			}
 		}
 	}

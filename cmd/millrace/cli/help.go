@@ -68,11 +68,14 @@ func usesStreamPort(flags *pflag.FlagSet) bool { return flags.Lookup("tls") != n
 
 // connectingTopic returns the page "millrace help connecting".
 func connectingTopic(t *terminal.Terminal) *cobra.Command {
-	api, port := pflag.NewFlagSet("", pflag.ContinueOnError), pflag.NewFlagSet("", pflag.ContinueOnError)
+	api := pflag.NewFlagSet("", pflag.ContinueOnError)
+	port := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(remote.API).AddFlags(api, t)
 	new(remote.StreamPort).AddFlags(port, t, "")
 	api.AddFlagSet(port)
-	api.Lookup("timeout").Hidden, api.Lookup("vhost").Hidden = true, true // each command explains its own
+	// Each command explains its own.
+	api.Lookup("timeout").Hidden = true
+	api.Lookup("vhost").Hidden = true
 	topic := &cobra.Command{
 		Use: "connecting", Short: "the flags for reaching a node and logging in",
 		Long: `Every command takes the node as --addr: a host, or the URL of its HTTP API.

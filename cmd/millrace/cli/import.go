@@ -128,7 +128,8 @@ func printCounts(w io.Writer, report *definitions.Report) {
 		var kinds []string
 		counts := map[string]int{}
 		for _, e := range report.With(outcome) {
-			if counts[e.Kind]++; counts[e.Kind] == 1 {
+			counts[e.Kind]++
+			if counts[e.Kind] == 1 {
 				kinds = append(kinds, e.Kind)
 			}
 		}

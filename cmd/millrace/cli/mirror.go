@@ -165,7 +165,8 @@ func (s *sourceFlags) readNames() error {
 }
 
 func (s *sourceFlags) readSecrets(t *terminal.Terminal) (err error) {
-	if s.feed.Password = t.Getenv("MILLRACE_FROM_PASSWORD"); s.passwordFile != "" {
+	s.feed.Password = t.Getenv("MILLRACE_FROM_PASSWORD")
+	if s.passwordFile != "" {
 		if s.feed.Password, err = remote.ReadPassword(s.passwordFile); err != nil {
 			return terminal.Usage("read the source's password: %w", err)
 		}
@@ -203,7 +204,8 @@ func deletedOf(planned, report *mirror.Report) []mirror.Definition {
 }
 
 func printCreated(q *apiCall, feed *mirror.NewFeed, report *mirror.Report, deleted []mirror.Definition) error {
-	out, fine := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE")), 0
+	out := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE"))
+	fine := 0
 	if feed.All {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("VHOST"))
 	}
@@ -245,7 +247,8 @@ func printCreated(q *apiCall, feed *mirror.NewFeed, report *mirror.Report, delet
 // has yet to delete or could not copy. With a format such as JSON or CSV, the table goes to standard error, so that
 // standard output stays one parsable list.
 func printDefinitions(q *apiCall, report *mirror.Report, deleted []mirror.Definition) error {
-	out, rows := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE")), 0
+	out := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE"))
+	rows := 0
 	add := func(state string, list []mirror.Definition) {
 		for _, d := range list {
 			out.Add(d, d.Kind, d.Name, cmp.Or(d.VHost, output.None), state, d.Reason)
@@ -361,7 +364,8 @@ reach its source, or if deletions wait.`,
 
 func fetchMirrors(cmd *cobra.Command, q *apiCall, feed string, wait bool) (*mirror.Report, error) {
 	var line atomic.Value
-	if line.Store(""); wait {
+	line.Store("")
+	if wait {
 		defer terminal.ShowProgress(q.Terminal, func() string { return line.Load().(string) }).End()
 	}
 	for {
@@ -392,7 +396,8 @@ func summaryOf(mirrors []mirror.Mirror) string {
 		if m.State == mirror.Level {
 			level++
 		}
-		copied, behind = copied+copiedBy(m), behind+m.Behind
+		copied += copiedBy(m)
+		behind += m.Behind
 	}
 	return fmt.Sprintf("%d of %d caught up; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
 }
@@ -405,7 +410,8 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 		output.Wide(output.Left("LEADER")), output.Wide(output.Right("RAISED TIMESTAMPS")), output.Left("NOTE"))
 	var troubled []string
 	for _, m := range report.Mirrors {
-		lag, state := output.TextCell(output.None), string(m.State)
+		lag := output.TextCell(output.None)
+		state := string(m.State)
 		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.LevelAt.IsZero() {
 			lag = output.DurationCell(d.Milliseconds(), output.Period(d))
 		}

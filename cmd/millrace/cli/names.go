@@ -138,7 +138,8 @@ func newLookup(t *terminal.Terminal, cmd *cobra.Command, args []string) (*lookup
 // ask returns the names that call finds, or nil once the command's context ends. call runs in its own goroutine,
 // because after a failure it probes the port to explain the error, and shell completion must not wait for that.
 func (l *lookup) ask(call func(context.Context, *vhostCall) []string) []string {
-	q, ctx := l.api(), l.cmd.Context()
+	q := l.api()
+	ctx := l.cmd.Context()
 	if q == nil {
 		return nil
 	}
@@ -159,7 +160,8 @@ func (l *lookup) api() *vhostCall {
 	if own.Lookup("profile") == nil || l.flag("data-dir") != "" {
 		return nil
 	}
-	api, flags := new(vhostCall), pflag.NewFlagSet("", pflag.ContinueOnError)
+	api := new(vhostCall)
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	api.AddFlags(flags, l.t)
 	own.Visit(func(f *pflag.Flag) {
 		if f.Name != "addr" || !usesStreamPort(own) {

@@ -50,7 +50,8 @@ func (q *vhostCall) noteRemains(ctx context.Context, streams ...admin.Stream) {
 	var nodes []string
 	named := map[string]bool{}
 	for i := range streams {
-		nodes, named[streams[i].Name] = append(nodes, streams[i].Replicas...), true
+		nodes = append(nodes, streams[i].Replicas...)
+		named[streams[i].Name] = true
 	}
 	if earlier := q.kept(ctx, func(s admin.DeletedStream) bool { return s.VHost == q.vhost && named[s.Name] }); len(earlier) > 0 {
 		q.note("the files of %s with the same name stay%s; millrace stream purge removes them", output.Plural(len(earlier), "earlier stream"), nameList(namesOf(earlier)))

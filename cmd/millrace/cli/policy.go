@@ -71,7 +71,8 @@ confirmation.`,
 		if q.request.Definition, err = policyDefinition(cmd); err != nil {
 			return err
 		}
-		q.request.Pattern, q.request.ApplyTo = &args[1], "streams"
+		q.request.Pattern = &args[1]
+		q.request.ApplyTo = "streams"
 		if err := q.keepOtherKeys(cmd, args[0]); err != nil {
 			return err
 		}
@@ -149,8 +150,11 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 			return terminal.Usage("%q is not UTF-8", text)
 		}
 	}
-	request, t := q.request, q.Terminal
-	request.VHost, request.Name, request.DryRun = q.vhost, args[0], true
+	request := q.request
+	t := q.Terminal
+	request.VHost = q.vhost
+	request.Name = args[0]
+	request.DryRun = true
 	what := terminal.Sprintf("%s %s", catalog.PolicyName{Operator: request.Operator}.Kind(), request.Name)
 	var effect admin.PolicyEffect
 	if err := q.Call(cmd.Context(), "POST", admin.PoliciesPath+"/"+verb, request, &effect); err != nil {
@@ -160,7 +164,8 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 		return printEffect(t.Out, q.format, &effect, "would "+verb+" "+what)
 	}
 	loss := lossText(effect.Streams)
-	if request.ShortenRetention = loss != ""; request.ShortenRetention && !q.yes {
+	request.ShortenRetention = loss != ""
+	if request.ShortenRetention && !q.yes {
 		if err := effectListing(effect.Streams, effectRowsMax).Print(t.Err, "table"); err != nil {
 			return err
 		}

@@ -121,7 +121,8 @@ func profileUse(t *terminal.Terminal) *cobra.Command {
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if err := updateProfiles(t, func(f *profileFile) (err error) {
-			if f.Current = ""; args[0] != noProfile {
+			f.Current = ""
+			if args[0] != noProfile {
 				f.Current = args[0]
 				_, err = f.find(f.Current)
 			}
@@ -172,12 +173,14 @@ func profileRemove(t *terminal.Terminal) *cobra.Command {
 	}
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		name, after := args[0], ""
+		name := args[0]
+		after := ""
 		if err := updateProfiles(t, func(f *profileFile) error {
 			_, err := f.find(name)
 			delete(f.Profiles, name)
 			if f.Current == name {
-				f.Current, after = "", "; no profile is in use now"
+				f.Current = ""
+				after = "; no profile is in use now"
 			}
 			return err
 		}); err != nil {

@@ -59,7 +59,8 @@ func (p *profile) apply(t *terminal.Terminal, name string, flags *pflag.FlagSet)
 		values[address] = p.Addr
 	} else {
 		address = "stream"
-		values[address], values["tls"] = p.Stream, strconv.FormatBool(p.TLS)
+		values[address] = p.Stream
+		values["tls"] = strconv.FormatBool(p.TLS)
 	}
 	for flag, value := range values {
 		variable := "MILLRACE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))

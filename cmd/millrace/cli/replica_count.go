@@ -46,7 +46,8 @@ first.`,
 			return err
 		}
 		if cmd.Flags().Changed("vhost") {
-			if request.VHost = q.vhost; q.vhost == "" {
+			request.VHost = q.vhost
+			if q.vhost == "" {
 				return terminal.Usage("--vhost is empty")
 			}
 		}
@@ -73,7 +74,8 @@ func parseRecount(request *admin.Recount, args []string) (err error) {
 		request.Stream = args[0]
 	}
 	number := args[len(args)-1]
-	if request.Declared = number == "declared"; request.Declared {
+	request.Declared = number == "declared"
+	if request.Declared {
 		return nil
 	}
 	if request.Wanted, err = strconv.Atoi(number); err != nil || catalog.CheckCopies(request.Wanted) != nil {
@@ -106,7 +108,8 @@ func (q *vhostCall) confirmRecount(ctx context.Context, t *terminal.Terminal, re
 }
 
 func showRecounted(w io.Writer, done admin.Recounted) error {
-	verb, changed := "has", 0
+	verb := "has"
+	changed := 0
 	if done.DryRun {
 		verb = "would have"
 	}
@@ -115,7 +118,8 @@ func showRecounted(w io.Writer, done admin.Recounted) error {
 			continue
 		}
 		changed++
-		name, limit := s.Stream, ""
+		name := s.Stream
+		limit := ""
 		if s.VHost != "/" {
 			name += " in " + s.VHost
 		}

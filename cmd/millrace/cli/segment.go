@@ -193,7 +193,8 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 		}
 		return folder.Chunks(filepath.Base(args[0]))
 	}
-	stream, file := args[0], args[1]
+	stream := args[0]
+	file := args[1]
 	if !strings.HasSuffix(file, ".seg") {
 		file += ".seg"
 	}
@@ -262,7 +263,10 @@ func streamResults(vhost, stream string, list []admin.VerifyResult) []streamVeri
 func printVerifyResults(t *terminal.Terminal, format string, results []streamVerifyResult) error {
 	out := output.NewListing(output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
 		output.Left("STREAM"), output.Wide(output.Left("VHOST")))
-	bad, files, damaged, size := 0, 0, 0, uint64(0)
+	bad := 0
+	files := 0
+	damaged := 0
+	size := uint64(0)
 	streams := map[[2]string]bool{}
 	var silent []string
 	for _, v := range results {

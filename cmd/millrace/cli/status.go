@@ -92,7 +92,8 @@ func degradedIfNotReady(err error) error {
 }
 
 func showStatus(w io.Writer, s summary) error {
-	c, n := s.Cluster, s.Node
+	c := s.Cluster
+	n := s.Node
 	if c.Removed {
 		_, err := terminal.Fprintf(w, "cluster  %s   %s is no longer a member   version %s\n", c.ID, c.Node, n.Version)
 		return err

@@ -229,7 +229,8 @@ func historyText(h admin.History) string {
 // trackingText describes the stored offsets and publishers' sequences in one line, unless the user
 // asks for more or something has gone wrong.
 func trackingText(s *admin.Stream, wide bool) string {
-	b, c := s.Bytes, s.Compaction
+	b := s.Bytes
+	c := s.Compaction
 	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {
 		pending := ""
 		if s.StoredOffsetsPending > 0 {

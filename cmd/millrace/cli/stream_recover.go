@@ -114,7 +114,8 @@ func (q *vhostCall) confirmRecover(ctx context.Context, t *terminal.Terminal, re
 	if err := showRecovered(t.Err, plan); err != nil {
 		return "", err
 	}
-	warning, name := fmt.Sprintf("This continues %s as shown.", output.Plural(continuing(plan), "stream")), "all"
+	warning := fmt.Sprintf("This continues %s as shown.", output.Plural(continuing(plan), "stream"))
+	name := "all"
 	if len(request.Streams) == 1 {
 		name = request.Streams[0]
 	} else {

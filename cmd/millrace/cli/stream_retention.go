@@ -76,7 +76,8 @@ If just two nodes run then and their clocks disagree, nothing is deleted by age.
 		}
 		c := retentionCall{vhostCall: &q, limits: limits, mode: retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry}}
 		c.asks = c.mode.set && !yes && t.InTTY
-		ctx, name := cmd.Context(), args[0]
+		ctx := cmd.Context()
+		name := args[0]
 		return q.orSuper(ctx, name, c.onStream(ctx, name), func(super *admin.SuperStream) error { return c.onSuper(ctx, super) })
 	}
 	return cmd

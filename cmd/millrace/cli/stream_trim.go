@@ -89,7 +89,8 @@ func parseBefore(text string, all bool) (admin.TrimRequest, error) {
 }
 
 func trimmedText(t admin.Trimmed, all bool) string {
-	what, first := goingText(t.Goes), output.Count(t.FirstOffset)
+	what := goingText(t.Goes)
+	first := output.Count(t.FirstOffset)
 	switch {
 	case t.Goes.Units == 0 && all:
 		return "nothing to delete: the stream is empty"

@@ -117,7 +117,8 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	cmd.Example = command.Examples(examples...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.request.Name = args[0]
-		trial, verb := o.request, "would undelete"
+		trial := o.request
+		verb := "would undelete"
 		trial.DryRun = true
 		streams, err := o.send(cmd, "undelete", trial)
 		if err != nil {
@@ -153,7 +154,8 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q := o.request
-		q.Name, q.DryRun = args[0], true
+		q.Name = args[0]
+		q.DryRun = true
 		streams, err := o.send(cmd, "purge", q)
 		if err != nil {
 			return o.suggestTrim(cmd.Context(), q.Name, err)
@@ -170,7 +172,8 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 				return err
 			}
 		}
-		q.ID, q.DryRun = streams[0].ID, false // exactly the one that was shown
+		q.ID = streams[0].ID // exactly the one that was shown
+		q.DryRun = false
 		noteBucket(cmd.Context(), &o.API)
 		o.AwaitErasure(cmd)
 		if streams, err = o.send(cmd, "purge", q); err != nil {

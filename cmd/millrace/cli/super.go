@@ -63,7 +63,8 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		body := admin.CreateSuperStream{Partitions: *count, BindingKeys: usertext.List(*keys)}
-		body.VHost, body.Name = o.vhost, args[0]
+		body.VHost = o.vhost
+		body.Name = args[0]
 		if body.Arguments, err = arguments(); err != nil {
 			return err
 		}

@@ -88,7 +88,8 @@ func partitionListing(partitions []admin.Partition) *output.Listing {
 	for _, p := range partitions {
 		s := &p.Stream
 		messages, size := superStats(statsKnown(p), s.Messages, s.UserBytes())
-		inSync, lag := output.TextCell(output.Unknown), output.TextCell(output.Unknown)
+		inSync := output.TextCell(output.Unknown)
+		lag := output.TextCell(output.Unknown)
 		if p.InSync != nil {
 			inSync = output.Cell{Text: fmt.Sprintf("%d of %d", *p.InSync, len(s.Replicas)), CSV: strconv.Itoa(*p.InSync)}
 			lag = output.OptionalCell(p.WorstLag, output.CountCell)

@@ -33,7 +33,8 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 	seen := map[string]bool{}
 	for _, p := range super.Partitions {
 		if !seen[p.Stream.Name] {
-			seen[p.Stream.Name], list = true, append(list, p.Stream)
+			seen[p.Stream.Name] = true
+			list = append(list, p.Stream)
 		}
 	}
 	return list
@@ -117,7 +118,8 @@ func sumPartitions(list []readerLag) (sums []readerLag) {
 			*sum.LagMS = max(*sum.LagMS, *l.LagMS)
 		}
 		if l.AgeMS != nil && (sum.AgeMS == nil || *l.AgeMS < *sum.AgeMS) {
-			sum.AgeMS, sum.Updated = l.AgeMS, l.Updated
+			sum.AgeMS = l.AgeMS
+			sum.Updated = l.Updated
 		}
 	}
 	sortByLag(sums)

@@ -107,9 +107,11 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 	}
 	for _, l := range list {
 		r := l.TrackingEntry
-		lsn, sessions := output.TextCell(output.None), output.None
+		lsn := output.TextCell(output.None)
+		sessions := output.None
 		if r.Kind != admin.KindOffset {
-			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
+			lsn = output.CountCell(r.LSN)
+			sessions = strconv.Itoa(r.Sessions)
 		}
 		cells := []any{r.Name, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
 		if withStream {
@@ -511,9 +513,11 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 func copyBody(from, to string, dry bool) admin.CopyOffset {
 	body := admin.CopyOffset{Overwrite: true, DryRun: dry}
 	if utf8.ValidString(from) && utf8.ValidString(to) {
-		body.From, body.To = from, to
+		body.From = from
+		body.To = to
 	} else {
-		body.FromBase64, body.ToBase64 = []byte(from), []byte(to)
+		body.FromBase64 = []byte(from)
+		body.ToBase64 = []byte(to)
 	}
 	return body
 }

@@ -111,7 +111,8 @@ func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, refer
 	if r.State == admin.StateUnstored { // it begins at offset 0 already
 		return m, nil
 	}
-	if m.Before = &r.Value; err == nil && !dry {
+	m.Before = &r.Value
+	if err == nil && !dry {
 		err = c.change(ctx, "DELETE", path, nil, nil)
 	}
 	return m, err

@@ -34,7 +34,8 @@ millrace import definitions also imports streams, quotas and policies.`,
 		}
 		var done imported
 		for _, e := range report.Entries {
-			if done.count(&e); e.Reason != "" {
+			done.count(&e)
+			if e.Reason != "" {
 				fmt.Fprintln(t.Err, e.Outcome, e)
 			}
 		}

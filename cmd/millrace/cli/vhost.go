@@ -41,9 +41,15 @@ func vhostAdd(t *terminal.Terminal) *cobra.Command {
 }
 
 func vhostProtect(t *terminal.Terminal, protect bool) *cobra.Command {
-	verb, short, method, result := "protect", "refuse the deletion of a virtual host", "PUT", "is protected from deletion"
+	verb := "protect"
+	short := "refuse the deletion of a virtual host"
+	method := "PUT"
+	result := "is protected from deletion"
 	if !protect {
-		verb, short, method, result = "unprotect", "allow the deletion of a virtual host again", "DELETE", "can be deleted"
+		verb = "unprotect"
+		short = "allow the deletion of a virtual host again"
+		method = "DELETE"
+		result = "can be deleted"
 	}
 	var l apiCall
 	cmd := &cobra.Command{Use: verb + " NAME", Short: short, Args: command.Arguments(1, 1), Example: command.Examples("millrace vhost "+verb+" shop", "")}
@@ -97,7 +103,8 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 			return terminal.Fail(terminal.Unsafe, "virtual host %q is protected from deletion", args[0]).Suggest("millrace vhost unprotect " + terminal.ShellWord(args[0]))
 		}
 		if at >= 0 { // otherwise the node explains
-			name, streams := args[0], output.Plural(list[at].Streams, "stream")
+			name := args[0]
+			streams := output.Plural(list[at].Streams, "stream")
 			if err := l.mayChange(cmd.Context(), deletion.DryRun); err != nil {
 				return err
 			}

@@ -74,7 +74,8 @@ func (s *saver) countFrames(t *testing.T, messages int) (frames int) {
 			if int(r.Offset) != next || !bytes.Equal(r.Message, rig.ShardedMessage(next)) {
 				t.Errorf("got %q at offset %d, want message %d: %v", r.Message, r.Offset, next, err)
 			}
-			if next++; next == messages {
+			next++
+			if next == messages {
 				close(done)
 				return
 			}

@@ -185,7 +185,8 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 		for up := false; !up || !rig.Counts(n3)(c.Replicas(n1, s)); {
 			select {
 			case err := <-started:
-				if up = true; err != nil {
+				up = true
+				if err != nil {
 					t.Fatal(err)
 				}
 			default:
@@ -193,7 +194,8 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 			if conn, err := c.DialWithin(n3, time.Second); err == nil {
 				stats, err := conn.Stats(t.Context(), s.Name)
 				conn.Abort()
-				if answers++; err == nil && stats["committed_offset"] != 999 {
+				answers++
+				if err == nil && stats["committed_offset"] != 999 {
 					t.Errorf("without %s: clients are told %v", gone, stats)
 				}
 			}
@@ -205,7 +207,8 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 				if err := n3.Call("GET", "/api/v1/streams/%2F/orders"+query, nil, &told); err != nil || told.Unknown != "" {
 					continue
 				}
-				if stats++; told.Messages != 1000 || told.NextOffset != 1000 {
+				stats++
+				if told.Messages != 1000 || told.NextOffset != 1000 {
 					t.Errorf("without %s: operators are told of %d messages by %q, next offset %d", gone, told.Messages, query, told.NextOffset)
 				}
 			}

@@ -110,7 +110,8 @@ func TestRefill_isNoMajority(t *testing.T) {
 func countMessages(c *rig.LoadedCluster) (sent, confirmed uint64) {
 	for _, s := range c.Streams {
 		all, of := s.Ledger.Counts()
-		sent, confirmed = sent+all, confirmed+of
+		sent += all
+		confirmed += of
 	}
 	return sent, confirmed
 }

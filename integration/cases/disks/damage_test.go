@@ -42,7 +42,9 @@ func (r *tail) harm(where func(end []int64) int64, do func(file string, at int64
 	var last chunk.LSN // that stays
 	for _, c := range list {
 		if c.end <= from {
-			last, mark, r.left = c.lsn, max(mark, c.synced), uint64(c.next)
+			last = c.lsn
+			mark = max(mark, c.synced)
+			r.left = uint64(c.next)
 		}
 	}
 	r.torn = mark <= last

@@ -95,7 +95,8 @@ func (r *damagedStream) read(from wire.OffsetSpec) (messages []uint64, next uint
 		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next && offset != r.afterGap) {
 			r.t.Errorf("offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
 		}
-		messages, next = append(messages, counter), offset+1
+		messages = append(messages, counter)
+		next = offset + 1
 		return nil
 	})
 	return messages, next, err

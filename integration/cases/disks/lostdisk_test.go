@@ -124,7 +124,8 @@ func moved(pattern, says string) loss {
 			if err != nil || len(found) != 1 {
 				d.T.Fatalf("at %s are %v: %v", pattern, found, err)
 			}
-			from, to = found[0], d.Node.DataDir+".away"
+			from = found[0]
+			to = d.Node.DataDir + ".away"
 			harness.Must(d.T, os.Rename(from, to))
 		},
 		back: func(d *lostDisk) { harness.Must(d.T, os.Rename(to, from)) },

@@ -25,7 +25,8 @@ func TestOperators_lowDisks(t *testing.T) {
 	var disks, dirs []string
 	for range 3 {
 		disk := rig.SmallDisk(t, "64m")
-		disks, dirs = append(disks, disk), append(dirs, filepath.Join(disk, "data"))
+		disks = append(disks, disk)
+		dirs = append(dirs, filepath.Join(disk, "data"))
 	}
 	o := &rig.Operators{T: t, Cluster: harness.StartClusterIn(t, dirs, "--disk-free-min", fmt.Sprint(16*rig.MiB), "--disk-free-min-percent", "0"), Next: map[string]int{}}
 	o.Create("s", 500, nil)

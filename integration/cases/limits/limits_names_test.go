@@ -86,7 +86,8 @@ var limitsOfNames = map[string]func(*limit){
 		create := func(n int64) error {
 			var partitions, keys []string
 			for i := range n {
-				partitions, keys = append(partitions, fmt.Sprint("part-", n, "-", i)), append(keys, strconv.FormatInt(i, 10))
+				partitions = append(partitions, fmt.Sprint("part-", n, "-", i))
+				keys = append(keys, strconv.FormatInt(i, 10))
 			}
 			ctx, cancel := context.WithTimeout(l.Context(), waitTimeout)
 			defer cancel()

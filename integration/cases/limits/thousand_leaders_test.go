@@ -154,7 +154,8 @@ func TestThousand_places(t *testing.T) {
 
 	var parts, keys []string
 	for i := range partitions {
-		parts, keys = append(parts, fmt.Sprintf("parts-%d", i)), append(keys, strconv.Itoa(i))
+		parts = append(parts, fmt.Sprintf("parts-%d", i))
+		keys = append(keys, strconv.Itoa(i))
 	}
 	if err := conn.CreateSuperStream(t.Context(), "parts", parts, keys, nil); err != nil {
 		t.Fatal(err)

@@ -70,7 +70,8 @@ func (m *moves) end() (moved, most int) {
 		m.c.t.Fatal(err)
 	}
 	for _, n := range m.count {
-		moved, most = moved+1, max(most, n)
+		moved++
+		most = max(most, n)
 	}
 	return moved, most
 }

@@ -177,7 +177,8 @@ func promoteAtRandom(t *testing.T, seed int, d *drawer) (report mirror.Promotion
 		})
 	}
 	for i := range 40 {
-		if d.change(a, true); i%4 == 0 {
+		d.change(a, true)
+		if i%4 == 0 {
 			d.change(b, false)
 			fail()
 		}
@@ -225,7 +226,8 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 	var mu sync.Mutex
 	found := map[mirror.Kind]int{}
 	t.Cleanup(func() {
-		if t.Logf("FIGURE differences that reports have named: %v", found); len(found) < 5 && !t.Failed() {
+		t.Logf("FIGURE differences that reports have named: %v", found)
+		if len(found) < 5 && !t.Failed() {
 			t.Error("that compares too little")
 		}
 	})

@@ -50,7 +50,8 @@ func freeRange(t *testing.T, n int) int {
 		free := true
 		for port := base; port < base+n && free; port++ {
 			l, err := net.Listen("tcp", fmt.Sprintf("localhost:%d", port))
-			if free = err == nil; free {
+			free = err == nil
+			if free {
 				l.Close()
 			}
 		}

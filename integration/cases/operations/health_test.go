@@ -139,7 +139,8 @@ func agree(t *testing.T, n *harness.Node, state string, ready bool, why string, 
 	for end := time.Now().Add(rig.UsableWithin); time.Now().Before(end); {
 		h := lookAt(t, n, state)
 		slowest = max(slowest, h.slowest)
-		if problems = h.want(ready, why, kinds...); len(problems) == 0 {
+		problems = h.want(ready, why, kinds...)
+		if len(problems) == 0 {
 			t.Logf("FIGURE health, %s: the slowest answer took %d ms; goal %d ms", state, slowest.Milliseconds(), healthWithin.Milliseconds())
 			if slowest > 5*healthWithin {
 				t.Errorf("%s: an answer took %v", state, slowest)

@@ -216,7 +216,8 @@ func TestLines_throughFailures(t *testing.T) {
 	}
 	times, twice := map[string]int{}, 0
 	for _, l := range lines(harness.Run(t, "consume", "plain", at)) {
-		if times[l]++; times[l] == 2 {
+		times[l]++
+		if times[l] == 2 {
 			twice++
 		}
 	}

@@ -274,7 +274,8 @@ func TestOperators_publishWithoutAMajority(t *testing.T) {
 		gone := o.Cluster.Others(leader)
 		left := leader
 		if !leads {
-			left, gone = gone[0], []*harness.Node{leader, gone[1]}
+			left = gone[0]
+			gone = []*harness.Node{leader, gone[1]}
 		}
 		for _, n := range gone {
 			n.Kill()

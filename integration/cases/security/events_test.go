@@ -122,7 +122,8 @@ func TestEvents_outlastTheLeader(t *testing.T) {
 	for _, s := range rig.GetJSON[[]admin.Stream](t, n, "/api/v1/streams") {
 		existing = append(existing, s.Name)
 	}
-	if slices.Sort(recorded); len(existing) < 20 || !slices.Equal(recorded, existing) {
+	slices.Sort(recorded)
+	if len(existing) < 20 || !slices.Equal(recorded, existing) {
 		t.Errorf("the streams are\n%q\nand the record has\n%q", existing, recorded)
 	}
 }

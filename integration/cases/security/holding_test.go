@@ -152,7 +152,8 @@ func manyNames() []string {
 	var list []string
 	for left := frameBytes - 4096; left > 0; {
 		name := fmt.Sprintf("%02000d", len(list))
-		list, left = append(list, name), left-len(name)-2
+		list = append(list, name)
+		left = left - len(name) - 2
 	}
 	return list
 }

@@ -51,7 +51,8 @@ func TestHolding_unreadAnswers(t *testing.T) {
 	s := newSteady(t, n, "steady")
 	var partitions, keys []string
 	for i := range streams {
-		partitions, keys = append(partitions, fmt.Sprintf("%0250d", i)), append(keys, fmt.Sprint(i))
+		partitions = append(partitions, fmt.Sprintf("%0250d", i))
+		keys = append(keys, fmt.Sprint(i))
 	}
 	if err := s.conn.CreateSuperStream(t.Context(), "many", partitions, keys, nil); err != nil {
 		t.Fatal(err)

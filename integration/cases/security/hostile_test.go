@@ -352,7 +352,8 @@ func (h *hostileTest) wrongNames(n *harness.Node) {
 	}
 	_ = conn.Close()
 	if h.Cluster.Secret != nil {
-		oneShot.Hello, oneShot.Proof = said.Hello, said.Proof
+		oneShot.Hello = said.Hello
+		oneShot.Proof = said.Proof
 		h.refused("a recorded handshake", oneShot, n, refusedUnproven)
 	}
 }
@@ -366,7 +367,10 @@ func (h *hostileTest) wrongCertificates(n *harness.Node) {
 	}
 	for _, purpose := range []byte("LRJ") {
 		for what, change := range map[string]func(*harness.Rogue){
-			"no certificate":                     func(r *harness.Rogue) { r.Certificate, r.Bare = nil, true },
+			"no certificate": func(r *harness.Rogue) {
+				r.Certificate = nil
+				r.Bare = true
+			},
 			"a certificate by another authority": func(r *harness.Rogue) { r.Certificate = h.certificate(foreign, h.id, "n3", time.Now()) },
 			"an expired certificate": func(r *harness.Rogue) {
 				r.Certificate = h.certificate(h.Cluster.Authority, h.id, "n3", time.Now().Add(-3*time.Hour))

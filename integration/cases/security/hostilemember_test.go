@@ -54,7 +54,8 @@ func (h *hostileTest) bundle(bad, to *harness.Node) (streams, requests net.Conn)
 	for end := time.Now().Add(rig.UsableWithin); ; time.Sleep(20 * time.Millisecond) {
 		conn, s, err := r.Dial(to.Peers)
 		if err == nil {
-			streams, said = conn, s
+			streams = conn
+			said = s
 			break
 		}
 		var code harness.RefusedError
@@ -62,7 +63,8 @@ func (h *hostileTest) bundle(bad, to *harness.Node) (streams, requests net.Conn)
 			h.T.Fatalf("a link as %s: %v", bad.Name, err)
 		}
 	}
-	r.Slot, r.Bundle = 1, said.Bundle
+	r.Slot = 1
+	r.Bundle = said.Bundle
 	requests, _, err := r.Dial(to.Peers)
 	if err != nil {
 		h.T.Fatalf("the second connection of a link as %s: %v", bad.Name, err)
@@ -132,7 +134,10 @@ func (h *hostileTest) linkBytes(bad, to *harness.Node) {
 func (h *hostileTest) requests(bad, to *harness.Node) {
 	h.T.Helper()
 	streams, requests := h.bundle(bad, to)
-	defer func() { _, _ = streams.Close(), requests.Close() }()
+	defer func() {
+		_ = streams.Close()
+		_ = requests.Close()
+	}()
 	beat := time.NewTicker(200 * time.Millisecond)
 	defer beat.Stop()
 	ended := make(chan struct{})
@@ -147,10 +152,13 @@ func (h *hostileTest) requests(bad, to *harness.Node) {
 			id++
 			ask := frame(0x31, u64(id), binary.BigEndian.AppendUint16(nil, method), u32(1000), u32(uint32(len(body))))
 			if _, err := requests.Write(append(ask, body...)); err != nil {
-				_, _ = streams.Close(), requests.Close()
+				_ = streams.Close()
+				_ = requests.Close()
 				<-ended
 				streams, requests = h.bundle(bad, to)
-				ended, id, links = make(chan struct{}), 0, links+1
+				ended = make(chan struct{})
+				id = 0
+				links++
 				go func(c net.Conn, over chan struct{}) {
 					_, _ = io.Copy(io.Discard, c)
 					close(over)

@@ -25,7 +25,8 @@ func deletedAtOnce(t *testing.T) *harness.Node {
 	// One command deletes more than are removed at a time.
 	var names, keys []string
 	for i := range 50 {
-		names, keys = append(names, fmt.Sprintf("s-%d", i)), append(keys, fmt.Sprint(i))
+		names = append(names, fmt.Sprintf("s-%d", i))
+		keys = append(keys, fmt.Sprint(i))
 	}
 	if err := conn.CreateSuperStream(t.Context(), "s", names, keys, nil); err != nil {
 		t.Fatal(err)

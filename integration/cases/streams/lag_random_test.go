@@ -46,7 +46,8 @@ func TestLag_randomStreams(t *testing.T) {
 		t.Run(view.name, func(t *testing.T) {
 			rig.Retry(t, rig.UsableWithin, func() error {
 				got := lagTable{}
-				if view.read(got); !maps.Equal(got, w.want) {
+				view.read(got)
+				if !maps.Equal(got, w.want) {
 					return fmt.Errorf("got\n%v, want\n%v", got, w.want)
 				}
 				return nil

@@ -70,7 +70,8 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 		consumer.Credit(1)
 		c := receive()
 		if c[0] != due {
-			if jumps++; jumps > 1 || due != begin[1] || c[0] != first {
+			jumps++
+			if jumps > 1 || due != begin[1] || c[0] != first {
 				t.Fatalf("jump from %d to %d, the first offset is %d", due, c[0], first)
 			}
 		}
@@ -121,7 +122,8 @@ func TestOvertaken_attachWhileFilesGo(t *testing.T) {
 					return
 				}
 				if first > last {
-					last, moves = first, moves+1
+					last = first
+					moves++
 				}
 			}
 		})

@@ -71,7 +71,8 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	c := release.StartCluster(t, 3, "MILLRACE_LEADERS__BALANCE=off")
 	leader, last := c.Nodes[0], c.Nodes[2]
 	upgrade := func(n *harness.Node) {
-		if n.Stop(); n.TryUpgrade() != nil {
+		n.Stop()
+		if n.TryUpgrade() != nil {
 			t.Fatal(n.LogSinceStart())
 		}
 	}

@@ -23,7 +23,8 @@ func TestUpgrade_groupsHaveOneActiveMember(t *testing.T) {
 		overlaps := g.Overlaps()
 		g.Leave([]string{"a", "c", "e"}[i])
 		g.Join(n.Name)
-		if g.AwaitSettled(); g.Overlaps() > overlaps {
+		g.AwaitSettled()
+		if g.Overlaps() > overlaps {
 			t.Fatalf("two members had one partition, with %d nodes upgraded", i)
 		}
 		g.AwaitReplicas()

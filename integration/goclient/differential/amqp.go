@@ -34,7 +34,9 @@ func (s *side) useChannel(ctx context.Context, conn *amqp091.Connection, step St
 	if err != nil {
 		return err
 	}
-	name, key, arguments := step.Name, step.text("routing_key"), amqp091.Table(step.arguments())
+	name := step.Name
+	key := step.text("routing_key")
+	arguments := amqp091.Table(step.arguments())
 	switch queue := step.text("queue"); {
 	case step.Action == "declare-stream":
 		_, err = ch.QueueDeclare(name, step.flag("durable"), step.flag("auto_delete"), false, false, table(arguments))

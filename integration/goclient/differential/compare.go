@@ -62,7 +62,8 @@ type Result struct {
 // that is not intended. The error then has the seed, and the program so far with its answers.
 func Compare(ctx context.Context, seed uint64, rabbitmq, millrace Broker) (_ Result, err error) {
 	vhost := fmt.Sprint("seed-", seed)
-	theirs, ours := &side{Broker: rabbitmq, vhost: vhost}, &side{Broker: millrace, vhost: vhost}
+	theirs := &side{Broker: rabbitmq, vhost: vhost}
+	ours := &side{Broker: millrace, vhost: vhost}
 	if err := errors.Join(theirs.open(ctx), ours.open(ctx)); err != nil {
 		return Result{}, fmt.Errorf("seed %d: %w", seed, err)
 	}
@@ -76,7 +77,8 @@ func Compare(ctx context.Context, seed uint64, rabbitmq, millrace Broker) (_ Res
 }
 
 func compare(seed uint64, run func(Step) (rabbitmq, millrace answer)) (Result, error) {
-	steps, result := Generate(seed), Result{Met: map[string]int{}}
+	steps := Generate(seed)
+	result := Result{Met: map[string]int{}}
 	var done []Step
 	var listing strings.Builder
 	for i, step := range steps {

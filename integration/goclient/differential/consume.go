@@ -48,7 +48,8 @@ func (s *side) readToEnd(ctx context.Context, step Step, next func() (message, e
 	}
 	for {
 		m, err := next()
-		if all = append(all, m); err != nil || m.body == mark {
+		all = append(all, m)
+		if err != nil || m.body == mark {
 			return all, err
 		}
 	}

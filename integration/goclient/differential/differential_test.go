@@ -23,7 +23,8 @@ func TestCompare_printsSeedAndProgram(t *testing.T) {
 	const seed, wrong = 7, 20
 	at := -1
 	result, err := compare(seed, func(Step) (answer, answer) {
-		if at++; at == wrong {
+		at++
+		if at == wrong {
 			return answer{code: ok}, answer{code: "404", reason: "no such thing"}
 		}
 		return answer{code: ok}, answer{code: ok}

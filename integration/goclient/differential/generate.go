@@ -184,7 +184,8 @@ func (g *generator) deleteStream() {
 }
 
 func (g *generator) declareSuperStream() {
-	name, keys := g.among(superNames, exchangeNames), pick(g, partitionKeys...)
+	name := g.among(superNames, exchangeNames)
+	keys := pick(g, partitionKeys...)
 	keys = keys[:1+g.IntN(len(keys))]
 	for _, key := range keys {
 		g.streams = append(g.streams, name+"-"+key)
@@ -207,7 +208,8 @@ func (g *generator) unguard(exchange string) {
 }
 
 func (g *generator) declareExchange() {
-	name, arguments := pick(g, exchangeNames...), object{}
+	name := pick(g, exchangeNames...)
+	arguments := object{}
 	if g.rarely() {
 		name = g.exchange()
 	} else {
@@ -233,7 +235,9 @@ func (g *generator) deleteExchange() {
 
 func (g *generator) binding() (source string, with object) {
 	source = g.exchange()
-	kind, destination, key := "queue", g.stream(), pick(g, pick(g, routingKeys, topicKeys)...)
+	kind := "queue"
+	destination := g.stream()
+	key := pick(g, pick(g, routingKeys, topicKeys)...)
 	if g.oneIn(4) {
 		kind = "exchange"
 		destination = g.exchange()
@@ -346,9 +350,11 @@ func (g *generator) setTopicPermission() {
 func (g *generator) body() string { return fmt.Sprint("m", len(g.steps)) }
 
 func (g *generator) publish() {
-	exchange, key := g.exchange(), func() string { return pick(g, routingKeys...) }
+	exchange := g.exchange()
+	key := func() string { return pick(g, routingKeys...) }
 	if g.oneIn(5) {
-		exchange, key = "", g.stream
+		exchange = ""
+		key = g.stream
 	} else if g.oneIn(2) {
 		exchange = pick(g, g.bindings...).Name
 	}

@@ -41,7 +41,8 @@ func (s *side) useConnection(ctx context.Context, conn *client.Conn, step Step, 
 		fields["result"] = fmt.Sprint(value)
 		return err
 	}
-	name, reference := step.Name, step.text("reference")
+	name := step.Name
+	reference := step.text("reference")
 	switch step.Action {
 	case "declare-stream":
 		return conn.Create(ctx, name, step.streamArguments())
@@ -117,7 +118,9 @@ func publishStream(ctx context.Context, conn *client.Conn, step Step) error {
 	if err != nil {
 		return err
 	}
-	id, body, filter := uint64(get[int](step.With, "id")), step.text("payload"), step.text("filter")
+	id := uint64(get[int](step.With, "id"))
+	body := step.text("payload")
+	filter := step.text("filter")
 	switch size := get[int](step.With, "sub-batch"); {
 	case size > 0:
 		var batch [][]byte

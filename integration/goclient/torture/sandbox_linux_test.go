@@ -175,8 +175,10 @@ func sandbox(ctx context.Context, root bool, stdout, stderr io.Writer, line ...s
 		line = append([]string{"sh", "-c", initScript, "sandbox"}, line...)
 	}
 	command := exec.CommandContext(ctx, line[0], line[1:]...)
-	command.Env, command.SysProcAttr = append(os.Environ(), "TMPDIR="+scratch), attributes
-	command.Stdout, command.Stderr = stdout, stderr
+	command.Env = append(os.Environ(), "TMPDIR="+scratch)
+	command.SysProcAttr = attributes
+	command.Stdout = stdout
+	command.Stderr = stderr
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	if err := command.Start(); err != nil {
 		return err

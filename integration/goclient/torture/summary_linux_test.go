@@ -36,7 +36,8 @@ func judge(dir string) (passed string, violated []string, err error) {
 	for _, v := range verdicts {
 		result := "ok"
 		if len(v.Findings) > 0 {
-			result, failed = "FAILED", append(failed, v.Checker)
+			result = "FAILED"
+			failed = append(failed, v.Checker)
 			causes = append(causes, describe(h, v.Findings[0]))
 			if v.Found > 0 {
 				violated = append(violated, v.Checker)
@@ -131,8 +132,10 @@ func confirms(h *history.History) string {
 		if gap > withMajority && 2*faultyNodes(h, op.End-gap, op.End) < len(h.Run.Nodes) {
 			withMajority = gap
 		}
-		count, longest = count+op.Count(), max(longest, gap)
-		last[op.Stream], end = op.End, op.End
+		count += op.Count()
+		longest = max(longest, gap)
+		last[op.Stream] = op.End
+		end = op.End
 	}
 	return fmt.Sprintf("%.0f s, %d confirmed messages, longest gap %.1f s (%.1f s with a healthy majority)",
 		end.Seconds(), count, longest.Seconds(), withMajority.Seconds())

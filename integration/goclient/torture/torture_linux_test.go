@@ -124,7 +124,8 @@ func makePlan(ctx context.Context) (plan faults.Plan, err error) {
 	}
 	plan.Clock = *binary == "" && *broken == "" && plan.Wants("clock-step")
 	why := trySandbox(ctx)
-	if plan.Root = why == nil; !plan.Root {
+	plan.Root = why == nil
+	if !plan.Root {
 		fmt.Println("Faults of disks and packets are not possible here:", why)
 	}
 	if *old != "" && *saved {
@@ -195,7 +196,8 @@ func catchDefects(ctx context.Context, plan faults.Plan) (passed string, err err
 				continue
 			}
 			checkers, causes, _ := strings.Cut(line, ":")
-			plan.Rounds, plan.Time = list(cmp.Or(*rounds, causes)), cmp.Or(*length, brokenTime)
+			plan.Rounds = list(cmp.Or(*rounds, causes))
+			plan.Time = cmp.Or(*length, brokenTime)
 			tried++
 			if err := catch(ctx, plan, d, list(checkers)); ctx.Err() != nil {
 				return "", err

@@ -61,9 +61,11 @@ const (
 func SplitDescriptor(b []byte) (section byte, rest []byte, ok bool) {
 	switch {
 	case len(b) > 3 && b[0] == Described && b[1] == SmallUlong:
-		section, rest = b[2], b[3:]
+		section = b[2]
+		rest = b[3:]
 	case len(b) > 10 && b[0] == Described && b[1] == Ulong && binary.BigEndian.Uint64(b[2:]) < 256:
-		section, rest = b[9], b[10:]
+		section = b[9]
+		rest = b[10:]
 	}
 	return section, rest, section >= SectionHeader && section <= SectionFooter
 }
@@ -76,7 +78,8 @@ func SplitContent(code byte, b []byte) (content, rest []byte, ok bool) {
 	case width >= 0xa:
 		size, b, ok = SplitLength(code, b)
 	case width >= 5: // 1, 2, 4, 8 or 16 bytes
-		size, ok = 1<<(width-5), true
+		size = 1 << (width - 5)
+		ok = true
 	default:
 		ok = width == 4
 	}

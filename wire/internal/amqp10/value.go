@@ -68,7 +68,8 @@ func (v Value) Items() (it Items) {
 	}
 	var ok bool
 	it.left, it.Rest, ok = SplitLength(v.Code, v.Content)
-	if it.array = v.Is(Array); ok && it.array && it.left > 0 {
+	it.array = v.Is(Array)
+	if ok && it.array && it.left > 0 {
 		it.code, it.Rest, ok = splitCode(it.Rest)
 	}
 	it.Failed = !ok
@@ -84,13 +85,15 @@ func (it *Items) Next() (v Value) {
 		return v
 	}
 	var ok bool
-	if it.left--; it.array {
+	it.left--
+	if it.array {
 		v.Code = it.code
 		v.Content, it.Rest, ok = SplitContent(it.code, it.Rest)
 	} else {
 		v, it.Rest, ok = SplitValue(it.Rest)
 	}
-	if it.Failed = !ok; it.Failed {
+	it.Failed = !ok
+	if it.Failed {
 		return Value{}
 	}
 	return v

@@ -60,9 +60,11 @@ func (c Chunk) Records() (records uint32) {
 }
 
 func (c Chunk) encode(filter []byte) []byte {
-	data, trailer := slices.Concat(c.Entries...), slices.Concat(c.Items...)
+	data := slices.Concat(c.Entries...)
+	trailer := slices.Concat(c.Items...)
 	if c.Type != chunk.User {
-		data, trailer = chunk.AppendSimple(nil, trailer), nil
+		data = chunk.AppendSimple(nil, trailer)
+		trailer = nil
 	}
 	b := be.AppendUint16([]byte{0x50, byte(c.Type)}, uint16(max(len(c.Entries), 1)))
 	b = be.AppendUint64(be.AppendUint32(b, c.Records()), uint64(c.Timestamp))

@@ -77,7 +77,8 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (_ *
 		saved[key{entry.VHost, entry.Name}] = true
 	}
 	supers, err := s.keepAvailable(ctx, all.Definitions, saved)
-	if report.Skipped = append(report.Skipped, supers...); err != nil || s.dryRun {
+	report.Skipped = append(report.Skipped, supers...)
+	if err != nil || s.dryRun {
 		return report, err
 	}
 	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped, Stale: s.stale, Version: versionOf(all.Definitions, report.Streams)}
@@ -143,7 +144,8 @@ func (s *session) checkFolder(ctx context.Context, folder string, streams []back
 // are still being restored, get deleted or can't be read. It fails if it can read none, because an
 // empty backup would become the newest one.
 func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder string, report *clusterReport) (entries []archive.Entry, err error) {
-	reports, lacking := make([]*streamReport, len(streams)), make([]archive.Skipped, len(streams))
+	reports := make([]*streamReport, len(streams))
+	lacking := make([]archive.Skipped, len(streams))
 	failures := make([]error, len(streams))
 	err = s.each(ctx, len(streams), func(ctx context.Context, s *session, i int) (err error) {
 		stream := &streams[i]
@@ -175,7 +177,8 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		entry := entryOf(&streams[i])
 		entry.Checksum = saved.checksum
 		entry.Aligned = s.early.aligns(&streams[i]) && !s.stale
-		report.Streams, entries = append(report.Streams, saved), append(entries, *entry)
+		report.Streams = append(report.Streams, saved)
+		entries = append(entries, *entry)
 	}
 	if err == nil && len(entries) == 0 {
 		err = cmp.Or(failures...)

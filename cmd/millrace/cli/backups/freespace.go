@@ -56,7 +56,9 @@ func (n *need) complete(c *archive.Contents) {
 	n.bytes += streamOverheadBytes
 	n.segmentBytes = uint64(inForce.SegmentSize())
 	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
-	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, inForce.Copies()), len(liveOffsets(c)), len(c.Sequences)
+	n.copies = cmp.Or(c.Replicas, inForce.Copies())
+	n.offsets = len(liveOffsets(c))
+	n.sequences = len(c.Sequences)
 }
 
 // spread returns the bytes that each node would get. It gives a stream that has no replicas yet
@@ -69,7 +71,8 @@ func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
 		}
 		return int64(r.Bytes) - int64(load[r.Node])
 	}
-	needs, spaces = slices.Clone(needs), slices.Clone(spaces)
+	needs = slices.Clone(needs)
+	spaces = slices.Clone(spaces)
 	slices.SortFunc(needs, func(a, b need) int { // placed streams first, then the largest
 		return cmp.Or(cmp.Compare(len(b.nodes), len(a.nodes)), cmp.Compare(b.bytes, a.bytes))
 	})
@@ -95,7 +98,8 @@ func unfinished(jobs []*importJob) []*importJob {
 // checkFit refuses jobs that the disks, the limits on the number of stored offsets and publishers'
 // sequences or a proxy would stop.
 func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
-	if jobs = unfinished(jobs); len(jobs) == 0 {
+	jobs = unfinished(jobs)
+	if len(jobs) == 0 {
 		return nil
 	}
 	spaces, err := s.freeSpaces(ctx)
@@ -106,9 +110,11 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	for _, r := range spaces {
 		if !r.Known {
 			s.note("the free space of %s is unknown, because it is down or older than release 0.3", r.Node)
-			r.StoredOffsets, r.Sequences = math.MaxInt, math.MaxInt
+			r.StoredOffsets = math.MaxInt
+			r.Sequences = math.MaxInt
 		}
-		most.StoredOffsets, most.Sequences = max(most.StoredOffsets, r.StoredOffsets), max(most.Sequences, r.Sequences)
+		most.StoredOffsets = max(most.StoredOffsets, r.StoredOffsets)
+		most.Sequences = max(most.Sequences, r.Sequences)
 	}
 	requestBytes := 0
 	for _, j := range jobs {

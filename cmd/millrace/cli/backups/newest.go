@@ -91,7 +91,8 @@ func choicesBeside(list []candidate, chosen selection) (choices []choice) {
 		return !isFailure(s) || !chosen.covers(s.VHost, s.Name)
 	})
 	for i := 1; i < len(list); i++ {
-		older, why := &list[i], ""
+		older := &list[i]
+		why := ""
 		missed = slices.DeleteFunc(missed, func(s archive.Skipped) bool {
 			has := slices.ContainsFunc(older.streams, func(e archive.Entry) bool { return e.VHost == s.VHost && e.Name == s.Name })
 			if has {

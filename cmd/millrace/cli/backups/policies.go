@@ -71,7 +71,8 @@ func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.Fi
 		}
 		return old != nil
 	})
-	f.Policies, f.Parameters = nil, slices.DeleteFunc(f.Parameters, definitions.Parameter.IsPolicy)
+	f.Policies = nil
+	f.Parameters = slices.DeleteFunc(f.Parameters, definitions.Parameter.IsPolicy)
 	if len(missing) == 0 {
 		return nil, nil
 	}
@@ -94,7 +95,10 @@ func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.Fi
 		if e.Outcome == definitions.Skipped {
 			leftOut[e.VHost] = true
 			s.note("the policies of %q are left out: %s", e.VHost, strings.Replace(e.String(), "millrace import definitions ", "", 1))
-		} else if created = append(created, e); e.Reason != "" {
+			continue
+		}
+		created = append(created, e)
+		if e.Reason != "" {
 			s.note("%v", e)
 		}
 	}

@@ -102,7 +102,8 @@ func (s *rabbitScan) take(step *osiris.Step) error {
 		s.dropping = step.Parts[0].Timestamp > s.until
 	}
 	if s.dropping {
-		step.Parts, step.Sequences = nil, nil
+		step.Parts = nil
+		step.Sequences = nil
 	}
 	s.totals.Add(step)
 	for _, part := range step.Parts {

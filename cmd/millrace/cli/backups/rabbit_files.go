@@ -47,7 +47,8 @@ func rabbitSegments(folder string) (segments []rabbitSegment, err error) {
 	}
 	for _, entry := range entries {
 		suffix := filepath.Ext(entry.Name())
-		digits, path := strings.TrimSuffix(entry.Name(), suffix), filepath.Join(folder, entry.Name())
+		digits := strings.TrimSuffix(entry.Name(), suffix)
+		path := filepath.Join(folder, entry.Name())
 		first, err := strconv.ParseUint(digits, 10, 63)
 		switch {
 		case err != nil || len(digits) != offsetDigits:
@@ -125,7 +126,8 @@ func (r *segmentReader) next() (*osiris.Chunk, error) {
 			return nil, err
 		}
 	}
-	if r.last = r.position; r.position == r.size {
+	r.last = r.position
+	if r.position == r.size {
 		return nil, io.EOF
 	}
 	left := r.size - r.position
@@ -197,7 +199,8 @@ func (r *segmentReader) tornIfZero(otherwise error) error {
 func (r *segmentReader) tornIfLast(head []byte) error {
 	h, _ := chunk.DecodeClient(head) // can't fail: the caller has already checked this header
 	const offsetAt = 24
-	magic, next := head[0], binary.BigEndian.AppendUint64(nil, uint64(h.Next()))
+	magic := head[0]
+	next := binary.BigEndian.AppendUint64(nil, uint64(h.Next()))
 	found, err := r.search(osiris.HeaderLength, func(b []byte) bool {
 		if b[0] != magic || !bytes.HasPrefix(b[offsetAt:], next) {
 			return false

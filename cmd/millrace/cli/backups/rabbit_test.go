@@ -82,8 +82,11 @@ func TestRabbitFolder(t *testing.T) {
 		change func(files)
 		want   string
 	}{
-		"whole":       {func(files) {}, whole + "[]"},
-		"other files": {func(f files) { f["._"+lastFile], f["00000000000000000018.index"] = []byte("x"), []byte("OSII0001") }, whole + "[]"},
+		"whole": {func(files) {}, whole + "[]"},
+		"other files": {func(f files) {
+			f["._"+lastFile] = []byte("x")
+			f["00000000000000000018.index"] = []byte("OSII0001")
+		}, whole + "[]"},
 		"index beyond the end": {func(f files) {
 			f[lastFile] = f[lastFile][:153]
 			f["00000000000000000015.index"] = slices.Concat(make([]byte, 8+2*29+7), []byte{17}, make([]byte, 21))

@@ -58,7 +58,8 @@ func (r *restore) emptyQueues() []definitions.Queue {
 func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Stream) error {
 	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: r.newQueues(existing)}, true)
 	r.refuse(refused...)
-	jobs, unsaved := indexBy(r.jobs, (*importJob).key), indexBy(r.unsaved, (*streamReport).key)
+	jobs := indexBy(r.jobs, (*importJob).key)
+	unsaved := indexBy(r.unsaved, (*streamReport).key)
 	for _, e := range refused {
 		if job := jobs[key{e.VHost, e.Name}]; job != nil && e.Kind == "stream" {
 			job.skip()
@@ -73,7 +74,8 @@ func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Strea
 // tryExchanges returns the exchanges and super streams that are new. It leaves out the super
 // streams of which the cluster would refuse a part.
 func (r *restore) tryExchanges(ctx context.Context, existing map[key]*backup.Stream) ([]definitions.Entry, error) {
-	f, queues := r.definitions, r.newQueues(existing)
+	f := r.definitions
+	queues := r.newQueues(existing)
 	try := func(exchanges []definitions.Exchange, bindings []definitions.Binding) (created, refused []definitions.Entry, err error) {
 		created, refused, err = r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Queues: queues, Exchanges: exchanges, Bindings: bindings}, true)
 		return slices.DeleteFunc(created, func(e definitions.Entry) bool { return e.Kind != "super stream" && e.Kind != "exchange" }),

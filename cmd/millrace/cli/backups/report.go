@@ -171,7 +171,9 @@ func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 		if stream.Outcome == importedBefore {
 			earlier++
 		} else if stream.Outcome != skipped {
-			streams, messages, bytes = streams+1, messages+stream.Messages, bytes+stream.Bytes
+			streams++
+			messages += stream.Messages
+			bytes += stream.Bytes
 		}
 	}
 	if s.format == "csv" || s.format == "name" {

@@ -192,7 +192,9 @@ func streamsByName(cluster *backup.Catalog) map[key]*backup.Stream {
 
 // load reads the manifest of a backup and selects from it.
 func (r *restore) load(path string) error {
-	r.report, r.jobs, r.entries = clusterReport{}, nil, nil
+	r.report = clusterReport{}
+	r.jobs = nil
+	r.entries = nil
 	manifest, err := readManifest(path)
 	if err != nil {
 		return err
@@ -306,7 +308,8 @@ func (r *restore) noteUnfinished(streams []backup.Stream) {
 func (r *restore) tryAccess(ctx context.Context, cluster *definitions.File) ([]definitions.Entry, error) {
 	f := r.definitions
 	if r.skipUsers {
-		f.Users, f.Permissions = nil, nil
+		f.Users = nil
+		f.Permissions = nil
 		f.TopicPermissions = nil
 	} else if r.chosen.isEverything() {
 		r.noteStrangers(cluster)

@@ -22,7 +22,8 @@ func lackedStreams(list []archive.Skipped) (names []key) {
 // consumersAhead finds the stored offsets that may be newer than another stream's messages after the
 // restore. Call it after all jobs are checked.
 func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.Stream) (list []output.ConsumerAhead) {
-	behind, restored := slices.Clone(r.behind), map[key]bool{}
+	behind := slices.Clone(r.behind)
+	restored := map[key]bool{}
 	for _, job := range r.jobs {
 		restored[job.key()] = job.report.Outcome != skipped
 		lost := job.report.Outcome == skipped && existing[job.key()] == nil

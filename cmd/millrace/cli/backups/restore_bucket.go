@@ -107,7 +107,8 @@ func (b *bucketStream) originOf(c *archive.Contents, existing *backup.Stream) st
 	if existing != nil {
 		same := origin
 		earlier, _ := restoring.ParseOrigin(existing.Origin)
-		if same.Manifest = earlier.Manifest; same == earlier {
+		same.Manifest = earlier.Manifest
+		if same == earlier {
 			return existing.Origin
 		}
 	}
@@ -331,7 +332,8 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 			if !r.chosen.isEverything() {
 				continue
 			}
-			if others++; others > notesMax {
+			others++
+			if others > notesMax {
 				continue
 			}
 		}
@@ -391,7 +393,8 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 // checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later
 // --until. Streams that may lack messages, or were deleted, have their own notes.
 func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
-	complete, what := state.Complete, "the definitions"
+	complete := state.Complete
+	what := "the definitions"
 	var deleted []*importJob
 	for _, j := range r.jobs {
 		switch p := j.bucket; {

@@ -50,7 +50,8 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 		}
 	}
 	if c.vhost != "" {
-		if c.keepVHost(f); len(f.VHosts) == 0 {
+		c.keepVHost(f)
+		if len(f.VHosts) == 0 {
 			return nil, terminal.Fail(terminal.NotFound, "the backup has no virtual host %q", c.vhost)
 		}
 	}
@@ -64,7 +65,8 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 	for i := range f.Queues {
 		q := &f.Queues[i]
 		old := key{q.VHost, q.Name}
-		q.VHost, q.Name = cmp.Or(c.intoVHost, q.VHost), cmp.Or(c.as, q.Name)
+		q.VHost = cmp.Or(c.intoVHost, q.VHost)
+		q.Name = cmp.Or(c.as, q.Name)
 		targets[old] = key{q.VHost, q.Name}
 	}
 	if c.intoVHost != "" {
@@ -76,7 +78,10 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 // keepNames keeps the named streams and exchanges, with the streams that are bound to the latter.
 func (c selection) keepNames(f *definitions.File) error {
 	named := func(vhost, name string) bool { return vhost == c.vhost && slices.Contains(c.names, name) }
-	f.Users, f.Permissions, f.Parameters, f.Policies = nil, nil, nil, nil
+	f.Users = nil
+	f.Permissions = nil
+	f.Parameters = nil
+	f.Policies = nil
 	f.TopicPermissions = nil
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return !named(x.VHost, x.Name) })
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool {

@@ -58,7 +58,8 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 	cmd.Flags().BoolVar(&s.dryRun, "dry-run", false, "print what would happen, and change nothing")
 	cmd.Flags().BoolVar(&s.skipSpaceCheck, "skip-space-check", false, "start even if the messages seem too large for the free space")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, started := cmd.Context(), time.Now()
+		ctx := cmd.Context()
+		started := time.Now()
 		// This call is not retried, so a wrong address fails at once.
 		if err := s.Call(ctx, "GET", backup.Path+"ready", nil, nil); err != nil {
 			return err

@@ -33,7 +33,8 @@ A super stream is saved with all partitions in a new folder called FILE, which m
 	vhost := cmd.Flags().String("vhost", "/", "virtual host")
 	overwrite := cmd.Flags().Bool("overwrite", false, "replace FILE once the new export is complete")
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
-		name, path := args[0], args[1]
+		name := args[0]
+		path := args[1]
 		var stream *backup.Stream
 		err := s.orStale(ctx, func() (err error) {
 			stream, err = s.lookUp(ctx, *vhost, name)

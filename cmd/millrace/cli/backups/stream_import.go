@@ -37,8 +37,10 @@ settings, so flags such as --max-age give them.`,
 			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space",
 			"millrace stream import mnesia/rabbit@a/stream/__orders_1764496800000000000 orders --max-age 7d", "from RabbitMQ"),
 	}
-	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), command.AddUntil(cmd)
-	guard, arguments := addRetentionGuard(cmd), command.AddStreamArguments(cmd.Flags())
+	vhost := cmd.Flags().String("vhost", "/", "virtual host")
+	until := command.AddUntil(cmd)
+	guard := addRetentionGuard(cmd)
+	arguments := command.AddStreamArguments(cmd.Flags())
 	_ = cmd.Flags().MarkHidden("initial-offset") // the flag exists
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.At}
@@ -145,7 +147,8 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 		if err != nil {
 			return about(j.vhost, j.name, err)
 		}
-		held, j.need.nodes = point.Description.Next, existing.Nodes
+		held = point.Description.Next
+		j.need.nodes = existing.Nodes
 	}
 	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset >= held {
@@ -170,7 +173,8 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	if contents.MayLack != "" {
 		s.note("%q in %q was saved from %s", j.name, j.vhost, contents.MayLack)
 	}
-	contents.VHost, contents.Name = j.vhost, j.name
+	contents.VHost = j.vhost
+	contents.Name = j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
 	j.begin.Created = 0  // earlier releases refuse this field too
@@ -281,7 +285,8 @@ func (j *importJob) create(ctx context.Context, s *session) error {
 	if err := s.retry(ctx, "POST", backup.Path+"begin", j.begin, &j.stream); err != nil {
 		return err
 	}
-	j.need.nodes, j.report.Outcome = j.stream.Nodes, importedBefore
+	j.need.nodes = j.stream.Nodes
+	j.report.Outcome = importedBefore
 	if j.stream.Restoring {
 		j.report.Outcome = wouldImport
 	}
@@ -329,7 +334,9 @@ func (s *session) send(ctx context.Context, stream *backup.Stream, batch *archiv
 
 // halves splits a batch that has records of one kind. It returns nil for less than two records.
 func halves(b *archive.Batch) (first, second *archive.Batch) {
-	c, o, q := len(b.Chunks)/2, len(b.Offsets)/2, len(b.Sequences)/2
+	c := len(b.Chunks) / 2
+	o := len(b.Offsets) / 2
+	q := len(b.Sequences) / 2
 	if c+o+q == 0 {
 		return nil, nil
 	}

@@ -56,8 +56,10 @@ func (s *session) leaveOutSuper(f *definitions.File, super key, because string) 
 // partition goes too, unless the cluster now has it with exactly the remaining ones. It returns
 // those super streams.
 func (s *session) keepAvailable(ctx context.Context, f *definitions.File, streams map[key]bool) (supers []archive.Skipped, err error) {
-	before, bindings := partitionsOf(f), len(f.Bindings)
-	if keepStreams(f, streams); len(f.Bindings) == bindings {
+	before := partitionsOf(f)
+	bindings := len(f.Bindings)
+	keepStreams(f, streams)
+	if len(f.Bindings) == bindings {
 		return nil, nil
 	}
 	cluster, err := s.catalog(ctx)

@@ -55,7 +55,8 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 	if err != nil {
 		return nil, err
 	}
-	w, end := archive.NewWriter(buffer, point.Description.Version(), 0, point.Description.First), point.Description.Next
+	w := archive.NewWriter(buffer, point.Description.Version(), 0, point.Description.First)
+	end := point.Description.Next
 	var last chunk.LSN
 	for w.Next() < end {
 		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d", v.path("chunks", stream), w.Next(), end))

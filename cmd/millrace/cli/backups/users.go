@@ -59,7 +59,8 @@ func (r *restore) noteStrangers(cluster *definitions.File) {
 	var users []definitions.User
 	for _, u := range cluster.Users {
 		if _, ok := saved[u.Name]; !ok {
-			users, r.report.Strangers = append(users, u), append(r.report.Strangers, u.Name)
+			users = append(users, u)
+			r.report.Strangers = append(r.report.Strangers, u.Name)
 		}
 	}
 	if len(users) > 0 {

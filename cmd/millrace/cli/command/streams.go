@@ -79,7 +79,8 @@ func FewerReplicas(flags *pflag.FlagSet, got int) string {
 // AnyVHost changes the help of --vhost for a command that covers all virtual hosts by default.
 func AnyVHost(cmd *cobra.Command) {
 	flag := cmd.Flags().Lookup("vhost")
-	flag.Usage, flag.DefValue = "only this virtual host", ""
+	flag.Usage = "only this virtual host"
+	flag.DefValue = ""
 }
 
 // InVHost returns the arguments that name a stream or a user in a suggested command.

@@ -274,7 +274,8 @@ func (o *benchOptions) fill(ctx context.Context, t *terminal.Terminal, runner *b
 	}
 	filler := &bench.Runner{Config: runner.Config, Streams: made}
 	load := o.load
-	load.Producers, load.Messages = len(made), o.load.Messages*uint64(len(made))
+	load.Producers = len(made)
+	load.Messages = o.load.Messages * uint64(len(made))
 	p := terminal.ShowProgress(t, func() string { return fmt.Sprintf("filling: %s messages", output.Count(filler.Confirmed.Load())) })
 	defer p.End()
 	result, err := filler.Produce(ctx, load)

@@ -54,7 +54,8 @@ at the end, unless you give --keep or the stream existed before.`,
 	}
 	o.access.AddFlags(cmd.Flags(), t, "configure, write and read")
 	command.AddFormat(cmd, &o.format)
-	f, l := cmd.Flags(), &o.load
+	f := cmd.Flags()
+	l := &o.load
 	f.IntVar(&l.References, "references", 1000, "consumer names that store offsets; 0 = none, for comparison")
 	f.IntVar(&l.Connections, "connections", 8, "connections that they are spread over")
 	f.IntVar(&l.StoreRate, "store-rate", 50_000, "stores a second in all; 0 = as fast as possible")
@@ -88,7 +89,8 @@ at the end, unless you give --keep or the stream existed before.`,
 }
 
 func (o *trackingOptions) check() error {
-	l, p := &o.load, &o.load.Publish
+	l := &o.load
+	p := &o.load.Publish
 	switch {
 	case l.References < 0 || l.StoreRate < 0 || l.Rounds < 0 || p.Producers < 0 || p.Rate < 0 || l.MaxLengthBytes < 0 || l.SegmentBytes < 0:
 		return terminal.Usage("no number may be below 0")
@@ -185,10 +187,12 @@ func printTracking(w io.Writer, format string, r *bench.TrackingResult) error {
 		output.Right("WITHOUT").Named("messages_per_second_without"), output.Right("RATIO").Named("throughput_ratio"),
 		output.Right("CPU µS/MSG").Named("cpu_microseconds_per_message"), output.Right("WITHOUT").Named("cpu_microseconds_per_message_without"),
 		output.Right("RATIO").Named("cpu_ratio"), output.Right("READABLE"), output.Right("PUBLISHED")}}
-	rate, cpu := []output.Cell{output.TextCell(output.None), output.TextCell(output.None)}, []output.Cell{output.TextCell(output.None), output.TextCell(output.None)}
+	rate := []output.Cell{output.TextCell(output.None), output.TextCell(output.None)}
+	cpu := []output.Cell{output.TextCell(output.None), output.TextCell(output.None)}
 	for i, p := range []*bench.Publish{r.With, r.Without} {
 		if p != nil {
-			rate[i], cpu[i] = output.RateCell(p.PerSecond), output.NumberCell(p.ServerCPU, 3, "")
+			rate[i] = output.RateCell(p.PerSecond)
+			cpu[i] = output.NumberCell(p.ServerCPU, 3, "")
 		}
 	}
 	out.Add(r, r.Kind, output.CountCell(uint64(r.Load.References)), output.CountCell(r.Stores), output.RateCell(r.StoresPerSecond),

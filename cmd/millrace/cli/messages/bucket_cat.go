@@ -165,7 +165,8 @@ func (c *cat) stateOf(ctx context.Context, s *restoring.Source, query restoring.
 
 // streamsOf returns the name of a saved stream, or the partitions of a super stream.
 func (c *cat) streamsOf(state *restoring.State, name string) (names []string) {
-	f, vhost := state.Definitions, c.access.VHost
+	f := state.Definitions
+	vhost := c.access.VHost
 	if _, saved := c.lookUp(state, name); saved {
 		return []string{name}
 	}
@@ -252,7 +253,8 @@ func (c *cat) seek(ctx context.Context, plan *restoring.Plan, name string) (from
 		since = chunk.Timestamp(c.start.Timestamp)
 		plan.SkipBefore(since)
 	case wire.OffsetAt:
-		if from = chunk.Offset(c.start.Offset); from < plan.First() {
+		from = chunk.Offset(c.start.Offset)
+		if from < plan.First() {
 			c.out.note("offsets %d to %d of %s are deleted", from, plan.First()-1, name)
 		}
 	case wire.OffsetLast:

@@ -91,7 +91,8 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 
 // start finds out where to begin, and where to end.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
-	spec, back := r.spec, r.o.last
+	spec := r.spec
+	back := r.o.last
 	r.position.Started(spec)
 	newName := false
 	if r.o.name != "" {

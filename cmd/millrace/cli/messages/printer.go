@@ -69,7 +69,8 @@ func (p *printer) printChunk(stream string, d *client.Delivery, wanted span) (ne
 }
 
 func (p *printer) cannotUnpack(stream string, d *client.Delivery, err error) error {
-	name, after := command.InVHost(stream, p.o.access.VHost), uint64(d.Header.Next())
+	name := command.InVHost(stream, p.o.access.VHost)
+	after := uint64(d.Header.Next())
 	skip := fmt.Sprintf("millrace consume %s --offset %d", name, after)
 	if p.fromBucket {
 		skip = fmt.Sprintf("--offset %d", after)
@@ -90,7 +91,8 @@ type record struct {
 
 // print writes a message unless --match, --field or --property hides it. The next Flush reports a failed write.
 func (p *printer) print(stream string, m client.Record) {
-	body, decode := m.Message, amqp.Raw
+	body := m.Message
+	decode := amqp.Raw
 	if !p.o.raw {
 		decode = amqp.Decode
 		if inner, ok := amqp.Body(body); ok {
@@ -114,7 +116,8 @@ func (p *printer) print(stream string, m client.Record) {
 	default:
 		p.printLine(body)
 	}
-	if p.left--; p.left == 0 {
+	p.left--
+	if p.left == 0 {
 		close(p.full)
 	}
 }

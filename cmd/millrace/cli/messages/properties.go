@@ -21,7 +21,8 @@ func encodeProperties(pairs []string) (sections []byte, err error) {
 		case seen[key]:
 			return nil, terminal.Usage("--properties sets %q twice", key).Suggest("one value for each key")
 		}
-		seen[key], properties = true, append(properties, [2]string{key, value})
+		seen[key] = true
+		properties = append(properties, [2]string{key, value})
 	}
 	return amqp.AppendProperties(nil, properties), nil
 }

@@ -155,7 +155,8 @@ const lastStoreWithin = 2 * time.Second
 func (r *reader) finish(ctx context.Context) error {
 	r.mu.Lock()
 	r.ended = true
-	last, failed := r.position.Next(), r.failed
+	last := r.position.Next()
+	failed := r.failed
 	r.mu.Unlock()
 	if failed != nil || r.o.name == "" || last == 0 {
 		return failed
@@ -238,6 +239,7 @@ func (r *reader) rewound(from wire.OffsetSpec) {
 }
 
 func (r *reader) stop(err error) {
-	r.ended, r.failed = true, err
+	r.ended = true
+	r.failed = err
 	close(r.done)
 }

@@ -79,11 +79,14 @@ func (d dashboard) model() object {
 		variables = append(variables, v.model())
 	}
 	var panels []object
-	x, y := 0, 0
+	x := 0
+	y := 0
 	for i, p := range d.panels {
 		panels = append(panels, p.model(i+1, x, y))
-		if x += p.width; x >= gridWidth {
-			x, y = 0, y+p.height
+		x += p.width
+		if x >= gridWidth {
+			x = 0
+			y += p.height
 		}
 	}
 	tags := []string{"millrace"}
@@ -101,7 +104,8 @@ func (v variable) model() object {
 		"refresh": onTimeRangeChange, "sort": alphabetical, "multi": v.all, "includeAll": v.all,
 	}
 	if v.all { // .* also matches series that lack the label
-		m["allValue"], m["current"] = ".*", object{"text": "All", "value": "$__all"}
+		m["allValue"] = ".*"
+		m["current"] = object{"text": "All", "value": "$__all"}
 	}
 	return m
 }

@@ -51,7 +51,8 @@ func servedMetrics(t *testing.T) served {
 			continue
 		}
 		if strings.Contains(line, " HISTOGRAM") {
-			name, labels = name+"_bucket", append(labels, "le")
+			name += "_bucket"
+			labels = append(labels, "le")
 		}
 		for _, p := range pair.FindAllStringSubmatch(line, -1) {
 			labels = append(labels, p[1], p[1]+"="+p[2])
@@ -183,7 +184,8 @@ func TestDashboards_useRealMetrics(t *testing.T) {
 		must(t, json.Unmarshal([]byte(read(t, path)), &d))
 		declared := []string{"__rate_interval", "__all"}
 		for _, v := range d.Templating.List {
-			if declared = append(declared, v.Name); v.Type == "query" {
+			declared = append(declared, v.Name)
+			if v.Type == "query" {
 				must(t, all.check(v.Query, ""))
 			}
 		}

@@ -61,7 +61,8 @@ type ConsumerAhead struct {
 
 // Ahead describes a consumer that may be ahead.
 func Ahead(vhost, stream, reference string) ConsumerAhead {
-	flags, word := "--yes", reference
+	flags := "--yes"
+	word := reference
 	if !utf8.ValidString(reference) || strings.ContainsFunc(reference, unicode.IsControl) {
 		flags += " --base64"
 		word = base64.StdEncoding.EncodeToString([]byte(reference))

@@ -77,7 +77,8 @@ func (l *Listing) Add(value any, cells ...any) {
 		}
 		row = append(row, c.(Cell))
 	}
-	l.values, l.rows = append(l.values, value), append(l.rows, row)
+	l.values = append(l.values, value)
+	l.rows = append(l.rows, row)
 }
 
 // Print writes l in one of Formats.

@@ -33,7 +33,8 @@ func (l *Listing) printTable(w io.Writer, wide bool) error {
 		narrow(columns, screen.Columns)
 	}
 	for row := range len(l.rows) + 1 {
-		line, end := "", 0
+		line := ""
+		end := 0
 		for _, c := range columns {
 			end += c.width + columnSpacing
 			switch cell, spare := c.cells[row], c.width-c.sizes[row]; {

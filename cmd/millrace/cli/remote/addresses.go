@@ -22,7 +22,8 @@ const (
 func addressList(text string) []string {
 	var list []string
 	for item := range strings.SplitSeq(text, ",") {
-		if item = strings.TrimSpace(item); item != "" && !slices.Contains(list, item) {
+		item = strings.TrimSpace(item)
+		if item != "" && !slices.Contains(list, item) {
 			list = append(list, item)
 		}
 	}
@@ -70,7 +71,8 @@ func httpAddresses(text string, secure bool) ([]string, error) {
 	for _, item := range addressList(text) {
 		scheme, rest, found := strings.Cut(item, "://")
 		if !found {
-			scheme, rest = map[bool]string{false: "http", true: "https"}[secure], item
+			scheme = map[bool]string{false: "http", true: "https"}[secure]
+			rest = item
 		}
 		at, path, _ := strings.Cut(rest, "/")
 		at = at[strings.LastIndex(at, "@")+1:] // credentials come from other flags

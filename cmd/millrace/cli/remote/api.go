@@ -47,7 +47,8 @@ const LogTimeout = 10 * time.Minute
 // DefaultTimeout changes the default of a command's --timeout.
 func (a *API) DefaultTimeout(cmd *cobra.Command, timeout time.Duration) {
 	flag := cmd.Flags().Lookup("timeout")
-	flag.DefValue, a.Timeout = strings.TrimSuffix(timeout.String(), "0s"), timeout
+	flag.DefValue = strings.TrimSuffix(timeout.String(), "0s")
+	a.Timeout = timeout
 }
 
 // AwaitErasure lets the next calls wait while the nodes erase messages, unless --timeout is given.
@@ -172,7 +173,8 @@ func (a *API) request(ctx context.Context, method, path string, body any) (*http
 	var in io.Reader
 	contentType := "application/json"
 	if raw, ok := body.(Binary); ok {
-		in, contentType = bytes.NewReader(raw), "application/octet-stream"
+		in = bytes.NewReader(raw)
+		contentType = "application/octet-stream"
 	} else if body != nil {
 		text, err := json.Marshal(body)
 		if err != nil {
@@ -273,7 +275,8 @@ func refusal(res *http.Response) error {
 	case "source_unreadable":
 		p.Err = ErrSourceUnreadable
 	case admin.NoSuchCall:
-		p.Err, f.Try = ErrNoSuchCall, "millrace cluster members -o wide    the node may be older than this command"
+		p.Err = ErrNoSuchCall
+		f.Try = "millrace cluster members -o wide    the node may be older than this command"
 	case admin.NotReady:
 		p.Err = ErrNotReady
 	case admin.StreamDiffers:

@@ -55,7 +55,8 @@ func firstAdministrator(t *terminal.Terminal) (user, password, passwordFile stri
 
 func (c *credentials) Password(t *terminal.Terminal) (string, error) {
 	if user, password, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
-		if c.passwordFile = file; file == "" && user != "" {
+		c.passwordFile = file
+		if file == "" && user != "" {
 			return password, nil
 		}
 	}

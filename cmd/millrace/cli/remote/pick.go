@@ -39,7 +39,8 @@ func (a *API) pick(ctx context.Context) (err error) {
 	case a.picked:
 		return nil
 	case len(a.nodes) == 1:
-		a.Addr, a.picked = a.nodes[0], true
+		a.Addr = a.nodes[0]
+		a.picked = true
 		return nil
 	}
 	unready := ""
@@ -50,7 +51,8 @@ func (a *API) pick(ctx context.Context) (err error) {
 		case err != nil:
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", node, err))
 		case ready:
-			a.Addr, a.picked = node, true
+			a.Addr = node
+			a.picked = true
 			return nil
 		case unready == "":
 			unready = node
@@ -60,7 +62,8 @@ func (a *API) pick(ctx context.Context) (err error) {
 		a.Addr = strings.Join(a.nodes, ", ")
 		return a.unreachable(failures)
 	}
-	a.Addr, a.picked = unready, true
+	a.Addr = unready
+	a.picked = true
 	return nil
 }
 
@@ -94,7 +97,8 @@ func (a *API) send(ctx context.Context, method, path string, body any) (*http.Re
 			failure = outcomeUnknown(failure)
 			tried = len(a.nodes)
 		}
-		if a.PassOver(); tried >= len(a.nodes) || ctx.Err() != nil {
+		a.PassOver()
+		if tried >= len(a.nodes) || ctx.Err() != nil {
 			return nil, failure
 		}
 	}
@@ -106,7 +110,8 @@ func (a *API) PassOver() {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(a.nodes), func(node string) bool { return node == a.Addr })
-	a.nodes, a.picked = append(others, a.Addr), false
+	a.nodes = append(others, a.Addr)
+	a.picked = false
 }
 
 // outcomeUnknown explains that an unanswered change may have been applied. It drops the advice to try

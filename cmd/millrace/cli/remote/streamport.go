@@ -35,7 +35,8 @@ type StreamPort struct {
 // AddFlags declares the flags for address, login, TLS, virtual host and timeout. needs names the
 // permission that the command requires.
 func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal, needs string) {
-	a.t, a.needs = t, needs
+	a.t = t
+	a.needs = needs
 	a.login.addFlags(flags, t)
 	a.tlsFlags.addFlags(flags, t)
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
@@ -58,7 +59,8 @@ const reconnectTimeout = 30 * time.Second
 func (a *StreamPort) UseReconnectTimeout(cmd *cobra.Command) {
 	flag := cmd.Flags().Lookup("timeout")
 	flag.Usage = "how long to wait for an answer or a confirm, and how long to try reconnecting"
-	flag.DefValue, a.Timeout = reconnectTimeout.String(), reconnectTimeout
+	flag.DefValue = reconnectTimeout.String()
+	a.Timeout = reconnectTimeout
 }
 
 // Config returns the client's settings. The broker lists the connection under name.
@@ -69,7 +71,8 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 	}
 	cfg := client.Config{User: a.login.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
 	if token := a.login.tokenSource(password); token != nil {
-		a.byToken, cfg.Token = true, func() (string, error) { return token(), nil }
+		a.byToken = true
+		cfg.Token = func() (string, error) { return token(), nil }
 	}
 	if strings.HasPrefix(a.Addr, "http://") || strings.HasPrefix(a.Addr, "https://") {
 		if err := a.askForPort(); err != nil {
@@ -133,7 +136,8 @@ func (a *StreamPort) Problem(err error, stream string) error {
 		return err // already explained
 	}
 	var closed *client.ClosedError
-	addr, code := a.Addr, client.Code(err)
+	addr := a.Addr
+	code := client.Code(err)
 	if errors.As(err, &closed) {
 		code = closed.Code
 	}
@@ -184,9 +188,11 @@ func (a *StreamPort) accessRefused(err error, stream string) error {
 	if a.byToken {
 		return terminal.Fail(terminal.NotAllowed, "the token needs a %s scope for %q in virtual host %q: %w", a.needs, stream, a.VHost, err)
 	}
-	who, user := terminal.Sprintf("user %q", a.login.User), a.login.User
+	who := terminal.Sprintf("user %q", a.login.User)
+	user := a.login.User
 	if a.external() {
-		who, user = "the certificate's user", "USER"
+		who = "the certificate's user"
+		user = "USER"
 	}
 	return terminal.Fail(terminal.NotAllowed, "%s needs the %s permission for %q in virtual host %q: %w", who, a.needs, stream, a.VHost, err).
 		Suggest("millrace permission list --of "+command.InVHost(user, a.VHost)+"    as an administrator: see the patterns",

@@ -35,21 +35,24 @@ func oneLine(entry []byte) []byte {
 		return entry
 	}
 	out := bytes.Clone(lines[0])
-	quoted, values := false, 0 // whether we are inside a value, and its lines so far
+	quoted := false // inside a value
+	values := 0     // that value's lines so far
 	for i, line := range lines[1:] {
 		value, isValue := bytes.CutPrefix(line, valuePrefix)
 		key, isKey := bytes.CutPrefix(line, keyPrefix)
 		begins := i+2 < len(lines) && bytes.HasPrefix(lines[i+2], valuePrefix)
 		switch {
 		case quoted && isValue:
-			if values++; values > 1 {
+			values++
+			if values > 1 {
 				out = append(out, `\n`...)
 			}
 			out = append(out, bytes.ReplaceAll(value, []byte(`"`), []byte(`\"`))...)
 		case isKey && begins && bytes.HasSuffix(key, []byte("=")):
 			out = append(endQuote(out, quoted), ' ')
 			out = append(append(out, bytes.TrimSpace(key)...), '"')
-			quoted, values = true, 0
+			quoted = true
+			values = 0
 		case quoted:
 			out = endQuote(out, quoted)
 			if rest := bytes.TrimSpace(line); len(rest) > 0 {

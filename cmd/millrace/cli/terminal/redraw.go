@@ -18,10 +18,13 @@ func (t *Terminal) Redraw(title string, write func() bool) {
 	}
 	var out, problems strings.Builder
 	columns, rows := t.size()
-	stdout, stderr := t.Out, t.Err
-	t.Out, t.Err = &EscapingWriter{To: &out, Columns: columns}, &EscapingWriter{To: &problems}
+	stdout := t.Out
+	stderr := t.Err
+	t.Out = &EscapingWriter{To: &out, Columns: columns}
+	t.Err = &EscapingWriter{To: &problems}
 	show := write()
-	t.Out, t.Err = stdout, stderr
+	t.Out = stdout
+	t.Err = stderr
 	if !show {
 		return
 	}

@@ -33,7 +33,8 @@ func OfProcess() *Terminal {
 		Getenv: os.Getenv,
 	}
 	if t.OutTTY {
-		t.screen, t.size = os.Stdout, func() (columns, rows int) {
+		t.screen = os.Stdout
+		t.size = func() (columns, rows int) {
 			columns, rows, _ = term.GetSize(int(os.Stdout.Fd())) // 0 if they are unknown
 			return columns, rows
 		}

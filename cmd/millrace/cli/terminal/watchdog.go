@@ -38,7 +38,9 @@ func (w *Watchdog) Start(ctx context.Context) (watched context.Context, end func
 func (w *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
-	before, since, told := uint64(0), time.Now(), false
+	before := uint64(0)
+	since := time.Now()
+	told := false
 	for {
 		select {
 		case <-ctx.Done():
@@ -52,7 +54,9 @@ func (w *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 			if told {
 				w.tell("going on")
 			}
-			before, since, told = counter, time.Now(), false
+			before = counter
+			since = time.Now()
+			told = false
 		case waited >= w.Limit:
 			cancel(Fail(Unreachable, "no progress for %s: waited for %s", w.Limit, what))
 			return

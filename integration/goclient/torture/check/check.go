@@ -118,7 +118,8 @@ func (b *resultBuilder) fail(involved ops, format string, args ...any) *history.
 }
 
 func (b *resultBuilder) failAt(at time.Duration, format string, args ...any) *history.Finding {
-	if b.Found++; b.Found > findingsMax {
+	b.Found++
+	if b.Found > findingsMax {
 		return &history.Finding{}
 	}
 	b.Findings = append(b.Findings, history.Finding{Checker: b.Checker, At: at, Text: b.prefix + fmt.Sprintf(format, args...)})
@@ -132,7 +133,8 @@ func groupBy[T any, K comparable](list []T, key func(T) K) (groups [][]T) {
 		i, ok := places[key(item)]
 		if !ok {
 			i = len(groups)
-			places[key(item)], groups = i, append(groups, nil)
+			places[key(item)] = i
+			groups = append(groups, nil)
 		}
 		groups[i] = append(groups[i], item)
 	}

@@ -89,7 +89,9 @@ func parse(t *testing.T, script, skip string) *history.History {
 			kind = "op"
 		}
 		for at := start; at == start || sampled && at <= end; at += time.Second {
-			fields["start"], fields["end"], fields["at"] = start, end, at
+			fields["start"] = start
+			fields["end"] = end
+			fields["at"] = at
 			text, err := json.Marshal(map[string]any{kind: fields})
 			must(err)
 			var event history.Event

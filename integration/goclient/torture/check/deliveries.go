@@ -15,7 +15,8 @@ func readersAgree(v *resultBuilder, s *stream) {
 			continue
 		}
 		otherCRC := e.op.HasStoredChunk() && other.op.HasStoredChunk() && e.op.Chunk.CRC != other.op.Chunk.CRC
-		if v.Judged++; e.id != other.id || otherCRC {
+		v.Judged++
+		if e.id != other.id || otherCRC {
 			v.fail(ops{e.op, other.op}, "two readers got different bytes at offset %d: %v and %v", offset, e, other)
 		}
 	}
@@ -24,7 +25,8 @@ func readersAgree(v *resultBuilder, s *stream) {
 // noneRevoked is V11.
 func noneRevoked(v *resultBuilder, s *stream) {
 	for offset, e := range entries(s.ops[history.Deliver]...) {
-		if v.Judged++; s.log[offset].id != e.id {
+		v.Judged++
+		if s.log[offset].id != e.id {
 			v.fail(ops{e.op, s.log[offset].op}, "%v was delivered at offset %d, but is not there at the end", e, offset)
 		}
 	}
@@ -42,7 +44,8 @@ func due(op *history.Op) uint64 { return op.Offset + op.Count() }
 func offsetsIncrease(v *resultBuilder, s *stream) {
 	for _, sub := range s.subscriptions() {
 		for i, d := range sub[1:] {
-			if v.Judged++; d.Offset < due(sub[i]) {
+			v.Judged++
+			if d.Offset < due(sub[i]) {
 				v.fail(ops{d, sub[i]}, "%s got offset %d when %d was due", d.Client, d.Offset, due(sub[i]))
 			}
 		}
@@ -98,7 +101,8 @@ func groups(v *resultBuilder, s *stream) {
 	subs := s.subscriptions()
 	slices.SortStableFunc(subs, func(a, b ops) int { return byStart(a[0], b[0]) })
 	for _, sub := range subs {
-		turn, last := sub[0], sub[len(sub)-1]
+		turn := sub[0]
+		last := sub[len(sub)-1]
 		if end := deactivated[turn.Session]; turn.Kind != history.Subscribe || end != nil && last.Start > end.End {
 			v.fail(ops{last, end}, "a member got offset %d while it was not active", last.Offset)
 		}
@@ -117,7 +121,8 @@ func groups(v *resultBuilder, s *stream) {
 			v.fail(ops{turn, last, proof}, "the members on %s and %s were both active for %v", proof.Node, turn.Node, overlap)
 		}
 		if until > busyUntil {
-			busyUntil, proof = until, last
+			busyUntil = until
+			proof = last
 		}
 	}
 }

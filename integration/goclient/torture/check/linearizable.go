@@ -51,7 +51,8 @@ func linearize(v *resultBuilder, what string, initial []any, steps []step) {
 	for _, s := range steps {
 		row := slices.IndexFunc(rows, func(end time.Duration) bool { return end < s.from })
 		if row < 0 {
-			row, rows = len(rows), append(rows, 0)
+			row = len(rows)
+			rows = append(rows, 0)
 		}
 		rows[row] = s.to
 		operations = append(operations, porcupine.Operation{ClientId: row, Input: s, Call: int64(s.from), Return: int64(s.to)})

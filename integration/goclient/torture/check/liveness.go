@@ -21,7 +21,8 @@ const confirmBesideSickDisk = 10 * time.Second
 // recovered is V23.
 func recovered(v *resultBuilder, h *history.History) {
 	for _, r := range h.Recoveries {
-		if v.Judged++; r.Error != "" || r.End-r.Start > tolerance*recoveryWithin {
+		v.Judged++
+		if r.Error != "" || r.End-r.Start > tolerance*recoveryWithin {
 			v.failAt(r.End, "%s: not recovered after %v: %s", r.What, (r.End - r.Start).Round(time.Second), r.Error)
 		}
 	}
@@ -33,7 +34,8 @@ var crashed = regexp.MustCompile(`(?m)^(panic|fatal error): `)
 func nodesSurvive(v *resultBuilder, h *history.History) {
 	const samples = 5
 	for _, e := range h.Exits {
-		if v.Judged++; !e.Expected || crashed.MatchString(e.Log) {
+		v.Judged++
+		if !e.Expected || crashed.MatchString(e.Log) {
 			v.failAt(e.At, "node %s has ended: %s", e.Node, e.Log)
 		}
 	}
@@ -41,15 +43,20 @@ func nodesSurvive(v *resultBuilder, h *history.History) {
 	var early history.Usage
 	for _, usage := range nodes {
 		for _, u := range usage[:min(samples, len(usage))] {
-			early.Resident, early.Descriptors = max(early.Resident, u.Resident), max(early.Descriptors, u.Descriptors)
+			early.Resident = max(early.Resident, u.Resident)
+			early.Descriptors = max(early.Descriptors, u.Descriptors)
 		}
 	}
 	for _, usage := range nodes {
 		high := 0
 		for _, u := range usage {
-			if v.Judged++; u.Resident <= tolerance*early.Resident && u.Descriptors <= tolerance*early.Descriptors {
+			v.Judged++
+			if u.Resident <= tolerance*early.Resident && u.Descriptors <= tolerance*early.Descriptors {
 				high = 0
-			} else if high++; high == samples {
+				continue
+			}
+			high++
+			if high == samples {
 				v.failAt(u.At, "node %s has grown from %d MiB and %d descriptors to %d MiB and %d",
 					u.Node, early.Resident>>20, early.Descriptors, u.Resident>>20, u.Descriptors)
 			}
@@ -65,7 +72,8 @@ func confirmsFlow(v *resultBuilder, s *stream) {
 	for _, confirms := range groupBy(confirmed, func(op *history.Op) string { return op.Client }) {
 		for i, op := range confirms[1:] {
 			v.Judged++
-			last, limit := confirms[i], tolerance*confirmAfterKill
+			last := confirms[i]
+			limit := tolerance * confirmAfterKill
 			meanwhile := s.faults.during(last.End, op.End)
 			if slices.ContainsFunc(meanwhile, func(f *history.Fault) bool { return f.Effect == history.Impaired }) {
 				limit = tolerance * confirmAfterCut

@@ -33,7 +33,8 @@ func requireStored(v *resultBuilder, s *stream, messages []*message) {
 		if m.confirmed == nil || m.stored == nil && slices.ContainsFunc(gaps, fits) {
 			continue
 		}
-		if v.Judged++; m.stored == nil {
+		v.Judged++
+		if m.stored == nil {
 			v.fail(ops{m.confirmed}, "%v was confirmed, but is not stored", m)
 		}
 	}
@@ -54,7 +55,8 @@ func noneInvented(v *resultBuilder, s *stream) {
 // noneRefused is V3.
 func noneRefused(v *resultBuilder, s *stream) {
 	for _, m := range filter(s.sent, func(m *message) bool { return m.refused }) {
-		if v.Judged++; m.stored != nil {
+		v.Judged++
+		if m.stored != nil {
 			v.fail(ops{m.sent, m.stored}, "%v was refused, but is stored", m)
 		}
 	}
@@ -114,7 +116,8 @@ func sequences(v *resultBuilder, s *stream) {
 					sent = max(sent, last)
 				}
 				if p.End < q.Start && last > confirmed && succeeded(p) {
-					confirmed, proof = last, p
+					confirmed = last
+					proof = p
 				}
 			}
 			if sent > 0 {

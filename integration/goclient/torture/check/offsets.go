@@ -111,7 +111,8 @@ func newRegister(s *stream, stores, queries ops) *register {
 	}
 	prove := func(w *store, q *history.Op) {
 		if w != nil && q.End < w.done && q.End >= w.Start {
-			w.done, w.proof = q.End, q
+			w.done = q.End
+			w.proof = q
 		}
 	}
 	for _, op := range slices.SortedStableFunc(slices.Values(slices.Concat(stores, queries)), byStart) {
@@ -187,7 +188,8 @@ func (r *register) checkAnswer(v *resultBuilder, q *history.Op) bool {
 // checkStretch checks queries that one leader has answered. The register may start with any earlier
 // value that checkAnswer has accepted.
 func (r *register) checkStretch(v *resultBuilder, queries ops) {
-	from, to := queries[0].Start, queries[len(queries)-1].End
+	from := queries[0].Start
+	to := queries[len(queries)-1].End
 	initial := []any{"an earlier value"}
 	var steps []step
 	added := map[*store]bool{}

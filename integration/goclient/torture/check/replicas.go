@@ -74,7 +74,8 @@ func chunksUnchanged(v *resultBuilder, s *stream) {
 // filesVerify is V20.
 func filesVerify(v *resultBuilder, s *stream) {
 	for _, r := range s.replicas {
-		if v.Judged++; r.Problem != "" {
+		v.Judged++
+		if r.Problem != "" {
 			v.failAt(s.finished, "node %s: %s", r.Node, r.Problem)
 		}
 	}
@@ -129,7 +130,10 @@ func retained(v *resultBuilder, s *stream) {
 		tooLarge := s.BytesMax > 0 && l.Bytes > s.BytesMax+s.SegmentBytes
 		if !tooOld && !tooLarge {
 			overdue = 0
-		} else if overdue++; overdue == overdueSamplesMax {
+			continue
+		}
+		overdue++
+		if overdue == overdueSamplesMax {
 			v.failAt(l.At, "%s still keeps %d bytes from offset %d on, a minute after they exceeded the limit", l.Node, l.Bytes, l.First)
 		}
 	}

@@ -111,7 +111,8 @@ func (s *stream) indexMessages() {
 		m := s.messages[e.id]
 		if m == nil {
 			m = &message{id: e.id, sent: e.op, refused: true}
-			s.messages[e.id], s.sent = m, append(s.sent, m)
+			s.messages[e.id] = m
+			s.sent = append(s.sent, m)
 		}
 		if m.confirmed == nil && succeeded(e.op) {
 			m.confirmed = e.op

@@ -20,7 +20,8 @@ import (
 // losePower kills nodes and drops what they have not synced. An unsynced canary file must be lost.
 func losePower(whom target) cause {
 	return func(f *fault) repair {
-		nodes, lost := f.hit(history.Down, whom(f)), true
+		nodes := f.hit(history.Down, whom(f))
+		lost := true
 		f.kill(f.damage(nodes...)...)
 		const canary, text = "canary", "never synced"
 		for _, n := range nodes {
@@ -106,7 +107,8 @@ func lasting(c cause) cause {
 	return func(f *fault) repair {
 		repair := c(f)
 		f.event.Lasting = true
-		start, sick := time.Now(), f.victims[0]
+		start := time.Now()
+		sick := f.victims[0]
 		f.sleep(lastingMin)
 		for time.Since(start) < lastingMax && f.leads(sick) {
 			f.sleep(poll)
@@ -228,7 +230,8 @@ func flipBits(f *fault) repair {
 	var fetched []func() bool
 	for _, n := range f.hit(history.Impaired, minority(f)) {
 		if files := segments(n, stream); len(files) > 1 {
-			file, noticed := pick(f.random, files[:len(files)-1]), watchLog(n, "a damaged segment was fetched")
+			file := pick(f.random, files[:len(files)-1])
+			noticed := watchLog(n, "a damaged segment was fetched")
 			if harness.Flip(file.path, f.random.Int64N(8*file.size)) == nil { // compaction may have replaced it
 				fetched = append(fetched, noticed)
 			}

@@ -126,7 +126,8 @@ func (in *Injector) equip(n *harness.Node) {
 // use sets a node's program. An earlier release would refuse the flag for the AMQP port.
 func (in *Injector) use(n *harness.Node, program string) {
 	n.Use(program)
-	if n.DropFlag(amqpFlag); n.AMQP != "" && in.speaksAMQP(program) {
+	n.DropFlag(amqpFlag)
+	if n.AMQP != "" && in.speaksAMQP(program) {
 		n.AddArgs(amqpFlag, n.AMQP)
 	}
 }
@@ -169,7 +170,8 @@ func (in *Injector) Run(streams, all []string, announce func(members []*harness.
 
 // round causes and repairs some faults, and reports whether all of them took effect.
 func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool {
-	in.stream, in.victims = stream, nil
+	in.stream = stream
+	in.victims = nil
 	in.prepareOperator(kinds[0])
 	in.settle()
 	if !kinds[0].has(destroys) {
@@ -184,14 +186,16 @@ func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool 
 		in.until = time.Now().Add(hold)
 		f := in.newFault(k.name)
 		defer f.end() // the checkers need it even if the test ends here
-		faults, repairs = append(faults, f), append(repairs, k.cause(f))
+		faults = append(faults, f)
+		repairs = append(repairs, k.cause(f))
 	}
 	in.releaseOperator()
 	in.sleep(time.Until(in.until))
 	in.endRemovals(kinds[0])
 	for i, f := range slices.Backward(faults) {
 		if !repairs[i]() {
-			f.event.Kind, f.event.Detail = NoEffect, strings.TrimSpace(f.event.Kind+" "+f.event.Detail)
+			f.event.Detail = strings.TrimSpace(f.event.Kind + " " + f.event.Detail)
+			f.event.Kind = NoEffect
 		}
 	}
 	in.awaitReady()

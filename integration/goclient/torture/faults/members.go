@@ -130,7 +130,8 @@ func (f *fault) dismiss(n *harness.Node) {
 		}
 		return errors.Join(fmt.Errorf("it is still a member: %v", cluster.Problems), err)
 	})
-	f.Cluster.Nodes, f.spare = f.Cluster.Others(n), n
+	f.Cluster.Nodes = f.Cluster.Others(n)
+	f.spare = n
 	f.announce(f.Cluster.Nodes)
 	f.kill(n)
 	f.wipe(n)

@@ -49,7 +49,8 @@ func (f *fault) disturb(change func(from, to *harness.Node)) repair {
 
 func (f *fault) cutOff(side []*harness.Node, ways directions) repair {
 	return f.disturb(func(from, to *harness.Node) {
-		sends, receives := slices.Contains(side, from), slices.Contains(side, to)
+		sends := slices.Contains(side, from)
+		receives := slices.Contains(side, to)
 		if sends && !receives && ways&outbound != 0 || receives && !sends && ways&inbound != 0 {
 			f.network.Cut(from, to)
 		}
@@ -83,7 +84,8 @@ func cutLeaderFor(lasts time.Duration) cause {
 
 // flicker repeats short cuts, some of which end in the middle of an election.
 func flicker(f *fault) repair {
-	side, tookEffect := f.hit(history.Impaired, leader(f)), false
+	side := f.hit(history.Impaired, leader(f))
+	tookEffect := false
 	for time.Now().Before(f.until) {
 		heal := f.cutOff(side, inbound|outbound)
 		f.sleep(f.between(poll, 2*time.Second))

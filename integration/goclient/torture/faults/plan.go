@@ -85,7 +85,8 @@ func (p Plan) named() [][]kind { return p.possible(p.Rounds...) }
 func (p Plan) possible(texts ...string) (rounds [][]kind) {
 	for _, text := range texts {
 		round, _ := parseRound(text) // see Validate
-		if round = slices.DeleteFunc(round, p.rulesOut); len(round) > 0 {
+		round = slices.DeleteFunc(round, p.rulesOut)
+		if len(round) > 0 {
 			rounds = append(rounds, round)
 		}
 	}

@@ -154,7 +154,8 @@ func readUpTo(ctx context.Context, conn *client.Conn, stream int, last uint64) e
 				if err = cmp.Or(err, forged); err == nil && (int(producer) != stream || id != next) {
 					err = fmt.Errorf("stream %d has message %d of %d in place of %d", stream, id, producer, next)
 				}
-				if next++; err != nil || id == last {
+				next++
+				if err != nil || id == last {
 					select {
 					case ended <- err:
 					default:

@@ -19,7 +19,8 @@ func (in *Injector) launch(nodes ...*harness.Node) {
 		n.Management = "http://localhost:0" // another socket may have taken the last port
 		ready, err := n.Launch()
 		in.must(err)
-		in.running[n], in.starting[n] = true, ready
+		in.running[n] = true
+		in.starting[n] = ready
 	}
 }
 

@@ -26,7 +26,8 @@ func everyone(f *fault) []*harness.Node    { return f.choose(len(f.Cluster.Nodes
 // need an election, and that needs the metadata.
 func leaderOfBoth(f *fault) []*harness.Node {
 	f.await("a node that leads "+f.stream+" and the metadata", func() error {
-		if f.settle(); f.leader == f.metaLeader {
+		f.settle()
+		if f.leader == f.metaLeader {
 			return nil
 		}
 		err := f.call(http.MethodPost, "/cluster/transfer?to="+f.leader.Name, nil, nil)

@@ -71,7 +71,8 @@ func (in *Injector) exited(n *harness.Node, expected bool) {
 
 // watchLog returns a function that reports whether a node has logged a pattern since now.
 func watchLog(n *harness.Node, pattern string) func() bool {
-	from, wanted := len(n.Log()), regexp.MustCompile(pattern)
+	from := len(n.Log())
+	wanted := regexp.MustCompile(pattern)
 	return func() bool { return wanted.MatchString(n.Log()[from:]) }
 }
 
@@ -115,7 +116,8 @@ func (in *Injector) membersReady() error {
 		if err := cmp.Or(n.Call(http.MethodGet, "/readyz", nil, nil), n.Call(http.MethodGet, "/api/v1/cluster", nil, &cluster)); err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
-		if in.metaLeader = in.Cluster.Named(cluster.Leader); !in.running[in.metaLeader] {
+		in.metaLeader = in.Cluster.Named(cluster.Leader)
+		if !in.running[in.metaLeader] {
 			return fmt.Errorf("%s knows no leader of the metadata", n.Name)
 		}
 		for _, m := range cluster.Members {

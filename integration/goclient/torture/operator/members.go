@@ -57,7 +57,8 @@ func (m *members) act() {
 	if !m.changing() {
 		return
 	}
-	at, target := m.nodes.any(m.random), m.nodes.any(m.random).name
+	at := m.nodes.any(m.random)
+	target := m.nodes.any(m.random).name
 	switch {
 	case m.random.IntN(4) == 0:
 		if m.do(at, "node", "drain", target) != history.Fail {

@@ -57,14 +57,18 @@ func (t *timeline) plot(ops []*history.Op) {
 	t.Peak = max(slices.Max(counts), 1)
 	var rate, p50, p99 strings.Builder
 	for second, w := range waits {
-		from, to := t.X(time.Duration(second)*time.Second), t.X(time.Duration(second+1)*time.Second)
+		from := t.X(time.Duration(second) * time.Second)
+		to := t.X(time.Duration(second+1) * time.Second)
 		fmt.Fprintf(&rate, "V%dH%g", 100-100*counts[second]/t.Peak, to)
-		if slices.Sort(w); len(w) > 0 {
+		slices.Sort(w)
+		if len(w) > 0 {
 			fmt.Fprintf(&p50, "M%g %.0fH%g", from, latencyY(w[len(w)/2]), to)
 			fmt.Fprintf(&p99, "M%g %.0fH%g", from, latencyY(w[len(w)*99/100]), to)
 		}
 	}
-	t.Rate, t.P50, t.P99 = rate.String(), p50.String(), p99.String()
+	t.Rate = rate.String()
+	t.P50 = p50.String()
+	t.P99 = p99.String()
 }
 
 // latencyY is a logarithmic scale from 10 s at the top to 0.1 ms at the bottom.
@@ -86,7 +90,8 @@ func (t timeline) Ticks() (ticks []time.Duration) {
 
 // leaders joins samples to bars. A node that still claims an older epoch is left out.
 func leaders(samples []*history.Leader) map[string][]bar {
-	rows, epochs := map[string][]bar{}, map[string]uint64{}
+	rows := map[string][]bar{}
+	epochs := map[string]uint64{}
 	for _, s := range samples {
 		stream := cmp.Or(s.Stream, "(metadata)")
 		if s.Epoch < epochs[stream] {
@@ -97,7 +102,8 @@ func leaders(samples []*history.Leader) map[string][]bar {
 			row = append(row, bar{Start: s.At, Label: s.Node, Class: s.Node})
 		}
 		row[len(row)-1].End = s.At
-		rows[stream], epochs[stream] = row, s.Epoch
+		rows[stream] = row
+		epochs[stream] = s.Epoch
 	}
 	return rows
 }

@@ -28,7 +28,8 @@ func (s *session) dialAMQP(prepare func(*amqp.Channel) error) error {
 	if err != nil {
 		return err
 	}
-	s.node, s.disconnect = n.name, func() { socket.Close() }
+	s.node = n.name
+	s.disconnect = func() { socket.Close() }
 	defer time.AfterFunc(timeout, s.disconnect).Stop()
 	conn, err := amqp.Open(socket, amqp.Config{
 		SASL: []amqp.Authentication{&amqp.PlainAuth{Username: "guest", Password: "guest"}}, Vhost: "/", Locale: "en_US",
@@ -87,7 +88,8 @@ func (s *session) consumeAMQP(tag string, prefetch int, arguments amqp.Table, ha
 			}
 			op := s.begin(history.Deliver, "")
 			offset, _ := d.Headers["x-stream-offset"].(int64) // without it, all messages claim offset 0
-			op.Offset, op.Messages = uint64(offset), appendMessage(nil, d.Body)
+			op.Offset = uint64(offset)
+			op.Messages = appendMessage(nil, d.Body)
 			err = handle(d, op)
 		case <-time.After(2 * timeout):
 			return errNoAnswer
@@ -127,10 +129,13 @@ func ackingConsumer() behaviour {
 	var highest uint64
 	stores := map[uint64]history.Op{}
 	return func(s *session) error {
-		query, begun := s.begin(history.Query, ackedReference), false
+		query := s.begin(history.Query, ackedReference)
+		begun := false
 		return s.consumeAMQP(ackedReference, prefetch, arguments, func(d amqp.Delivery, op history.Op) error {
 			if !begun {
-				begun, query.Node, query.Value = true, s.node, max(op.Offset, 1)-1
+				begun = true
+				query.Node = s.node
+				query.Value = max(op.Offset, 1) - 1
 				s.record(query, history.OK, nil)
 				s.subscribing(op.Offset, "", "")
 				if store, ok := stores[query.Value]; ok {
@@ -142,7 +147,8 @@ func ackingConsumer() behaviour {
 				return nil
 			}
 			store := s.begin(history.Store, ackedReference)
-			store.Value, highest = op.Offset, op.Offset
+			store.Value = op.Offset
+			highest = op.Offset
 			stores[op.Offset] = store
 			err := d.Ack(true)
 			s.record(store, history.Unknown, err)

@@ -77,7 +77,8 @@ func groupMember() behaviour {
 // consume reads until the subscription or ctx ends, or the time is over.
 func (s *session) consume(ctx context.Context, conn *client.Conn, config client.ConsumerConfig, stay time.Duration) error {
 	ended := make(chan error, 1)
-	config.Stream, config.Ended = s.stream.Name, func(err error) { offer(ended, err) }
+	config.Stream = s.stream.Name
+	config.Ended = func(err error) { offer(ended, err) }
 	subscription, err := conn.Subscribe(ctx, config)
 	if err != nil {
 		return err
@@ -96,13 +97,15 @@ func (s *session) consume(ctx context.Context, conn *client.Conn, config client.
 // subscribing records a subscription before it is requested, so that it precedes its deliveries.
 func (s *session) subscribing(from uint64, group, filter string) {
 	op := s.begin(history.Subscribe, group)
-	op.Offset, op.Filter = from, filter
+	op.Offset = from
+	op.Filter = filter
 	s.record(op, history.Unknown, nil)
 }
 
 // delivered records a chunk and returns the offset after it.
 func (s *session) delivered(d *client.Delivery, coalesced bool) uint64 {
-	op, h := s.begin(history.Deliver, ""), &d.Header
+	op := s.begin(history.Deliver, "")
+	h := &d.Header
 	op.Coalesced = coalesced
 	op.Value = uint64(d.Committed)
 	op.Chunk = chunkOf(harness.Line{Base: h.BaseOffset, Records: h.Records, Time: h.Timestamp, Epoch: h.Epoch, CRC: h.DataCRC})

@@ -36,11 +36,13 @@ func creator() behaviour {
 
 // manage runs one operation on a numbered stream. It returns an error if the result is unknown.
 func (s *session) manage(conn *client.Conn, kind history.Kind, number int) (err error) {
-	op, refusal := s.begin(kind, ""), wire.CodeStreamDoesNotExist
+	op := s.begin(kind, "")
+	refusal := wire.CodeStreamDoesNotExist
 	op.Stream = fmt.Sprint(s.stream.Name, "-", number)
 	switch kind {
 	case history.Create:
-		refusal, err = wire.CodeStreamAlreadyExists, conn.Create(s.ctx, op.Stream, nil)
+		refusal = wire.CodeStreamAlreadyExists
+		err = conn.Create(s.ctx, op.Stream, nil)
 	case history.Delete:
 		err = conn.Delete(s.ctx, op.Stream)
 	default:

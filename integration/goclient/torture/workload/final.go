@@ -150,7 +150,8 @@ func (w *Workload) readDisk(n *harness.Node, settled []admin.Stream) {
 			d.Tail.LSN = min(d.Tail.LSN, chunk.LSN(s.CommittedLSN))
 			r = replicaOf(d)
 		}
-		r.Stream, r.Node = s.Name, n.Name
+		r.Stream = s.Name
+		r.Node = n.Name
 		w.recorder.Record(history.Event{Replica: r})
 	}
 }

@@ -82,7 +82,8 @@ func (l *library) Publish(in payload, _ *payload) error {
 			if !c.IsConfirmed() {
 				return fmt.Errorf("not confirmed: %w", c.GetError())
 			}
-			if delete(open, c.GetPublishingId()); len(open) == 0 {
+			delete(open, c.GetPublishingId())
+			if len(open) == 0 {
 				return nil
 			}
 		}
@@ -109,7 +110,8 @@ func (l *library) Store(in payload, _ *payload) error {
 
 func (l *library) Query(in payload, out *payload) (err error) {
 	if out.Number, err = l.env.QueryOffset(in.Name, l.stream); errors.Is(err, stream.OffsetNotFoundError) {
-		out.Number, err = 0, nil
+		out.Number = 0
+		err = nil
 	}
 	return err
 }

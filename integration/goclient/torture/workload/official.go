@@ -54,7 +54,8 @@ func (s *session) dialOfficial() *child {
 }
 
 func declareOfficial(s *session, reference string) (*publisher, error) {
-	c, p := s.dialOfficial(), newPublisher(s, reference)
+	c := s.dialOfficial()
+	p := newPublisher(s, reference)
 	p.send = func(op *history.Op, bodies [][]byte) (bool, error) {
 		batch := op.Messages[0]
 		_, err := c.call("Publish", payload{Number: int64(batch.First), Bodies: bodies})
@@ -78,7 +79,8 @@ func officialConsumer() behaviour {
 			var got payload
 			if got, err = c.call("Receive", payload{}); err == nil {
 				op := s.begin(history.Deliver, "")
-				op.Offset, op.Messages = uint64(got.Number), appendMessage(nil, got.Bodies[0])
+				op.Offset = uint64(got.Number)
+				op.Messages = appendMessage(nil, got.Bodies[0])
 				s.record(op, history.OK, nil)
 				s.progress(op)
 				next = op.Offset + 1

@@ -171,7 +171,8 @@ func (p *publisher) publish(batch history.Span, timeout time.Duration) error {
 			continue
 		}
 		op.Messages = []history.Span{{Producer: batch.Producer, First: first, Count: id + 1 - first}}
-		if first = id + 1; results[id] == history.OK {
+		first = id + 1
+		if results[id] == history.OK {
 			p.record(op, history.OK, nil)
 			p.progress(op)
 		} else {
@@ -193,7 +194,8 @@ func declareAt(to target) declarer {
 }
 
 func declareOn(conn *client.Conn, s *session, reference string) (*publisher, error) {
-	p, query := newPublisher(s, reference), s.begin(history.Sequence, reference)
+	p := newPublisher(s, reference)
+	query := s.begin(history.Sequence, reference)
 	declared, err := conn.DeclarePublisher(s.ctx, client.PublisherConfig{
 		Stream: s.stream.Name, Reference: reference, FrameMessages: frameMessages,
 		Confirmed: func(ids []uint64) {
@@ -212,7 +214,8 @@ func declareOn(conn *client.Conn, s *session, reference string) (*publisher, err
 		return nil, err
 	}
 	if reference != "" {
-		p.last, query.Value = declared.Last(), declared.Last()
+		p.last = declared.Last()
+		query.Value = declared.Last()
 		s.record(query, history.OK, nil)
 	}
 	p.send = func(op *history.Op, bodies [][]byte) (bool, error) { return send(declared, op, bodies) }

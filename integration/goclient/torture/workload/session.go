@@ -65,7 +65,8 @@ func (s *session) begin(kind history.Kind, reference string) history.Op {
 }
 
 func (s *session) record(op history.Op, result history.Result, err error) {
-	op.End, op.Result = s.recorder.Now(), result
+	op.End = s.recorder.Now()
+	op.Result = result
 	if err != nil {
 		op.Error = err.Error()
 	}
@@ -143,7 +144,8 @@ func (s *session) dial(to target) (*client.Conn, error) {
 func (s *session) dialNode(n node, timeout time.Duration) (*client.Conn, error) {
 	conn, err := client.Dial(context.Background(), client.Config{Addr: n.stream, Name: s.client, Timeout: timeout, Heartbeat: 2 * timeout})
 	if err == nil {
-		s.node, s.disconnect = n.name, conn.Abort
+		s.node = n.name
+		s.disconnect = conn.Abort
 	}
 	return conn, err
 }

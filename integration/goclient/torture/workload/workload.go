@@ -192,7 +192,8 @@ func (w *Workload) startClients(pace time.Duration) {
 		w.start(overAMQP, "unnamed publisher", 3*pace, unnamedPublisher(declareOfficial))
 	}
 
-	member, values := groupMember(), scattered()
+	member := groupMember()
+	values := scattered()
 	for i := range 3 {
 		w.start(ledger, "group", pace, member)
 		w.start(contended, "contenders", pace, contender)
