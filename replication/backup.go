@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
@@ -155,7 +154,7 @@ func (r *Replica) BeginRestore(batch *RestoreBatch, done func(error)) {
 	}
 	r.inbox.call(func(err error) {
 		if err == nil {
-			err = restorer{&r.core, &r.pacing, &r.assembly}.restore(batch)
+			err = restorer{copyWriter{&r.core, &r.pacing, &r.assembly}}.restore(batch)
 		}
 		if err != nil {
 			done(err)
@@ -187,13 +186,8 @@ func (b *RestoreBatch) check() error {
 	return nil
 }
 
-// restorer writes a RestoreBatch in the leader's event loop. The chunks take the same path
-// as published ones, so followers and recovery need not know about restores.
-type restorer struct {
-	core     *core
-	pacing   *pacing
-	assembly *assembly
-}
+// restorer writes a RestoreBatch in the leader's event loop.
+type restorer struct{ copyWriter }
 
 func (r restorer) restore(batch *RestoreBatch) error {
 	c := r.core
@@ -202,10 +196,9 @@ func (r restorer) restore(batch *RestoreBatch) error {
 		return ErrNotLeader
 	case !c.stream.Settings.Restoring:
 		return fmt.Errorf("%w: the stream is not being restored", ErrRestoreBatch)
-	case c.node.disk.full() || r.assembly.starved.Load():
-		return ErrStarved
-	case r.assembly.accept() != protocol.Take:
-		return ErrBacklog
+	}
+	if err := r.checkCapacity(); err != nil {
+		return err
 	}
 	defer c.setStamp()
 	for i := range batch.Chunks {
@@ -220,35 +213,17 @@ func (r restorer) restore(batch *RestoreBatch) error {
 }
 
 func (r restorer) appendChunk(content *chunk.Content) error {
-	c := r.core
-	log := r.core.run.log
-	if content.Next() <= log.Next() {
+	if content.Next() <= r.core.run.log.Next() {
 		return nil
 	}
-	if !c.node.extended() && content.Extended() {
-		return ErrFormat
-	}
-	if content.Start() != log.Next() || content.Timestamp < log.LastTimestamp() {
-		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
-			ErrRestoreBatch, content.Start(), content.Timestamp, log.Next(), log.LastTimestamp())
-	}
-	c.stamp = content.Timestamp
-	if !r.pacing.roll(plan.AppendingUser) {
-		return ErrUnavailable
-	}
-	built := segstore.NewChunk(len(content.Data))
-	meta := c.meta(0)
-	meta.Filter = content.Filter
-	meta.BaseOffset = content.BaseOffset
-	meta.Hole = content.Hole
-	var builder chunk.Builder
-	builder.Reset(built.Head, built.Data)
-	builder.AppendContent(content)
-	built.Head, built.Data, built.Header = builder.Finish(&meta)
-	if !c.append(built) {
-		return ErrUnavailable
-	}
-	return nil
+	return r.appendContent(content, ErrRestoreBatch, func(meta chunk.Meta) *segstore.Chunk {
+		built := segstore.NewChunk(len(content.Data))
+		var builder chunk.Builder
+		builder.Reset(built.Head, built.Data)
+		builder.AppendContent(content)
+		built.Head, built.Data, built.Header = builder.Finish(&meta)
+		return built
+	})
 }
 
 // appendTracking writes a snapshot, because no other chunk may hold a sequence without its

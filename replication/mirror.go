@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
@@ -125,7 +126,7 @@ func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 	}
 	r.callAfterStores(batch.changes(), func(err error) {
 		if err == nil {
-			err = copier{&r.core, &r.pacing, &r.assembly, &r.editor}.apply(batch)
+			err = copier{copyWriter{&r.core, &r.pacing, &r.assembly}, &r.editor}.apply(batch)
 		}
 		if err != nil || !batch.writes() {
 			done(err)
@@ -200,13 +201,10 @@ func sequencesLength(list []tracking.SequenceUpdate) (length int, _ error) {
 	return length, nil
 }
 
-// copier writes a MirrorBatch in the leader's event loop. The chunks take the same path as
-// published ones, so followers and recovery need not know about mirrors.
+// copier writes a MirrorBatch in the leader's event loop.
 type copier struct {
-	core     *core
-	pacing   *pacing
-	assembly *assembly
-	editor   *editor
+	copyWriter
+	editor *editor
 }
 
 func (m copier) apply(batch *MirrorBatch) error {
@@ -219,11 +217,10 @@ func (m copier) apply(batch *MirrorBatch) error {
 	case batch.onlyCheckpoint():
 	case c.run.log.Next() != batch.Next || !m.assembly.idle():
 		return fmt.Errorf("%w: the log does not end at %d", ErrMirrorBatch, batch.Next)
-	case !batch.writes():
-	case c.node.disk.full() || m.assembly.starved.Load():
-		return ErrStarved
-	case m.assembly.accept() != protocol.Take:
-		return ErrBacklog
+	case batch.writes():
+		if err := m.checkCapacity(); err != nil {
+			return err
+		}
 	}
 	m.storeOffsets(batch)
 	defer c.setStamp()
@@ -255,28 +252,14 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 }
 
 func (m copier) appendChunk(content *MirrorChunk) error {
-	c := m.core
-	log := m.core.run.log
-	if !c.node.extended() && content.Extended() {
-		return ErrFormat
-	}
-	if content.Start() != log.Next() || content.Timestamp < log.LastTimestamp() {
-		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
-			ErrMirrorBatch, content.Start(), content.Timestamp, log.Next(), log.LastTimestamp())
-	}
-	c.stamp = content.Timestamp
-	if !m.pacing.roll(plan.AppendingUser) {
-		return ErrUnavailable
-	}
-	length, _ := sequencesLength(content.Sequences)
-	trailer, offsetBytes := m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
-	meta := c.meta(0)
-	meta.Filter = content.Filter
-	meta.BaseOffset = content.BaseOffset
-	meta.Hole = content.Hole
-	meta.Trailer = trailer
-	if !c.append(content.finish(&meta)) {
-		return ErrUnavailable
+	var offsetBytes int
+	err := m.appendContent(&content.Content, ErrMirrorBatch, func(meta chunk.Meta) *segstore.Chunk {
+		length, _ := sequencesLength(content.Sequences)
+		meta.Trailer, offsetBytes = m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
+		return content.finish(&meta)
+	})
+	if err != nil {
+		return err
 	}
 	m.pacing.userWritten(chunk.ClientHeaderLength+len(content.Data), offsetBytes)
 	return nil
