@@ -195,14 +195,11 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	return out, nil
 }
 
-// await starts an asynchronous call to a replica and waits for its result.
-func await[T any](ctx context.Context, begin func(done func(T, error))) (none T, _ error) {
-	results := make(chan nodeResult[T], 1)
-	begin(func(value T, err error) { results <- nodeResult[T]{value: value, err: err} })
-	select {
-	case result := <-results:
-		return result.value, result.err
-	case <-ctx.Done():
-		return none, fmt.Errorf("wait for the stream's leader: %w", context.Cause(ctx))
+// await is replication.Await with an error that tells the user what has timed out.
+func await[T any](ctx context.Context, begin func(done func(T, error))) (T, error) {
+	value, err := replication.Await(ctx, begin)
+	if err != nil && errors.Is(err, context.Cause(ctx)) {
+		err = fmt.Errorf("wait for the stream's leader: %w", err)
 	}
+	return value, err
 }

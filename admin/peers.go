@@ -224,6 +224,12 @@ func Ask[T any](ctx context.Context, p *Peers, node string, r *PeerRequest) (res
 	return result, nil
 }
 
+// Post is Ask for a POST request with a JSON body, on behalf of a user.
+func Post[T any](ctx context.Context, p *Peers, node, path, user string, body any) (T, error) {
+	text, _ := json.Marshal(body) // our requests always encode
+	return Ask[T](ctx, p, node, &PeerRequest{Method: http.MethodPost, Target: path, User: user, Body: text})
+}
+
 // fetch gets stats from a node. It waits briefly, and not at all for a node that is down.
 func fetch[T any](p *Peers, r *Request, node, target string) (result T, err error) {
 	if err := p.checkUp(node); err != nil {

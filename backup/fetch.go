@@ -55,11 +55,10 @@ func (s *service) fetch(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	release, err := s.fetchSlots[wait].take(r.Context())
-	if err != nil {
+	if err := s.fetchSlots[wait].Acquire(r.Context(), 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.fetchSlots[wait].Release(1)
 	results := make([]FetchResult, len(requests))
 	byLeader := s.groupByLeader(r.Context(), wait, requests, results)
 	ctx, cancel := context.WithTimeout(r.Context(), wait+forwardWait)

@@ -58,27 +58,9 @@ func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) adm
 	}
 }
 
-// await starts an operation of a replica and waits for its result.
-func await(ctx context.Context, begin func(done func(error))) error {
-	result := make(chan error, 1)
-	begin(func(err error) { result <- err })
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // restorePoint answers with the stream's description, stored offsets and sequences at one moment.
 func (l local) restorePoint(r *admin.Request) (any, error) {
-	var point *replication.RestorePoint
-	err := await(r.Context(), func(done func(error)) {
-		l.replica.BeginRestorePoint(func(c *replication.RestorePoint, err error) {
-			point = c
-			done(err)
-		})
-	})
+	point, err := replication.Await(r.Context(), l.replica.BeginRestorePoint)
 	if err != nil {
 		return nil, err
 	}
@@ -320,7 +302,7 @@ func Append(ctx context.Context, leader *replication.Replica, batch *archive.Bat
 	for _, s := range batch.Sequences {
 		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
 	}
-	return await(ctx, func(done func(error)) { leader.BeginRestore(&restore, done) })
+	return replication.AwaitDone(ctx, func(done func(error)) { leader.BeginRestore(&restore, done) })
 }
 
 // finish opens the stream to clients, and answers when its leader takes publishers.

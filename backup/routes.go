@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup/archive"
@@ -114,27 +116,15 @@ type Finish struct {
 type service struct {
 	admin.Parts
 	peers               *admin.Peers
-	slots               slots
-	fetchSlots          map[time.Duration]slots // by how long the fetch waits
+	slots               *semaphore.Weighted
+	fetchSlots          map[time.Duration]*semaphore.Weighted // by how long the fetch waits
 	mirrorRestorePoints *mirrorRestorePoints
-}
-
-// slots is a semaphore.
-type slots chan struct{}
-
-func (s slots) take(ctx context.Context) (release func(), _ error) {
-	select {
-	case s <- struct{}{}:
-		return func() { <-s }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 }
 
 // Extend adds the calls to a server that is not serving yet.
 func Extend(server *admin.Server, parts admin.Parts) {
-	s := &service{Parts: parts, peers: server.Peers, slots: make(slots, callsAtOnce), mirrorRestorePoints: new(mirrorRestorePoints)}
-	s.fetchSlots = map[time.Duration]slots{FetchWait: make(slots, fetchesAtOnce), SlowFetchWait: make(slots, fetchesAtOnce)}
+	s := &service{Parts: parts, peers: server.Peers, slots: semaphore.NewWeighted(callsAtOnce), mirrorRestorePoints: new(mirrorRestorePoints)}
+	s.fetchSlots = map[time.Duration]*semaphore.Weighted{FetchWait: semaphore.NewWeighted(fetchesAtOnce), SlowFetchWait: semaphore.NewWeighted(fetchesAtOnce)}
 	route := func(method, path string, handle admin.Handler) admin.Route {
 		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
 	}
@@ -354,11 +344,10 @@ func (s *service) forward(r *admin.Request) (any, error) {
 		node = named
 		prefix = copyPrefix
 	}
-	release, err := s.slots.take(r.Context())
-	if err != nil {
+	if err := s.slots.Acquire(r.Context(), 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.slots.Release(1)
 	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, bodyBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)

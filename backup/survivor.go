@@ -114,7 +114,7 @@ func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
 func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	var own replication.Copy
 	var point *replication.RestorePoint
-	err := await(ctx, func(done func(error)) {
+	err := replication.AwaitDone(ctx, func(done func(error)) {
 		l.replica.BeginCopy(withRestorePoint, func(c replication.Copy, at *replication.RestorePoint, err error) {
 			own = c
 			point = at

@@ -32,7 +32,7 @@ func (s *Service) Evict(ctx context.Context, bytes int64) {
 	defer cancel()
 	var group sync.WaitGroup
 	for leader, evictions := range s.planEviction(bytes) {
-		group.Go(func() { _, _ = ask[struct{}](ctx, s.peers, leader, evictPath, "", evictions) })
+		group.Go(func() { _, _ = admin.Post[struct{}](ctx, s.peers, leader, evictPath, "", evictions) })
 	}
 	group.Wait()
 }

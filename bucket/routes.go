@@ -105,7 +105,9 @@ func onAll[T any](s *Service, r *admin.Request, path string, body any) (nodes []
 			failures[i] = errDown
 			continue
 		}
-		group.Go(func() { answers[i], failures[i] = ask[T](r.Context(), s.peers, string(n.ID), path, r.User, body) })
+		group.Go(func() {
+			answers[i], failures[i] = admin.Post[T](r.Context(), s.peers, string(n.ID), path, r.User, body)
+		})
 	}
 	group.Wait()
 	return nodes, answers, failures
@@ -212,7 +214,7 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 	if !known {
 		return nil, cluster.ErrUnavailable
 	}
-	return ask[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
+	return admin.Post[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
 }
 
 // resume runs on the metadata's leader, which has watched the claims: the objects by which a

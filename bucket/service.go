@@ -13,7 +13,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -164,7 +163,7 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cl
 	var early atomic.Bool
 	for node, led := range byLeader {
 		group.Go(func() {
-			answer, err := ask[flushed](ctx, s.peers, node, flushPath, "", led)
+			answer, err := admin.Post[flushed](ctx, s.peers, node, flushPath, "", led)
 			if why := cmp.Or(admin.ErrorText(err), answer.Error); answer.Starting && f == cluster.ForGood {
 				early.Store(true)
 			} else if why != "" {
@@ -195,7 +194,7 @@ func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 			continue
 		}
 		group.Go(func() {
-			lags, _ := ask[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim keeps its older values
+			lags, _ := admin.Post[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim keeps its older values
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, lags...)
@@ -203,11 +202,6 @@ func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 	}
 	group.Wait()
 	return all
-}
-
-func ask[T any](ctx context.Context, peers *admin.Peers, node, path, user string, body any) (T, error) {
-	text, _ := json.Marshal(body) // our requests always encode
-	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: http.MethodPost, Target: path, User: user, Body: text})
 }
 
 // Health never waits. It returns nil unless the node or its cluster has a bucket.

@@ -75,7 +75,7 @@ func extendAtLeader[B any](s *Service, server *admin.Server, path string, handle
 		if err := r.View.Requires(catalog.Release05); err != nil {
 			return nil, err
 		}
-		return ask[TakeOverState](r.Context(), s.peers, string(leader), unsavedPath+path, r.User, q)
+		return admin.Post[TakeOverState](r.Context(), s.peers, string(leader), unsavedPath+path, r.User, q)
 	})))
 }
 

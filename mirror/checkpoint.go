@@ -230,8 +230,6 @@ func (w *worker) rewind(ctx context.Context, m *mirrorState, commit bool) error 
 	if !commit || len(changes) == 0 {
 		return nil
 	}
-	_, err = await(ctx, func(done func(*struct{}, error)) {
-		replica.BeginChangeTracking(changes, func(_ []string, err error) { done(nil, err) })
-	})
+	_, err = await(ctx, func(done func([]string, error)) { replica.BeginChangeTracking(changes, done) })
 	return err
 }

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
@@ -29,7 +31,7 @@ const (
 // fetcher joins the requests of many streams into one call.
 type fetcher struct {
 	send  func([]backup.FetchRequest) ([]backup.FetchResult, error)
-	slots slots
+	slots *semaphore.Weighted
 
 	mu      sync.Mutex // guards the fields below
 	open    *fetch     // takes further requests
@@ -45,7 +47,7 @@ type fetch struct {
 }
 
 func (s *source) newFetcher(slow bool) *fetcher {
-	return &fetcher{slots: make(slots, fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
+	return &fetcher{slots: semaphore.NewWeighted(fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
 		q := request{method: http.MethodPost, contentType: "application/octet-stream", body: backup.EncodeFetchRequests(requests), hedgeAfter: hedgeAfter}
 		q.path = fmt.Sprintf("%sfetch?slow=%t&starts=%t&chunks=%t", backup.Path, slow, s.takesStarts(), s.memory.uncommitted.Load() < aheadBytes)
 		if slow {
@@ -117,8 +119,8 @@ func (f *fetcher) join(q backup.FetchRequest) (_ *fetch, index int) {
 func (f *fetcher) run(call *fetch) {
 	defer close(call.done)
 	time.Sleep(fetchLinger)
-	f.slots <- struct{}{}
-	defer f.slots.release()
+	_ = f.slots.Acquire(context.Background(), 1) // fails only if the context ends
+	defer f.slots.Release(1)
 	f.mu.Lock()
 	if f.open == call {
 		f.open = nil

@@ -9,13 +9,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/backup"
 )
 
 func TestFetch_aStreamWithoutAQuorumDelaysOthersOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		waiting := func(wait time.Duration) *fetcher {
-			return &fetcher{slots: make(slots, fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
+			return &fetcher{slots: semaphore.NewWeighted(fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
 				results := make([]backup.FetchResult, len(requests))
 				for i, q := range requests {
 					if q.Name == "stuck" {

@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -148,19 +150,15 @@ func forecast(ctx context.Context, replica *replication.Replica, s *catalog.Stre
 	return await(ctx, func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
 }
 
-// await waits for a replica's answer.
-func await[T any](ctx context.Context, begin func(func(*T, error))) (*T, error) {
-	var answer *T
-	c := &commit{done: make(chan struct{})}
-	begin(func(value *T, err error) {
-		answer = value
-		c.err = err
-		close(c.done)
-	})
-	if err := c.await(ctx); err != nil {
-		return nil, err
+// await is replication.Await, limited to commitTimeout.
+func await[T any](ctx context.Context, begin func(done func(T, error))) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	value, err := replication.Await(ctx, begin)
+	if err != nil && errors.Is(err, context.Cause(ctx)) {
+		err = fmt.Errorf("wait for the mirror's replicas: %w", ctx.Err())
 	}
-	return answer, nil
+	return value, err
 }
 
 // readSource asks for the source's side. RabbitMQ answers only for the consumer and publisher

@@ -277,10 +277,10 @@ var errNoChunks = errors.New("it no longer has offset")
 
 // transfer makes one request, and returns the end of its chunks, which is after from.
 func (s *source) transfer(ctx context.Context, stream chunk.Incarnation, from, to chunk.Offset, use func([]archive.Chunk) error) (chunk.Offset, error) {
-	if err := s.transfers.take(ctx); err != nil {
-		return from, err
+	if err := s.transfers.Acquire(ctx, 1); err != nil {
+		return from, sourceFailed(err)
 	}
-	defer s.transfers.release()
+	defer s.transfers.Release(1)
 	group := chunkGroup{use: use, since: time.Now()}
 	q := promptGet(fmt.Sprintf("%schunks?shared=true&ahead=true&incarnation=%s&from=%d&to=%d", backup.Path, stream, from, to))
 	err := s.do(ctx, q, func(res *http.Response) error {

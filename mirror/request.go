@@ -50,25 +50,11 @@ const (
 
 var errSilent = fmt.Errorf("it has sent nothing for %v", sourceTimeout)
 
-// slots is a semaphore. A request takes its slot before its race, so that waiting for one is not taken for silence.
-type slots chan struct{}
-
-func (s slots) take(ctx context.Context) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return sourceFailed(ctx.Err())
-	}
-}
-
-func (s slots) release() { <-s }
-
 func (s *source) get(ctx context.Context, path string) ([]byte, error) {
-	if err := s.calls.take(ctx); err != nil {
-		return nil, err
+	if err := s.calls.Acquire(ctx, 1); err != nil {
+		return nil, sourceFailed(err)
 	}
-	defer s.calls.release()
+	defer s.calls.Release(1)
 	return s.readAll(ctx, promptGet(path))
 }
 

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -299,11 +298,11 @@ func (s *Service) askMetadataLeader(r *admin.Request, path, feed string) error {
 // askTimeout bounds a request to another node, which may work on many thousand streams.
 const askTimeout = 10 * time.Minute
 
+// ask is admin.Post, limited to askTimeout.
 func ask[T any](ctx context.Context, user string, peers *admin.Peers, node, path string, body any) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	text, _ := json.Marshal(body) // strings and numbers always encode
-	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: "POST", Target: path, User: user, Body: text})
+	return admin.Post[T](ctx, peers, node, path, user, body)
 }
 
 func (s *Service) delete(r *admin.Request, q Request) (any, error) {

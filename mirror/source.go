@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -46,11 +48,12 @@ type shared struct {
 	feed *catalog.Feed
 	tls  *tls.Config
 	// site returns catalog.State.Site of this cluster.
-	site                 func() string
-	http                 *http.Client
-	current              atomic.Int64 // index of the URL that has answered last
-	detour               atomic.Int64 // index after the URL that last left a stream unanswered
-	calls, transfers     slots
+	site    func() string
+	http    *http.Client
+	current atomic.Int64 // index of the URL that has answered last
+	detour  atomic.Int64 // index after the URL that last left a stream unanswered
+	// A request takes its slot before its race, so that waiting for one is not taken for silence.
+	calls, transfers     *semaphore.Weighted
 	fetcher, slowFetcher *fetcher
 	// takesStarts reports whether all nodes of this cluster know tracking.AtStart.
 	takesStarts func() bool
@@ -75,8 +78,8 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 		}
 	}
 	common := &shared{feed: f, tls: settings, site: func() string { return "" }, vhosts: map[string]*source{}}
-	common.calls = make(slots, requestsAtOnce)
-	common.transfers = make(slots, requestsAtOnce)
+	common.calls = semaphore.NewWeighted(requestsAtOnce)
+	common.transfers = semaphore.NewWeighted(requestsAtOnce)
 	common.takesStarts = func() bool { return false }
 	common.lasts, common.end = context.WithCancel(context.Background())
 	common.http = &http.Client{

@@ -102,7 +102,7 @@ func (n *Node) BeginAssign(a protocol.Assignment, left *protocol.Inheritance, do
 
 // Assign calls BeginAssign and waits.
 func (n *Node) Assign(ctx context.Context, a protocol.Assignment, left *protocol.Inheritance) error {
-	return await(ctx, func(done func(error)) { n.BeginAssign(a, left, done) })
+	return AwaitDone(ctx, func(done func(error)) { n.BeginAssign(a, left, done) })
 }
 
 // BeginConfigure gives a replica its stream's newest membership. It fails like BeginAssign.
@@ -112,7 +112,7 @@ func (n *Node) BeginConfigure(stream chunk.Incarnation, c protocol.Configuration
 
 // Configure calls BeginConfigure and waits.
 func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protocol.Configuration) error {
-	return await(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
+	return AwaitDone(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
 }
 
 // BeginRegistered offers a replica its registration and the stream's epoch. A registration
@@ -124,7 +124,7 @@ func (n *Node) BeginRegistered(stream chunk.Incarnation, epoch chunk.Epoch, as p
 
 // Registered calls BeginRegistered and waits.
 func (n *Node) Registered(ctx context.Context, stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) error {
-	return await(ctx, func(done func(error)) { n.BeginRegistered(stream, epoch, as, done) })
+	return AwaitDone(ctx, func(done func(error)) { n.BeginRegistered(stream, epoch, as, done) })
 }
 
 // BeginHandover makes the leader hold new batches and commit its whole log. It answers nil
@@ -138,7 +138,7 @@ func (n *Node) BeginHandover(stream chunk.Incarnation, to protocol.NodeID, done 
 
 // Handover calls BeginHandover and waits.
 func (n *Node) Handover(ctx context.Context, stream chunk.Incarnation, to protocol.NodeID) error {
-	return await(ctx, func(done func(error)) { n.BeginHandover(stream, to, done) })
+	return AwaitDone(ctx, func(done func(error)) { n.BeginHandover(stream, to, done) })
 }
 
 // begin steps a replica with an input and passes the outcome to done.
@@ -200,13 +200,13 @@ func (n *Node) BeginRemove(stream chunk.Incarnation, done func(error)) {
 
 // Remove calls BeginRemove and waits.
 func (n *Node) Remove(ctx context.Context, stream chunk.Incarnation) error {
-	return await(ctx, func(done func(error)) { n.BeginRemove(stream, done) })
+	return AwaitDone(ctx, func(done func(error)) { n.BeginRemove(stream, done) })
 }
 
 // Retire closes the replica of a deleted stream, if it runs, and leaves its files. Open can
 // start it again.
 func (n *Node) Retire(ctx context.Context, stream chunk.Incarnation) error {
-	return await(ctx, func(done func(error)) {
+	return AwaitDone(ctx, func(done func(error)) {
 		n.post(stream, event{kind: eventRetire, done: func(err error) {
 			n.forget(stream)
 			if errors.Is(err, ErrMissing) || errors.Is(err, ErrClosed) {
@@ -226,7 +226,7 @@ func (n *Node) forget(stream chunk.Incarnation) {
 
 // Drop ends a replica whose files are missing. The journal keeps its entry.
 func (n *Node) Drop(ctx context.Context, stream chunk.Incarnation) error {
-	return await(ctx, func(done func(error)) {
+	return AwaitDone(ctx, func(done func(error)) {
 		n.post(stream, event{kind: eventClose, done: func(err error) {
 			n.mu.Lock()
 			delete(n.replicas, stream)
@@ -236,14 +236,27 @@ func (n *Node) Drop(ctx context.Context, stream chunk.Incarnation) error {
 	})
 }
 
-// await calls begin and waits for its answer or for the end of the context.
-func await(ctx context.Context, begin func(done func(error))) error {
-	answered := make(chan error, 1)
-	begin(func(err error) { answered <- err })
-	select {
-	case err := <-answered:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
+// Await starts an asynchronous call to a replica, such as BeginTracked, and waits for its result.
+// If the context ends first, Await returns its cause, and the call may still take effect.
+func Await[T any](ctx context.Context, begin func(done func(T, error))) (none T, _ error) {
+	type result struct {
+		value T
+		err   error
 	}
+	results := make(chan result, 1)
+	begin(func(value T, err error) { results <- result{value, err} })
+	select {
+	case r := <-results:
+		return r.value, r.err
+	case <-ctx.Done():
+		return none, context.Cause(ctx)
+	}
+}
+
+// AwaitDone is Await for a call that returns only an error.
+func AwaitDone(ctx context.Context, begin func(done func(error))) error {
+	_, err := Await(ctx, func(done func(struct{}, error)) {
+		begin(func(err error) { done(struct{}{}, err) })
+	})
+	return err
 }

@@ -18,21 +18,15 @@ import (
 //
 // Errors: ErrUnavailable, ErrTrackingUnknown, ErrClosed, the context's error.
 func (r *Replica) Remains(ctx context.Context) (protocol.Remains, error) {
-	found := make(chan protocol.Remains, 1)
-	err := await(ctx, func(done func(error)) {
+	return Await(ctx, func(done func(protocol.Remains, error)) {
 		r.inbox.call(func(err error) {
 			var remains protocol.Remains
 			if err == nil {
 				remains, err = r.damage.remains()
 			}
-			found <- remains
-			done(err)
+			done(remains, err)
 		})
 	})
-	if err != nil {
-		return protocol.Remains{}, err
-	}
-	return <-found, nil
 }
 
 func (d *damage) remains() (protocol.Remains, error) {
@@ -46,7 +40,7 @@ func (d *damage) remains() (protocol.Remains, error) {
 		out.Tail = tailAt(c.run.log, base.FirstLSN-1)
 		out.Next = base.BaseOffset
 	case !c.run.log.Tracking().Known():
-		return out, ErrTrackingUnknown
+		return protocol.Remains{}, ErrTrackingUnknown
 	}
 	for _, s := range c.run.log.Segments() {
 		if s.Damage != nil && s.FirstLSN <= out.Tail.LSN {

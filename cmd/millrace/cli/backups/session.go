@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
@@ -144,24 +145,23 @@ func about(vhost, name string, err error) error {
 	return &p
 }
 
-// each calls do for 0 to n−1 in parallel, and stops at the first error.
+// each calls do for 0 to n−1 in parallel, and stops at the first error. A worker keeps its copy of
+// the session, which remembers the node that has answered.
 func (s *session) each(ctx context.Context, n int, do func(context.Context, *session, int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	workers, ctx := errgroup.WithContext(ctx)
 	var taken atomic.Int64
-	var workers sync.WaitGroup
 	for range streamsAtOnce {
 		own := *s
-		workers.Go(func() {
+		workers.Go(func() error {
 			for i := int(taken.Add(1)); i <= n && ctx.Err() == nil; i = int(taken.Add(1)) {
 				if err := do(ctx, &own, i-1); err != nil {
-					cancel(err)
+					return err
 				}
 			}
+			return context.Cause(ctx)
 		})
 	}
-	workers.Wait()
-	return context.Cause(ctx)
+	return workers.Wait()
 }
 
 func (s *session) catalog(ctx context.Context) (all backup.Catalog, err error) {
